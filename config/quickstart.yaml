@@ -23,6 +23,11 @@ routes:
       key: { syntax: any }
       # A caller's key is its own: the same key with another Authorization is another request. `?` lets it be absent.
       scope: [route, "header:Authorization?"]
+      # A request with a known key but different credentials gets 422, not the first caller's response.
+      # Add any other header that the upstream uses to identify callers.
+      fingerprint:
+        include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
+                  "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
 
   - name: everything-else
     match: { path: /** }

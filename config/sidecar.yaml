@@ -27,6 +27,11 @@ routes:
       # SDKs send bare keys, the draft's examples are quoted; both name the same record here.
       key: { syntax: any, required: false }
       scope: [route, "header:Authorization?"]
+      # A request with a known key but different credentials gets 422, not the first caller's response.
+      # Add any other header that the upstream uses to identify callers.
+      fingerprint:
+        include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
+                  "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
       # A retry that arrives while the first request runs waits for its answer. Few HTTP clients retry a 409: most hand it to the
       # application as a final error, though the answer is a moment away. Five seconds cover most of them; then 409 after all.
       in_flight: { action: wait, wait: 5s }

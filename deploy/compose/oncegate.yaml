@@ -25,6 +25,11 @@ routes:
     idempotency:
       key: { syntax: any }
       scope: [route, "header:Authorization?"]
+      # A request with a known key but different credentials gets 422, not the first caller's response.
+      # Add any other header that the upstream uses to identify callers.
+      fingerprint:
+        include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
+                  "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
       in_flight: { action: wait, wait: 5s }
 
   - name: everything-else

@@ -1,4 +1,4 @@
--- Citus 13: psql -f citus.sql on the coordinator, then `store: { url: postgresql://..., migrate: never }`.
+-- Tables for Citus 13. Oncegate does not currently work on Citus; see README.md.
 -- All of a record lies in one shard: a claim, its completion and its response are local to one worker.
 \ir tables.sql
 SELECT create_reference_table('generations');
