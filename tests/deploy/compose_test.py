@@ -4,7 +4,7 @@ import os
 import subprocess
 import unittest
 
-from documents import configuration_faults, document_of, path_of, project_version, schema_faults, text_of
+from documents import compose_schema_faults, configuration_faults, document_of, path_of, project_version, text_of
 
 from harness.cases import SystemCase
 from harness.client import keyed
@@ -25,7 +25,7 @@ class ComposeFile(unittest.TestCase):
     def test_the_schema_holds(self):
         # The published schema is older than the name at the top.
         known = {key: value for key, value in self.file.items() if key != "name"}
-        self.assertEqual(schema_faults([known], "compose"), [])
+        self.assertEqual(compose_schema_faults([known]), [])
 
     def test_what_is_named_is_there(self):
         """Volumes, mounted files, and services that others wait for, with the check that they wait for."""

@@ -40,9 +40,9 @@ def project_version():
     return re.search(r"project\(oncegate VERSION (\S+)", text_of("CMakeLists.txt")).group(1)
 
 
-def schema_faults(objects, kind):
-    """What the published schemas say of `objects` (kind: `kubernetes` or `compose`), as a list of sentences."""
-    done = subprocess.run(["node", os.path.join(HERE, "node", "validate.mjs"), kind], input=json.dumps(objects), text=True,
+def compose_schema_faults(objects):
+    """Validates Compose documents against the published schema and returns the error messages."""
+    done = subprocess.run(["node", os.path.join(HERE, "node", "validate.mjs")], input=json.dumps(objects), text=True,
                           capture_output=True, check=False)
     if done.returncode != 0:
         raise AssertionError(done.stderr)

@@ -5,10 +5,7 @@ import glob
 import re
 import unittest
 
-from chart import rendered
 from documents import ROOT, document_of, seconds, text_of
-from kustomize import built
-from pod_rules import Deployed
 from shown import commands_of
 
 TO_SPARE = 5
@@ -22,16 +19,11 @@ def drains():
     return {path: seconds(*(drain or default)) for path, drain in written.items()}
 
 
-def time_of(objects):
-    """What is left of a pod's end for the drain."""
-    deployed = Deployed(objects)
-    return deployed.pod["terminationGracePeriodSeconds"] - deployed.proxy["lifecycle"]["preStop"]["sleep"]["seconds"]
-
-
 def times():
     """What each way to run the proxy leaves it after SIGTERM, in seconds."""
-    found = {"systemd": seconds(re.search(r"^TimeoutStopSec=(\w+)$", text_of("deploy/package/oncegate.service"), re.M).group(1)),
-             "Kubernetes": time_of(built("deploy/kubernetes/edge")), "Helm": time_of(rendered("deploy/helm/oncegate"))}
+    # kubernetes_test.py checks the manifests and the chart, because rendering them requires kubectl and Helm.
+    unit = text_of("deploy/package/oncegate.service")
+    found = {"systemd": seconds(re.search(r"^TimeoutStopSec=(\w+)$", unit, re.M).group(1))}
     for name, service in document_of("deploy/compose.yaml")["services"].items():
         if "serve" in service.get("command", ()):
             found[name] = seconds(service["stop_grace_period"])
@@ -44,7 +36,7 @@ def times():
 class Drain(unittest.TestCase):
     def test_every_way_to_run_it_leaves_time_for_every_configuration(self):
         found = times()
-        self.assertEqual(len(found), 6)
+        self.assertEqual(len(found), 4)
         for way, time in found.items():
             for path, drain in drains().items():
                 with self.subTest(way, configuration=path):

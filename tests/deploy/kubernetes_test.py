@@ -1,190 +1,338 @@
-"""The manifests for Kubernetes: valid by its schemas, whole in themselves, and in agreement with the configuration that they carry."""
+"""Renders the manifests and the chart with kubectl and Helm, and applies them to a real API server.
+
+The tools must be on PATH. `tests/run.sh --full` installs them (see tools.sh)."""
 
 import copy
 import json
 import re
-import shutil
-import subprocess
 import tempfile
 import unittest
 
-from chart import Refused, rendered
-from documents import configuration_faults, document_of, documents_in, path_of, project_version, schema_faults, text_of, yaml
-from kustomize import built
+from cluster import Cluster, CommandError
+from documents import configuration_faults, document_of, documents_in, project_version, text_of, yaml
+from drain_test import TO_SPARE, drains
 from pod_rules import SECRETS, Deployed, faults_of, schema_of
 from shown import blocks_of
 
-OVERLAYS = ("deploy/kubernetes/edge", "deploy/kubernetes/sidecar")
+CHART = "deploy/helm/oncegate"
+EDGE, SIDECAR = OVERLAYS = ("deploy/kubernetes/edge", "deploy/kubernetes/sidecar")
+MANUAL = "deploy/docs/kubernetes.md"
+DEFAULT_CONFIG = document_of(CHART, "values.yaml")["config"]
+CHART_VARIANTS = {
+    "chart": {},
+    "minimal chart": {"autoscaling": {"enabled": False}, "networkPolicy": {"enabled": False},
+                      "image": {"tag": "1.2.3"}},
+    "chart with all options": {"podAnnotations": {"a": "b"}, "nodeSelector": {"disk": "ssd"},
+                               "imagePullSecrets": [{"name": "pull"}], "tolerations": [{"operator": "Exists"}],
+                               "affinity": {"nodeAffinity": {}}},
+}
 
-# What is set where, and words of the rule that must see it.
-MISTAKES = [
+# Each mistake consists of a field path, an incorrect value and part of the expected error message.
+POD = ["Deployment", "spec", "template", "spec"]
+CONTAINER = [*POD, "containers", 0]
+MISTAKES_FOR_RULES = [
     (["Service", "spec", "selector", "app.kubernetes.io/name"], "other", "selector"),
     (["Service", "spec", "selector"], {"app.kubernetes.io/name": "oncegate"}, "pods of others"),
     (["HorizontalPodAutoscaler", "spec", "scaleTargetRef", "name"], "other", "scales nothing"),
     (["Deployment", "spec", "replicas"], 3, "replicas"),
-    (["Deployment", "spec", "template", "spec", "serviceAccountName"], "other", "service account"),
-    (["Deployment", "spec", "template", "spec", "volumes", 0, "configMap", "name"], "other", "ConfigMap"),
-    (["Deployment", "spec", "template", "spec", "volumes", 0, "name"], "other", "mounted"),
-    (["Deployment", "spec", "template", "spec", "containers", 0, "args", 2], "/etc/other.yaml", "ConfigMap's file"),
-    (["Deployment", "spec", "template", "spec", "containers", 0, "ports", 0, "containerPort"], 8081, "listens on"),
+    ([*POD, "serviceAccountName"], "other", "service account"),
+    ([*POD, "volumes", 0, "configMap", "name"], "other", "ConfigMap"),
+    ([*POD, "volumes", 0, "name"], "other", "mounted"),
+    ([*CONTAINER, "args", 2], "/etc/other.yaml", "ConfigMap's file"),
+    ([*CONTAINER, "ports", 0, "containerPort"], 8081, "listens on"),
     (["Service", "spec", "ports", 0, "targetPort"], "https", "nothing listens"),
     (["Service", "spec", "ports", 0, "targetPort"], "admin", "offered to clients"),
     (["NetworkPolicy", "spec", "egress", 2, "ports", 0, "port"], 9001, "reach"),
-    (["Deployment", "spec", "template", "spec", "terminationGracePeriodSeconds"], 30, "too short"),
-    (["Deployment", "spec", "template", "spec", "securityContext", "runAsNonRoot"], False, "as root"),
-    (["Deployment", "spec", "template", "spec", "automountServiceAccountToken"], True, "token"),
-    (["Deployment", "spec", "template", "spec", "containers", 0, "securityContext", "readOnlyRootFilesystem"], False, "hardened"),
-    (["Deployment", "spec", "template", "spec", "containers", 0, "resources", "limits", "memory"], "512Mi", "memory"),
+    ([*POD, "terminationGracePeriodSeconds"], 30, "too short"),
+    ([*POD, "automountServiceAccountToken"], True, "token"),
+    ([*CONTAINER, "securityContext", "readOnlyRootFilesystem"], False, "hardened"),
+    ([*CONTAINER, "resources", "limits", "memory"], "512Mi", "memory"),
+]
+MISTAKES_FOR_SERVER = [
+    (["Service", "metadata", "nmae"], "x", "unknown field"),
+    ([*POD, "securityContext", "runAsNonRoot"], False, "PodSecurity.*runAsNonRoot"),
+    ([*CONTAINER, "securityContext", "allowPrivilegeEscalation"], True, "PodSecurity.*allowPrivilegeEscalation"),
+    ([*CONTAINER, "securityContext", "capabilities"], {}, "PodSecurity.*capabilities"),
 ]
 
+cluster = None
 
-def deployments():
-    """Every way to deploy, by name."""
-    found = {folder: built(folder) for folder in OVERLAYS}
-    found["chart"] = rendered("deploy/helm/oncegate")
-    found["chart without what can be left out"] = rendered(
-        "deploy/helm/oncegate", {"autoscaling": {"enabled": False}, "networkPolicy": {"enabled": False}, "image": {"tag": "1.2.3"}})
-    found["chart with all that can be added"] = rendered(
-        "deploy/helm/oncegate", {"podAnnotations": {"a": "b"}, "nodeSelector": {"disk": "ssd"}, "imagePullSecrets": [{"name": "pull"}],
-                                 "tolerations": [{"operator": "Exists"}], "affinity": {"nodeAffinity": {}}})
-    return found
+
+def setUpModule():
+    global cluster
+    cluster = Cluster()
+    unittest.addModuleCleanup(cluster.close)
+
+
+def render(*options, values=None, release="oncegate", namespace="default"):
+    """Returns the objects that `helm template` produces."""
+    return documents_in(cluster.run("helm", "template", release, CHART, "-n", namespace, "-f", "-", *options,
+                                    stdin=json.dumps(values or {})))
+
+
+def install(namespace, *options, chart=CHART):
+    """Installs or upgrades the release `oncegate`."""
+    cluster.run("helm", "upgrade", "--install", "--reset-values", "oncegate", chart, "-n", namespace, *options)
+
+
+def configuration_errors(objects):
+    """Returns the errors that `oncegate check` reports for the pod's configuration and environment."""
+    deployed = Deployed(objects)
+    secrets = [f"/run/secrets/oncegate/{key}" for key in sorted(SECRETS)]
+    with tempfile.TemporaryDirectory() as directory:
+        text = deployed.one("ConfigMap")["data"]["oncegate.yaml"]
+        return configuration_faults(text, directory, secrets, deployed.environment)
 
 
 class Manifests(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.deployments = deployments()
+        cls.deployments = {name: render(values=values) for name, values in CHART_VARIANTS.items()}
+        for overlay in OVERLAYS:
+            cls.deployments[overlay] = documents_in(cluster.run("kubectl", "kustomize", overlay, allow_warnings=False))
 
-    def each(self):
+    def edge_with(self, path, value):
+        """Returns a copy of the edge manifests with one field changed."""
+        objects = copy.deepcopy(self.deployments[EDGE])
+        parent = Deployed(objects).one(path[0])
+        for key in path[1:-1]:
+            parent = parent[key]
+        parent[path[-1]] = value
+        return objects
+
+    def test_server_accepts_the_objects_and_admits_their_pods(self):
         for name, objects in self.deployments.items():
             with self.subTest(name):
-                yield objects
+                namespace = cluster.create_namespace()
+                cluster.apply(namespace, objects)
+                cluster.wait_until(lambda: cluster.get(namespace, "pods"), "a pod is admitted")
 
-    def test_the_rules_see_each_mistake(self):
-        for (kind, *path), value, words in MISTAKES:
-            objects = copy.deepcopy(self.deployments[OVERLAYS[0]])
-            place = next(item for item in objects if item["kind"] == kind)
-            for step in path[:-1]:
-                place = place[step]
-            place[path[-1]] = value
-            with self.subTest(words):
-                self.assertRegex("\n".join(faults_of(objects)), re.escape(words))
-        objects = copy.deepcopy(self.deployments[OVERLAYS[1]])
+    def test_server_detects_mistakes(self):
+        for path, value, message in MISTAKES_FOR_SERVER:
+            with self.subTest(message), self.assertRaisesRegex(CommandError, message):
+                cluster.apply(cluster.create_namespace(), self.edge_with(path, value))
+
+    def test_rules_detect_mistakes(self):
+        for path, value, message in MISTAKES_FOR_RULES:
+            with self.subTest(message):
+                self.assertIn(message, "\n".join(faults_of(self.edge_with(path, value))))
+        objects = copy.deepcopy(self.deployments[SIDECAR])
         Deployed(objects).containers["application"]["lifecycle"]["preStop"]["sleep"]["seconds"] = 30
-        self.assertRegex("\n".join(faults_of(objects)), "ends before the proxy has drained")
+        self.assertIn("ends before the proxy has drained", "\n".join(faults_of(objects)))
 
-    def test_the_rules_see_mistakes_in_the_configuration(self):
-        for written, instead, words in (("schema: oncegate", "", "those of everybody who wrote none"),
-                                        ("upstreams:", "tracing: { otlp: http://collector:4318 }\nupstreams:", "reach"),
-                                        ("routes:", "routes:\n  - { authorize: { url: https://access/ } }", "reach")):
-            objects = copy.deepcopy(self.deployments[OVERLAYS[0]])
-            configuration = Deployed(objects).one("ConfigMap")["data"]
-            self.assertIn(written, configuration["oncegate.yaml"])
-            configuration["oncegate.yaml"] = configuration["oncegate.yaml"].replace(written, instead)
-            with self.subTest(instead):
-                self.assertRegex("\n".join(faults_of(objects)), words)
+    def test_rules_detect_configuration_mistakes(self):
+        text = text_of(EDGE, "oncegate.yaml")
+        for old, new, message in (("schema: oncegate", "", "no store.schema"),
+                                  ("upstreams:", "tracing: { otlp: http://collector:4318 }\nupstreams:", "reach"),
+                                  ("routes:", "routes:\n  - { authorize: { url: https://access/ } }", "reach")):
+            with self.subTest(new):
+                self.assertIn(old, text)
+                objects = self.edge_with(["ConfigMap", "data", "oncegate.yaml"], text.replace(old, new))
+                self.assertIn(message, "\n".join(faults_of(objects)))
 
-    def test_everything_fits_together(self):
-        for objects in self.each():
-            self.assertEqual(faults_of(objects), [])
+    def test_objects_are_consistent_and_configurations_are_valid(self):
+        for name, objects in self.deployments.items():
+            with self.subTest(name):
+                self.assertEqual(faults_of(objects), [])
+                self.assertEqual(configuration_errors(objects), "")
 
-    def test_deployments_that_share_a_database_keep_their_keys_apart(self):
-        """The charts of two teams, each with the name that the manual shows, and whatever else is here."""
-        deployed = [built(folder) for folder in OVERLAYS]
-        deployed += [rendered("deploy/helm/oncegate", release=release, namespace=namespace)
-                     for release, namespace in (("oncegate", "team-a"), ("oncegate", "team-b"), ("refunds", "team-b"))]
-        schemas = [schema_of(Deployed(objects)) for objects in deployed]
-        self.assertEqual(len(set(schemas)), len(schemas), schemas)
-        for name in schemas:
-            self.assertRegex(name, r"^[a-z_][a-z0-9_]*$")
+    def test_deployments_use_different_schemas(self):
+        schemas = [schema_of(Deployed(self.deployments[name])) for name in (*OVERLAYS, "chart")]
+        self.assertCountEqual(schemas, set(schemas))
 
-    def test_the_schemas_of_kubernetes_hold(self):
-        everything = [item for objects in self.deployments.values() for item in objects]
-        self.assertEqual(schema_faults(everything, "kubernetes"), [])
-        everything[0]["metadata"]["nmae"] = "x"
-        self.assertEqual(len(schema_faults(everything, "kubernetes")), 1)
+    def test_grace_period_covers_every_shipped_drain_timeout(self):
+        for name in (EDGE, "chart"):
+            deployed = Deployed(self.deployments[name])
+            required = deployed.proxy["lifecycle"]["preStop"]["sleep"]["seconds"] + max(drains().values()) + TO_SPARE
+            self.assertGreaterEqual(deployed.pod["terminationGracePeriodSeconds"], required, name)
 
-    def test_the_configurations_are_sound(self):
-        with tempfile.TemporaryDirectory() as directory:
-            for objects in self.each():
-                deployed = Deployed(objects)
-                text = deployed.one("ConfigMap")["data"]["oncegate.yaml"]
-                secrets = [f"/run/secrets/oncegate/{key}" for key in sorted(SECRETS)]
-                self.assertEqual(configuration_faults(text, directory, secrets, deployed.environment), "")
-
-    def test_the_image_is_of_this_version(self):
+    def test_versions_match_the_project(self):
         for name in (*OVERLAYS, "chart"):
             images = {container["image"] for container in Deployed(self.deployments[name]).containers.values()}
             self.assertEqual(images, {f"oncegate:{project_version()}"}, name)
-        for tag in (20261219, 20261219.0):  # from --set, from a file of values
-            deployed = Deployed(rendered("deploy/helm/oncegate", {"image": {"tag": tag}, "secretName": tag}))
-            self.assertEqual(deployed.proxy["image"], "oncegate:20261219")
-            self.assertIn({"secretName": "20261219", "defaultMode": 0o440}, [volume.get("secret") for volume in deployed.pod["volumes"]])
-        chart = documents_in(text_of("deploy/helm/oncegate/Chart.yaml"))[0]
+        chart = document_of(CHART, "Chart.yaml")
         self.assertEqual({chart["version"], chart["appVersion"]}, {project_version()})
 
-    def test_the_manual_makes_the_secret_that_is_read(self):
-        command = re.search(r"create secret generic oncegate\b.*?(?=\n\n|\n```)", text_of("deploy/docs/kubernetes.md"), re.S).group()
+    def test_manual_creates_the_required_secret(self):
+        command = re.search(r"create secret generic oncegate\b.*?(?=\n\n|\n```)", text_of(MANUAL), re.S).group()
         self.assertEqual(set(re.findall(r"--from-literal=([\w-]+)=", command)), SECRETS)
 
 
-class ConfigurationOfOnesOwn(unittest.TestCase):
-    """What `--set-file config=FILE` gives the chart."""
+class SchemaNames(unittest.TestCase):
+    def schema(self, namespace, release, *options):
+        objects = render(*options, namespace=namespace, release=release)
+        self.assertEqual(configuration_errors(objects), "")
+        return schema_of(Deployed(objects))
 
+    def test_names_are_stable(self):
+        # A release whose schema changes loses its records and executes retries again.
+        for namespace, release, expected in (
+                ("team-a", "oncegate", "team_a__oncegate"), ("team-b", "oncegate", "team_b__oncegate"),
+                ("team-b", "refunds", "team_b__refunds"), ("a--b", "c", "a__b__c"), ("pgx", "a", "pgx__a"),
+                ("n" * 60, "r", "n" * 60 + "__r"), ("1team", "oncegate", "og_1team_oncegate_769a9576a9aeb29ce784")):
+            with self.subTest(expected):
+                self.assertEqual(self.schema(namespace, release), expected)
+
+    def test_fallback_names_are_valid_and_distinct(self):
+        releases = [("1team", "a-b"), ("1team-a", "b"), ("team", "a.b"), ("n" * 61, "a"), ("n" * 61, "b"),
+                    ("n" * 63, "r" * 53), ("1" * 38, "a"), ("pg", "a"), ("pg-team", "a")]
+        seen = set()
+        for namespace, release in releases:
+            with self.subTest(namespace=namespace, release=release):
+                schema = self.schema(namespace, release)
+                # PostgreSQL reserves the prefix pg_, and a name with two underscores could be another release's.
+                self.assertNotRegex(schema, "^pg_|__")
+                self.assertNotIn(schema, seen)
+                seen.add(schema)
+
+    def test_ambiguous_name_requires_an_explicit_schema(self):
+        with self.assertRaisesRegex(CommandError, "schema=a__b__c"):
+            render(namespace="a", release="b--c")
+        self.assertEqual(self.schema("a", "b--c", "--set=schema=a__b__c"), "a__b__c")
+        render(values={"config": DEFAULT_CONFIG.replace("${ONCEGATE_SCHEMA}", "own")}, namespace="a", release="b--c")
+
+
+class Values(unittest.TestCase):
+    def test_numeric_annotation_can_be_installed(self):
+        namespace = cluster.create_namespace()
+        install(namespace, r"--set=podAnnotations.prometheus\.io/port=9901")
+        template = cluster.get(namespace, "deployments")[0]["spec"]["template"]
+        self.assertEqual(template["metadata"]["annotations"]["prometheus.io/port"], "9901")
+
+    def test_string_fields_accept_numbers_and_booleans(self):
+        for value, text in ((20261219, "20261219"), (0, "0"), (False, "false")):
+            selector = {"matchLabels": {"weight": value},
+                        "matchExpressions": [{"key": value, "operator": "In", "values": [value]}]}
+            term = {"weight": 1, "podAffinityTerm": {"topologyKey": "zone", "labelSelector": selector}}
+            values = {"image": {"repository": value, "tag": value}, "secretName": value,
+                      "podAnnotations": {"weight": value}, "nodeSelector": {"weight": value},
+                      "imagePullSecrets": [{"name": value}], "networkPolicy": {"monitoringNamespace": value},
+                      "tolerations": [{"key": "a", "value": value, "effect": "NoExecute", "tolerationSeconds": 9}],
+                      "affinity": {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}}}
+            # Helm reads a number as a float from a file and as an integer from --set.
+            for options in ((), (f"--set=image.tag={text},secretName={text},nodeSelector.weight={text}",)):
+                with self.subTest(text, options=options):
+                    deployed = Deployed(render(*options, values=values, release="true"))
+                    cluster.apply(cluster.create_namespace(), deployed.objects)
+                    self.assertEqual(deployed.proxy["image"], f"{text}:{text}")
+                    self.assertEqual(deployed.pod["nodeSelector"], {"weight": text})
+                    self.assertIn({"secretName": text, "defaultMode": 0o440},
+                                  [volume.get("secret") for volume in deployed.pod["volumes"]])
+
+    def test_strings_are_unchanged(self):
+        annotations = {"json": '{"a": "<b>\\c"}', "lines": '"one"\ntwo\n', "empty": "", "version": "1.10"}
+        metadata = Deployed(render(values={"podAnnotations": annotations})).template["metadata"]
+        self.assertLessEqual(annotations.items(), metadata["annotations"].items())
+
+    def test_unknown_and_invalid_values_are_rejected(self):
+        for setting in ("replicaCount=7", "image.version=1", "autoscaling.min=1", "service.ports=1", "replicas=-1",
+                        "networkPolicy.enable=false", "resources.limit.cpu=1", "service.port=65536", "service.type=x",
+                        "autoscaling.enabled=no", "autoscaling.minReplicas=11", "image.pullPolicy=x", "secretName=",
+                        "schema=1team", "schema=Team", "schema=pg_a", "schema=" + "s" * 64, "podAnnotations.a.b=c"):
+            with self.subTest(setting), self.assertRaisesRegex(CommandError, re.match(r"\w+", setting).group()):
+                render("--set", setting)
+
+    def test_values_of_a_parent_chart_are_accepted(self):
+        render("--set=global.region=eu,enabled=true")
+
+    def test_grace_period_must_exceed_the_shutdown_time(self):
+        for timeouts, drain in (("{ drain: 30s }", 30), ("{} # drain: 1h", 30), ("{ drain: 0s }", 0),
+                                ('{ "drain": "2m" }', 120), ("\n    drain: 1h", 3600), ("{ drain: 1d }", 86400),
+                                ("{ drain: 1500ms }", 2), ("{ drain: 090s }", 90), ("{ head: &t 9s, drain: *t }", 9),
+                                ("\n    drain: ${DRAIN:-90s}", 90), ("{ drain: ${DRAIN:-90s} } # drain: 1h", 90)):
+            values = {"config": DEFAULT_CONFIG.replace("{ drain: 30s }", timeouts)}
+            with self.subTest(timeouts):
+                render(f"--set=terminationGracePeriodSeconds={drain + 6}", values=values)
+                with self.assertRaisesRegex(CommandError, f"GracePeriodSeconds must be greater than {drain + 5}"):
+                    render(f"--set=terminationGracePeriodSeconds={drain + 5}", values=values)
+
+
+class Releases(unittest.TestCase):
+    def setUp(self):
+        self.namespace = cluster.create_namespace()
+
+    def deployment(self):
+        return cluster.get(self.namespace, "deployments")[0]
+
+    def replicas(self):
+        return self.deployment()["spec"]["replicas"]
+
+    def test_lint_package_install_upgrade_rollback_and_uninstall(self):
+        cluster.run("helm", "lint", "--strict", CHART)
+        with tempfile.TemporaryDirectory() as directory:
+            cluster.run("helm", "package", CHART, "-d", directory)
+            install(self.namespace, chart=f"{directory}/oncegate-{project_version()}.tgz")
+        cluster.wait_until(lambda: self.replicas() == 2, "the autoscaler applies minReplicas")
+        original = self.deployment()["spec"]
+        install(self.namespace, "--set=image.tag=next")
+        self.assertNotEqual(self.deployment()["spec"], original)
+        cluster.run("helm", "rollback", "oncegate", "-n", self.namespace)
+        self.assertEqual(self.deployment()["spec"], original)
+        cluster.run("helm", "uninstall", "oncegate", "-n", self.namespace)
+        self.assertEqual(cluster.get(self.namespace, "deployments"), [])
+
+    def check_switch_to_autoscaling(self, apply_mode):
+        # The counts exceed minReplicas so that the autoscaler cannot hide a reset by scaling up again.
+        install(self.namespace, apply_mode, "--set=autoscaling.enabled=false,replicas=5")
+        for _ in range(2):
+            install(self.namespace, apply_mode)
+            self.assertEqual(self.replicas(), 5)
+        install(self.namespace, apply_mode, "--set=autoscaling.minReplicas=7")
+        cluster.wait_until(lambda: self.replicas() == 7, "the autoscaler applies minReplicas")
+        for _ in range(2):
+            install(self.namespace, apply_mode)
+            self.assertEqual(self.replicas(), 7)
+
+    def test_enabling_autoscaling_keeps_replicas_with_client_side_apply(self):
+        self.check_switch_to_autoscaling("--server-side=false")
+
+    def test_enabling_autoscaling_keeps_replicas_with_server_side_apply(self):
+        self.check_switch_to_autoscaling("--server-side=true")
+        manifest = documents_in(cluster.run("helm", "get", "manifest", "oncegate", "-n", self.namespace))
+        self.assertNotIn("replicas", Deployed(manifest).workload["spec"])
+        with self.assertRaisesRegex(CommandError, "conflict"):
+            install(self.namespace, "--set=autoscaling.enabled=false,replicas=3")
+        install(self.namespace, "--set=autoscaling.enabled=false,replicas=3", "--force-conflicts")
+        self.assertEqual(self.replicas(), 3)
+
+    def test_enabling_autoscaling_starts_a_release_with_no_replicas(self):
+        install(self.namespace, "--set=autoscaling.enabled=false,replicas=0")
+        install(self.namespace)
+        self.assertEqual(self.replicas(), 2)
+
+
+class CustomConfiguration(unittest.TestCase):
     def setUp(self):
         self.edge = document_of("config/edge.yaml")
-        self.lines, = (yaml.safe_load(text) for language, text in blocks_of("deploy/docs/kubernetes.md")
-                       if language == "yaml" and "server" in yaml.safe_load(text))
+        self.documented, = (yaml.safe_load(text) for language, text in blocks_of(MANUAL)
+                            if language == "yaml" and "server" in yaml.safe_load(text))
+        self.valid = self.edge | self.documented | {"server": self.edge["server"] | self.documented["server"]}
 
     @staticmethod
-    def chart_with(configuration):
-        return rendered("deploy/helm/oncegate", {"config": yaml.safe_dump(configuration)})
+    def render_with(configuration):
+        with tempfile.NamedTemporaryFile("w") as file:
+            yaml.safe_dump(configuration, file)
+            file.flush()
+            return render(f"--set-file=config={file.name}")
 
-    def test_the_manual_names_the_lines_that_edge_yaml_needs(self):
-        with self.assertRaisesRegex(Refused, "admin.bind must be"):
-            self.chart_with(self.edge)
-        fitted = {**self.edge, **self.lines, "server": {**self.edge["server"], **self.lines["server"]}}
-        self.assertEqual(faults_of(self.chart_with(fitted)), [])
+    def test_manual_lists_the_settings_that_edge_yaml_needs(self):
+        with self.assertRaisesRegex(CommandError, "admin.bind must be"):
+            self.render_with(self.edge)
+        self.assertEqual(faults_of(self.render_with(self.valid)), [])
 
-    def test_each_of_them_is_missed(self):
-        own = {**self.edge, **self.lines}
-        for section, key, value in (("server", "listeners", [{"bind": "127.0.0.1:8080"}]), ("admin", "bind", "127.0.0.1:9901"),
-                                    ("admin", "bind", "0.0.0.0:9902"), ("store", "url_file", None), ("store", "schema", None)):
-            section_without = {name: content for name, content in {**own[section], key: value}.items() if content}
-            with self.subTest(section, key=key), self.assertRaisesRegex(Refused, rf"{section}\.{key}"):
-                self.chart_with({**own, section: section_without})
+    def test_each_setting_is_required(self):
+        for section, key, value in (("server", "listeners", [{"bind": "127.0.0.1:8080"}]),
+                                    ("admin", "bind", "127.0.0.1:9901"), ("admin", "bind", "0.0.0.0:9902"),
+                                    ("store", "url_file", None), ("store", "schema", None)):
+            changed = {name: content for name, content in (self.valid[section] | {key: value}).items() if content}
+            with self.subTest(section, key=key), self.assertRaisesRegex(CommandError, rf"{section}\.{key}"):
+                self.render_with(self.valid | {section: changed})
 
-    def test_every_address_is_written_in_several_ways(self):
+    def test_every_wildcard_address_is_accepted(self):
         for address in ("0.0.0.0", "[::]", "*", ""):
-            server = {**self.lines["server"], "listeners": [{"bind": f"{address}:8080"}]}
-            self.chart_with({**self.edge, **self.lines, "server": server, "admin": {**self.lines["admin"], "bind": f"{address}:9901"}})
-
-
-def kustomize_version():
-    if shutil.which("kubectl") is None:
-        return 0
-    said = subprocess.run(["kubectl", "version", "--client"], capture_output=True, text=True, check=False).stdout
-    found = re.search(r"Kustomize Version: v(\d+)", said)
-    return int(found.group(1)) if found else 0
-
-
-class Kubectl(unittest.TestCase):
-    @unittest.skipIf(kustomize_version() < 4, "no kubectl with Kustomize 4 or later, which Debian 12 does not have")
-    def test_kubectl_builds_the_same(self):
-        for folder in OVERLAYS:
-            done = subprocess.run(["kubectl", "kustomize", path_of(folder)], capture_output=True, text=True, check=False)
-            self.assertEqual((done.returncode, done.stderr), (0, ""))
-            without_hash = re.sub(r"\b(name: oncegate)-[a-z0-9]{10}\b", r"\1", done.stdout)
-            self.assertEqual(in_order(documents_in(without_hash)), in_order(built(folder)))
-
-
-def in_order(value):
-    """Objects, and things with names, in one order."""
-    if isinstance(value, dict):
-        return {key: in_order(item) for key, item in value.items()}
-    if isinstance(value, list):
-        return sorted(map(in_order, value), key=lambda item: json.dumps(item, sort_keys=True))
-    return value
+            self.valid["server"]["listeners"] = [{"bind": f"{address}:8080"}]
+            self.valid["admin"]["bind"] = f"{address}:9901"
+            self.render_with(self.valid)
 
 
 if __name__ == "__main__":

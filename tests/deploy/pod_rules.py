@@ -136,15 +136,15 @@ def grace(deployed):
 
 
 def hardening(deployed):
-    pod = deployed.pod
-    around = pod["securityContext"]
-    if not around.get("runAsNonRoot") or not around.get("runAsUser") or around.get("seccompProfile") != {"type": "RuntimeDefault"}:
-        yield "Deployment: the pod may run as root or without a seccomp profile"
-    if pod.get("automountServiceAccountToken") is not False:
-        yield "Deployment: the pod gets a token of Kubernetes"
+    """Checks the settings that the `restricted` Pod Security Standard does not require."""
+    context = deployed.pod["securityContext"]
+    if not context.get("runAsUser") or context.get("seccompProfile") != {"type": "RuntimeDefault"}:
+        yield "Deployment: the pod must set a user ID and the default seccomp profile"
+    if deployed.pod.get("automountServiceAccountToken") is not False:
+        yield "Deployment: the pod mounts a service account token"
     for name, container in deployed.containers.items():
-        own = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
-        if container.get("securityContext") != own:
+        context = container.get("securityContext", {})
+        if not context.get("readOnlyRootFilesystem") or context.get("capabilities", {}).get("add"):
             yield f"Deployment: {name} is not hardened"
 
 

@@ -9,9 +9,9 @@ imagePullSecrets: []
 
 secretName: oncegate
 
-# The PostgreSQL schema that the records lie in, for the configuration: ${ONCEGATE_SCHEMA}. Empty: made of the namespace's and the release's
-# name, as in payments__oncegate. Danger: releases with one schema in one database share their keys, and get each other's answers; and a
-# release that changes its schema has forgotten every key.
+# The PostgreSQL schema for the records, available to the configuration as ${ONCEGATE_SCHEMA}. The default is derived
+# from the namespace and the release name, for example payments__oncegate (see deploy/docs/kubernetes.md).
+# Warning: releases that share a schema replay each other's responses. A release whose schema changes loses its records.
 schema: ""
 
 # The whole configuration. From a file of yours: --set-file config=oncegate.yaml
@@ -49,7 +49,7 @@ config: |
       match: { path: /** }
       upstream: app
 
-# Seconds. Must be more than the five of preStop and server.timeouts.drain together.
+# This value must be greater than server.timeouts.drain plus the preStop delay of 5 seconds.
 terminationGracePeriodSeconds: 75
 
 service:

@@ -1,19 +1,33 @@
-# A text of the values that looks like a number arrives as one, and a large one would be written 2.0261219e+07.
-{{- define "oncegate.text" -}}
-{{ toJson . | trimAll "\"" }}
-{{- end }}
-
 {{- define "oncegate.selector" -}}
 app.kubernetes.io/name: oncegate
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/*
+Returns the PostgreSQL schema name. The result for an existing release must never change, because the release would
+lose its records and execute retries again.
+
+The default is NAMESPACE__RELEASE. If the program or PostgreSQL would reject that name, a shortened name with a hash
+is used. The shortened name never contains "__", so it cannot equal the default name of another release.
+*/}}
 {{- define "oncegate.schema" -}}
-{{ .Values.schema | default (printf "%s__%s" .Release.Namespace .Release.Name | replace "-" "_") }}
+{{- $name := printf "%s__%s" .Release.Namespace .Release.Name | replace "-" "_" }}
+{{- if .Values.schema }}
+  {{- .Values.schema }}
+{{- else if or (not (regexMatch "^[a-z][a-z0-9_]{0,62}$" $name)) (hasPrefix "pg_" $name) }}
+  {{- $hash := printf "%s/%s" .Release.Namespace .Release.Name | sha256sum | trunc 20 }}
+  {{- regexReplaceAll "[^a-z0-9]+" (printf "og_%s_%s" (trunc 39 $name) $hash) "_" }}
+{{- else if and (contains "--" .Release.Name) (contains "${ONCEGATE_SCHEMA" .Values.config) }}
+  {{- /* Release b--c in namespace a would share its schema with release c in namespace a--b. */}}
+  {{- $hint := printf "To keep the records of an existing release, use --set schema=%s" $name }}
+  {{- fail (printf "schema must be set when the release name contains \"--\". %s" $hint) }}
+{{- else }}
+  {{- $name }}
+{{- end }}
 {{- end }}
 
 {{- define "oncegate.labels" -}}
 {{ include "oncegate.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
+app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
 {{- end }}

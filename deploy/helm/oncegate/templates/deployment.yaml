@@ -1,12 +1,18 @@
+{{- $replicas := include "oncegate.replicas" . -}}
+{{- $tag := include "oncegate.text" .Values.image.tag | default .Chart.AppVersion -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ .Release.Name | quote }}
   labels:
     {{- include "oncegate.labels" . | nindent 4 }}
+  {{- if $replicas }}
+  annotations:
+    oncegate/manages-replicas: "true"
+  {{- end }}
 spec:
-  {{- if not .Values.autoscaling.enabled }}
-  replicas: {{ .Values.replicas }}
+  {{- if $replicas }}
+  replicas: {{ $replicas }}
   {{- end }}
   selector:
     matchLabels:
@@ -21,18 +27,17 @@ spec:
         {{- include "oncegate.labels" . | nindent 8 }}
       annotations:
         # A changed configuration makes new pods, one after the other.
-        checksum/config: {{ .Values.config | sha256sum }}
-        {{- with .Values.podAnnotations }}
+        checksum/config: {{ .Values.config | sha256sum | quote }}
+        {{- with include "oncegate.stringMap" .Values.podAnnotations | fromJson }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       serviceAccountName: {{ .Release.Name | quote }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ include "oncegate.gracePeriod" . }}
       {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
+      imagePullSecrets: {{ include "oncegate.podField" . }}
       {{- end }}
       securityContext:
         runAsNonRoot: true
@@ -43,7 +48,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: oncegate
-          image: {{ printf "%s:%s" .Values.image.repository (include "oncegate.text" (.Values.image.tag | default .Chart.AppVersion)) | quote }}
+          image: {{ printf "%s:%s" (include "oncegate.text" .Values.image.repository) $tag | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve, -c, /etc/oncegate/oncegate.yaml]
           env:
@@ -76,7 +81,7 @@ spec:
             # Clients still come until every node has heard that the pod is leaving.
             preStop:
               sleep:
-                seconds: 5
+                seconds: {{ include "oncegate.preStopSeconds" . }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
@@ -94,16 +99,13 @@ spec:
             - name: scratch
               mountPath: /var/lib/oncegate
       {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
+      nodeSelector: {{ include "oncegate.stringMap" . }}
       {{- end }}
       {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
+      tolerations: {{ include "oncegate.podField" . }}
       {{- end }}
       {{- with .Values.affinity }}
-      affinity:
-        {{- toYaml . | nindent 8 }}
+      affinity: {{ include "oncegate.podField" . }}
       {{- end }}
       volumes:
         - name: config

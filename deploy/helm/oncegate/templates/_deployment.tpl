@@ -1,0 +1,54 @@
+{{- define "oncegate.preStopSeconds" }}5{{ end }}
+
+{{/* Returns server.timeouts.drain in seconds, rounded up. The program's default is 30 seconds. */}}
+{{- define "oncegate.drainSeconds" -}}
+{{- $config := fromYaml .Values.config }}
+{{- $drain := (($config.server).timeouts).drain | default "" | toString }}
+{{- if $config.Error }}
+  {{- /* The program accepts some YAML that Helm cannot parse. */}}
+  {{- $drain = regexReplaceAll `(^|\s)#.*` .Values.config "" | regexFind `\bdrain["']?\s*:\s*[^\s,]+` }}
+{{- end }}
+{{- /* The search also finds the default in ${NAME:-60s}. */}}
+{{- $drain = regexFind `\b[0-9]+(ms|s|m|h|d)\b` $drain | default "30s" }}
+{{- $unit := get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) (regexFind "[a-z]+" $drain) }}
+{{- div (regexFind "[0-9]+" $drain | atoi | mul $unit | add 999) 1000 }}
+{{- end }}
+
+{{/* Returns terminationGracePeriodSeconds, or fails if Kubernetes would kill a pod that is still draining. */}}
+{{- define "oncegate.gracePeriod" -}}
+{{- $required := add (include "oncegate.preStopSeconds" .) (include "oncegate.drainSeconds" .) }}
+{{- $seconds := int64 .Values.terminationGracePeriodSeconds }}
+{{- if le $seconds $required }}
+  {{- $reason := "the preStop delay plus server.timeouts.drain" }}
+  {{- fail (printf "terminationGracePeriodSeconds must be greater than %d (%s)" $required $reason) }}
+{{- end }}
+{{- $seconds }}
+{{- end }}
+
+{{/*
+Returns the Deployment's spec.replicas, or an empty string if the field must be omitted.
+
+An autoscaled Deployment normally omits the field. However, Kubernetes resets the count to 1 when an upgrade removes
+the field, so the chart repeats the live count for as long as Helm manages it. With server-side apply, managedFields
+shows whether Helm does. With client-side apply, an annotation records that the previous manifest had the field.
+*/}}
+{{- define "oncegate.replicas" -}}
+{{- if not .Values.autoscaling.enabled }}
+  {{- int64 .Values.replicas }}
+{{- else }}
+  {{- with lookup "apps/v1" "Deployment" .Release.Namespace .Release.Name }}
+    {{- $managed := dig "metadata" "annotations" "oncegate/manages-replicas" "" . }}
+    {{- range .metadata.managedFields }}
+      {{- if and (eq .operation "Apply") (hasPrefix "helm" .manager) }}
+        {{- $managed = hasKey (dig "fieldsV1" "f:spec" dict .) "f:replicas" }}
+      {{- end }}
+    {{- end }}
+    {{- if not (lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace $.Release.Name) }}
+      {{- /* This upgrade enables autoscaling. An autoscaler ignores a Deployment that has no replicas. */}}
+      {{- .spec.replicas | default $.Values.autoscaling.minReplicas | int64 }}
+    {{- else if $managed }}
+      {{- int64 .spec.replicas }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

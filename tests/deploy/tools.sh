@@ -1,0 +1,38 @@
+# Provides the programs that kubernetes_test.py and workflow_test.py run.
+# Source this file after deploy/debian.sh, with the repository root as the working directory.
+# shellcheck shell=bash
+
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd actionlint)
+deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1)
+
+# Prints the tools that are not on PATH, each after a space.
+missing_deploy_tools() {
+    local tool
+    for tool in "${deploy_tools[@]}"; do
+        command -v "$tool" >/dev/null || printf ' %s' "$tool"
+    done
+}
+
+# Makes the tools available on PATH. If any is missing, installs all of them into build/tools.
+install_deploy_tools() {
+    local root=$PWD/build/tools missing tool
+    missing=$(missing_deploy_tools)
+    if [ -z "$missing" ]; then return 0; fi
+
+    if [ "$(cat "$root/installed" 2>/dev/null)" != "${deploy_tool_packages[*]}" ]; then
+        command -v micromamba >/dev/null || fail "the full test suite needs these programs on PATH:$missing." \
+            "Install them, or install micromamba so that this script can download them from conda-forge."
+        say "Installing ${deploy_tools[*]} into build/tools"
+        rm -rf "${root:?}"/{installed,env,bin}
+        mkdir -p "$root/bin"
+        micromamba create -y -q -p "$root/env" --override-channels -c conda-forge "${deploy_tool_packages[@]}" \
+            </dev/null || fail "micromamba could not install ${deploy_tool_packages[*]}."
+        # env/bin also contains dependencies, which must not take precedence over the system's programs.
+        for tool in "${deploy_tools[@]}"; do
+            [ -x "$root/env/bin/$tool" ] || fail "the conda-forge packages do not contain $tool."
+            ln -s "../env/bin/$tool" "$root/bin/$tool"
+        done
+        echo "${deploy_tool_packages[*]}" >"$root/installed"
+    fi
+    export PATH=$root/bin:$PATH
+}

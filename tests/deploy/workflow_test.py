@@ -1,0 +1,32 @@
+"""Checks the GitHub Actions workflows with actionlint, which must be on PATH (see tools.sh)."""
+
+import glob
+import shutil
+import subprocess
+import unittest
+
+from documents import ROOT, text_of
+
+
+def actionlint(*files, stdin=""):
+    return subprocess.run(["actionlint", *files], input=stdin, cwd=ROOT, text=True, capture_output=True, timeout=120,
+                          check=False)
+
+
+class Workflows(unittest.TestCase):
+    def setUp(self):
+        self.assertTrue(shutil.which("actionlint"), "actionlint is not on PATH. Run tests/run.sh --full.")
+
+    def test_workflows_are_valid(self):
+        workflows = glob.glob(".github/workflows/*.y*ml", root_dir=ROOT)
+        self.assertTrue(workflows)
+        result = actionlint(*workflows)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_an_undefined_variable_is_reported(self):
+        result = actionlint("-", stdin=text_of(".github/workflows/ci.yml").replace("matrix.debian", "matrix.missing"))
+        self.assertIn('"missing" is not defined', result.stdout)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
