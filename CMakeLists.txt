@@ -1,18 +1,28 @@
 cmake_minimum_required(VERSION 3.25)
+
+# CMake's default of -O3 takes longer to compile. The benchmarks are run with -O2.
+set(CMAKE_CXX_FLAGS_RELEASE "-O2 -DNDEBUG" CACHE STRING "Compiler flags for release builds")
+set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, Debug, RelWithDebInfo or None")
 project(oncegate VERSION 0.1.0 LANGUAGES CXX)
 
-option(ONCEGATE_TESTS "Build the test programs" ON)
-option(ONCEGATE_TEST_PARTS "Among them those of single parts, not only what tests the whole program" ON)
+option(CMAKE_UNITY_BUILD "Compile each folder as one translation unit" ON)
+option(ONCEGATE_TESTS "Build the test programs" OFF)
+option(ONCEGATE_JEMALLOC "Link jemalloc if it is installed" ON)
 option(ONCEGATE_FUZZ "Build the fuzz targets instead: needs Clang, see the preset of that name" OFF)
-option(ONCEGATE_WERROR "Treat warnings as errors" ON)
+option(ONCEGATE_WERROR "Treat warnings as errors; on by default if the environment has CI=true" $ENV{CI})
 set(ONCEGATE_SANITIZE "" CACHE STRING "Sanitizers: 'address,undefined' or 'thread'")
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
-find_program(CCACHE ccache)
+# The search runs only once: installing ccache later would change every compile command and force a rebuild.
+if(NOT DEFINED CACHE{CCACHE})
+  find_program(CCACHE ccache)
+endif()
 if(CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   # Precompiled headers need the two sloppiness settings to be cacheable at all.
   set(CMAKE_CXX_COMPILER_LAUNCHER
@@ -23,6 +33,9 @@ find_package(Threads REQUIRED)
 find_package(Boost 1.81 REQUIRED CONFIG COMPONENTS headers url json)
 find_package(OpenSSL 3 REQUIRED)
 find_package(yaml-cpp REQUIRED)
+if(NOT TARGET yaml-cpp::yaml-cpp)  # before yaml-cpp 0.8
+  add_library(yaml-cpp::yaml-cpp ALIAS yaml-cpp)
+endif()
 find_package(spdlog REQUIRED)
 find_package(prometheus-cpp REQUIRED CONFIG)
 find_package(CLI11 REQUIRED)
@@ -30,28 +43,37 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(libpq REQUIRED IMPORTED_TARGET libpq)
 pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
-pkg_check_modules(jemalloc REQUIRED IMPORTED_TARGET jemalloc)
+pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 
 # Every target of the project compiles with these: warnings, sanitizers, and the Boost settings that must agree everywhere.
 add_library(oncegate_options INTERFACE)
 target_compile_options(oncegate_options INTERFACE
-    -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wswitch-enum -Wnon-virtual-dtor -Woverloaded-virtual
+    -Wall -Wextra -Wpedantic -Wconversion -Wswitch-enum -Wnon-virtual-dtor -Woverloaded-virtual
     $<$<BOOL:${ONCEGATE_WERROR}>:-Werror>
     # GCC 12 false positives on Asio's awaitables and on headers inlined at -O2.
     $<$<CXX_COMPILER_ID:GNU>:-Wno-mismatched-new-delete;-Wno-null-dereference;-Wno-maybe-uninitialized>
     # Clang counts the signs of C++ to -Wconversion, GCC does not.
     $<$<CXX_COMPILER_ID:Clang>:-Wno-sign-conversion>
+    # std::stable_sort in libstdc++ 12 calls a function that the same library deprecates.
+    $<$<CXX_COMPILER_ID:Clang>:-Wno-deprecated-declarations>
     # The libraries bring -pthread; a precompiled header must be made with it to be usable beside them.
     -pthread
     # GCC checks a precompiled header against the flags it was made with; ccache needs the preprocessed form.
     $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
+if(CMAKE_UNITY_BUILD)
+  # In a unity build, file-local names are visible in unrelated files, and GCC treats each source file as a header.
+  target_compile_options(oncegate_options INTERFACE $<$<CXX_COMPILER_ID:GNU>:-Wshadow=local;-Wno-subobject-linkage>)
+else()
+  target_compile_options(oncegate_options INTERFACE -Wshadow)
+endif()
 target_compile_definitions(oncegate_options INTERFACE
     BOOST_ASIO_NO_DEPRECATED BOOST_ASIO_SEPARATE_COMPILATION BOOST_ASIO_DISABLE_BOOST_COROUTINE
     # Coroutine frames come from operator new instead of aligned_alloc, which glibc serves far more slowly, and more of
     # them are kept: a request is some twenty frames deep.
     BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN BOOST_ASIO_RECYCLING_ALLOCATOR_CACHE_SIZE=8)
 if(ONCEGATE_SANITIZE)
-  target_compile_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE} -fno-omit-frame-pointer)
+  target_compile_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE}
+      -fno-sanitize-recover=all -fno-omit-frame-pointer)
   target_link_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE})
   # Asio recycles coroutine frames, which hides uses of a dead frame from ASan.
   target_compile_definitions(oncegate_options INTERFACE

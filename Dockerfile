@@ -12,21 +12,23 @@ FROM ${BASE} AS build
 ENV LANG=C.UTF-8 CCACHE_DIR=/ccache CCACHE_BASEDIR=/src CCACHE_NOHASHDIR=1 CCACHE_MAXSIZE=0
 WORKDIR /src
 COPY deploy/debian.sh deploy/debian.sh
-RUN bash -euc 'source deploy/debian.sh; install_missing "${build_packages[@]}" ccache'
+RUN bash -euc 'source deploy/debian.sh; install_build_packages ccache'
 COPY CMakeLists.txt CMakePresets.json ./
 COPY src src
-RUN bash -euc 'source deploy/debian.sh; cmake --preset release -DONCEGATE_TESTS=OFF; \
-               cmake --build build/release --target oncegate -j "$(build_jobs)"; strip build/release/src/oncegate'
+RUN bash -euc 'source deploy/debian.sh; cmake --preset release; \
+               cmake --build build/release --target oncegate -j "$(build_jobs)"; strip build/release/src/oncegate; \
+               runtime_packages build/release/src/oncegate >packages'
 ARG SOURCE_DATE_EPOCH
 RUN touch --date="@$SOURCE_DATE_EPOCH" build/release/src/oncegate
 
 FROM ${BASE}
 ARG SOURCE_DATE_EPOCH
 COPY deploy/debian.sh /tmp/debian.sh
-RUN bash -euc 'source /tmp/debian.sh; install_missing "${run_packages[@]}"; apt-get clean; \
+COPY --from=build /src/packages /tmp/packages
+RUN bash -euc 'source /tmp/debian.sh; install_missing ca-certificates $(cat /tmp/packages); apt-get clean; \
                echo "oncegate:x:10001:10001::/var/lib/oncegate:/usr/sbin/nologin" >>/etc/passwd; echo "oncegate:x:10001:" >>/etc/group; \
                install -d -o 10001 -g 10001 -m 0700 /var/lib/oncegate; \
-               rm -rf /tmp/debian.sh /var/lib/apt/lists/* /var/log/* /var/cache/ldconfig/* /var/cache/debconf/*-old /var/lib/dpkg/*-old; \
+               rm -rf /tmp/debian.sh /tmp/packages /var/lib/apt/lists/* /var/log/* /var/cache/ldconfig/* /var/cache/debconf/*-old /var/lib/dpkg/*-old; \
                find /etc /usr /var -xdev -newermt "@$SOURCE_DATE_EPOCH" ! -path /etc/hosts ! -path /etc/resolv.conf ! -path /etc/hostname \
                    -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +'
 COPY --from=build /src/build/release/src/oncegate /usr/local/bin/oncegate

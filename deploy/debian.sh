@@ -1,30 +1,19 @@
-# Sourced, not run: what Oncegate needs from Debian 12, and how the scripts here and under tests/ install it.
-# The Dockerfile reads the same two lists, so there is one place to change when a dependency comes or goes.
-# shellcheck shell=bash disable=SC2034  # the lists are used by those who source this
-
-build_packages=(
-    build-essential cmake ninja-build pkg-config
-    libboost1.81-dev libboost-url1.81-dev libboost-json1.81-dev
-    libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev
-    libyaml-cpp-dev libspdlog-dev libfmt-dev libcli11-dev
-    prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev
-)
-run_packages=(
-    ca-certificates libboost-json1.81.0 libboost-container1.81.0 libboost-url1.81.0
-    libssl3 libpq5 libsqlite3-0 libre2-9 libjemalloc2 libyaml-cpp0.7 libspdlog1.10 libprometheus-cpp-core1.0
-)
+# Package installation for the scripts in deploy and tests, and for the Dockerfile. Source this file; do not run it.
+# Tested on Debian 12 and 13. Versioned package names are looked up, so other apt-based systems may also work.
+# shellcheck shell=bash
 
 say() { printf '\n\033[1m==> %s\033[0m\n' "$*"; }
 fail() { printf '\nerror: %s\n' "$*" >&2; exit 1; }
 
-# Runs a command with the rights that apt needs.
+# Runs a command as root, with sudo if necessary.
 as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"
     elif command -v sudo >/dev/null; then sudo -- "$@"
-    else fail "this needs root (or sudo) to run: $*"
+    else fail "this command requires root or sudo: $*"
     fi
 }
 
+# Prints the named packages that are not installed, one per line.
 missing_of() {
     local package
     for package in "$@"; do
@@ -32,38 +21,70 @@ missing_of() {
     done
 }
 
-# Installs those of the named packages that are not there; asks nothing, and does nothing when all are.
+# Downloads the package lists, at most once per script.
+update_package_lists() {
+    command -v apt-get >/dev/null ||
+        fail "apt-get was not found. On this system, build the Dockerfile, or build with CMake as README.md describes."
+    if [ -z "${package_lists_updated-}" ]; then as_root apt-get update -q </dev/null; fi
+    package_lists_updated=yes
+}
+
+# Installs the named packages without prompting. Needs neither root nor the network if all of them are installed.
 install_missing() {
-    if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
-        fail "packages are installed with apt, so this needs Debian 12. Elsewhere, build the Dockerfile."
-    fi
     local missing
     mapfile -t missing < <(missing_of "$@")
     if [ ${#missing[@]} -eq 0 ]; then return 0; fi
-    say "Installing ${#missing[@]} Debian packages: ${missing[*]}"
-    # `env` because sudo does not pass the variable on.
-    as_root apt-get update -q </dev/null
+    say "Installing ${#missing[@]} packages: ${missing[*]}"
+    update_package_lists
+    # sudo does not preserve the environment.
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}" </dev/null
 }
 
-# The same for packages that bring a service which is not wanted: policy-rc.d is Debian's way to say so while a package is being installed.
-install_unstarted() {
-    if [ $# -eq 0 ]; then return 0; fi
-    local policy=/usr/sbin/policy-rc.d
-    if [ -e "$policy" ]; then install_missing "$@"; return; fi
-    as_root sh -c "printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy"
-    local installed=0
-    install_missing "$@" || installed=$?
-    as_root rm -f "$policy"
-    return "$installed"
+# Like install_missing, but does not start the packages' services. See invoke-rc.d(8).
+install_unstarted() (
+    policy=/usr/sbin/policy-rc.d
+    if [ -n "$(missing_of "$@")" ] && [ ! -e "$policy" ]; then
+        as_root sh -c "printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy"
+        trap 'as_root rm -f "$policy"' EXIT
+    fi
+    install_missing "$@"
+)
+
+# Reads lines that start with a package name and prints the oldest Boost version that is at least 1.81, if any.
+oldest_supported_boost() {
+    sed -nE 's/^libboost1\.([0-9]+)-dev.*/\1/p' | sort -n | awk '$1 >= 81 && !found++ { print "1." $1 }'
 }
 
-# How many compilers to run: one a core, but not more than memory carries (coroutine files take up to 1.5 GB each).
+# Installs the compiler, the libraries that the build needs, and any packages given as arguments.
+install_build_packages() {
+    local boost
+    # The development packages of different Boost versions conflict, so a suitable installed version is kept.
+    boost=$(dpkg-query --search /usr/include/boost/version.hpp 2>/dev/null | oldest_supported_boost) || true
+    if [ -z "$boost" ]; then
+        update_package_lists
+        boost=$(apt-cache search --names-only '^libboost1' | oldest_supported_boost)
+    fi
+    [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later. Use Debian 12 or later, or build the Dockerfile."
+    install_missing build-essential cmake ninja-build pkgconf libboost{,-url,-json}"$boost"-dev \
+        libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev libyaml-cpp-dev libspdlog-dev libfmt-dev \
+        libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev "$@"
+}
+
+# Prints the packages that contain the shared libraries of the program $1, one per line, such as libpq5:amd64.
+runtime_packages() {
+    local libraries
+    mapfile -t libraries < <(ldd "$1" | awk '$2 == "=>" { print $3 }' | sed 's|^/usr||')
+    # A package lists its library under either /lib or /usr/lib, so one of the two searches fails.
+    { dpkg-query --search "${libraries[@]}" "${libraries[@]/#//usr}" 2>/dev/null || true; } |
+        sed -n 's/^\([^ ]*\): .*/\1/p' | LC_ALL=C sort -u
+}
+
+# Prints the number of parallel compiler jobs: one per core, limited to one per 2 GB of available memory.
 build_jobs() {
     local cores available_kb by_memory
     cores=$(nproc)
     available_kb=$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)
-    by_memory=$((available_kb / 1500000))
+    by_memory=$((available_kb / 2000000))
     if [ "$by_memory" -lt 1 ]; then by_memory=1; fi
     if [ "$by_memory" -lt "$cores" ]; then echo "$by_memory"; else echo "$cores"; fi
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# From a fresh Debian 12 to a running proxy: installs what is missing, builds a release, starts the demo upstream and Oncegate
+# From a fresh Debian 12 or 13 to a running proxy: installs what is missing, builds a release, starts the demo upstream and Oncegate
 # on its embedded store, sends one keyed payment twice and shows both answers. Then runs until Ctrl-C.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -46,7 +46,7 @@ build() {
     # A tree that the tests have configured is used as it is, so that neither invalidates the other.
     if [ ! -f build/release/build.ninja ]; then
         say "Configuring the release build"
-        cmake --preset release -DONCEGATE_TESTS=OFF
+        cmake --preset release
     fi
     say "Building oncegate (the first time takes some minutes)"
     cmake --build build/release --target oncegate -j "$(build_jobs)"
@@ -89,7 +89,7 @@ pay() {
 
 show() { sed -e 's/^/    /' -e 's/^\( *idempotent-replayed:.*\)$/\1     <-- the recorded answer/I' "$1"; echo; }
 
-install_missing curl "${build_packages[@]}"
+install_build_packages curl
 build
 
 upstream=127.0.0.1:$(free_port 9000)

@@ -9,15 +9,13 @@ if [ $# -ne 1 ] || [ ! -x "$1" ]; then
 fi
 program=$1
 
-# Libraries without a file of their own to load.
-header_packages=(libboost1.81-dev libcli11-dev)
+# shellcheck source=deploy/debian.sh
+source "$(dirname "$0")/debian.sh"
 
-# One package a line, with its architecture: libpq5:amd64. The loader says /lib, packages say /lib or /usr/lib: both are one.
+# Prints the packages of the program's shared libraries and header-only libraries.
 packages_of() {
-    local libraries
-    mapfile -t libraries < <(ldd "$program" | awk '$2 == "=>" { print $3 } $1 ~ /^\// { print $1 }' | sed 's|^/usr||')
-    { dpkg-query --search "${libraries[@]}" "${libraries[@]/#//usr}" 2>/dev/null || true; } | cut -d' ' -f1 | sed 's/:$//'
-    dpkg-query --show --showformat '${binary:Package}\n' "${header_packages[@]}"
+    runtime_packages "$program"
+    dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp | sed 's/: .*//'
 }
 
 quoted() {

@@ -22,6 +22,12 @@ function(oncegate_layer name)
   add_library(oncegate_${name} STATIC ${sources})
   target_include_directories(oncegate_${name} PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
   target_link_libraries(oncegate_${name} PUBLIC oncegate_options ${arg_LINK})
+  set_target_properties(oncegate_${name} PROPERTIES UNITY_BUILD_MODE GROUP)
+  foreach(source ${sources})
+    cmake_path(GET source PARENT_PATH folder)
+    cmake_path(GET folder FILENAME group)
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${group})
+  endforeach()
   if(arg_PCH)
     target_precompile_headers(oncegate_${name} REUSE_FROM oncegate_pch)
     target_link_libraries(oncegate_${name} PUBLIC oncegate_boost)
@@ -29,7 +35,7 @@ function(oncegate_layer name)
 endfunction()
 
 oncegate_layer(core LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto PkgConfig::re2)
-oncegate_layer(config LINK oncegate_core yaml-cpp)
+oncegate_layer(config LINK oncegate_core yaml-cpp::yaml-cpp)
 oncegate_layer(async PCH LINK oncegate_core)
 oncegate_layer(store PCH LINK oncegate_async PkgConfig::libpq PkgConfig::sqlite3)
 oncegate_layer(net PCH LINK oncegate_async)
@@ -38,28 +44,27 @@ oncegate_layer(admin PCH LINK oncegate_proxy)
 oncegate_layer(app PCH LINK oncegate_admin CLI11::CLI11)
 target_compile_definitions(oncegate_app PRIVATE ONCEGATE_VERSION="${PROJECT_VERSION}")
 
-# The pure layers have no precompiled header, so that GCC tells of what a file forgot to include. Clang builds for sanitizers and
-# fuzzing alone, where a third of the time would go there.
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+# The chaos tests replace functions of these files with the linker's --wrap option (tests/chaos/faults.cpp), which only
+# affects calls from other translation units.
+file(GLOB sql_sources CONFIGURE_DEPENDS store/postgres/pg_sql*.cpp)
+set_source_files_properties(${sql_sources} PROPERTIES UNITY_GROUP sql)
+set_source_files_properties(proxy/lease_keeper.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+
+# A unity build compiles each of these layers once, so a precompiled header would only add time.
+if(NOT CMAKE_UNITY_BUILD)
   target_precompile_headers(oncegate_core PRIVATE
-      <boost/system/result.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string> <string_view>
-      <variant> <vector>)
+      <boost/system/result.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string>
+      <string_view> <variant> <vector>)
   target_precompile_headers(oncegate_config REUSE_FROM oncegate_core)
 endif()
 
 include(${CMAKE_CURRENT_SOURCE_DIR}/store/schema/embed.cmake OPTIONAL)
 include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
-# std::stable_sort of GCC 12's library uses what the same library calls deprecated. GCC is silent about it.
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  set_source_files_properties(store/postgres/pg_batch_queries.cpp net/resolver.cpp net/upstream_pool.cpp proxy/request_notes.cpp
-      PROPERTIES COMPILE_OPTIONS -Wno-deprecated-declarations)
-endif()
-
 add_executable(oncegate app/main.cpp)
 target_link_libraries(oncegate PRIVATE oncegate_app)
 # A request makes some eighty allocations, many of them coroutine frames too large for glibc's per-thread caches: a tenth of its
 # time (tests/bench/README.md). Sanitizers bring an allocator of their own.
-if(NOT ONCEGATE_SANITIZE)
+if(ONCEGATE_JEMALLOC AND jemalloc_FOUND AND NOT ONCEGATE_SANITIZE)
   target_link_libraries(oncegate PRIVATE PkgConfig::jemalloc)
 endif()

@@ -1,17 +1,39 @@
-# Tests of single parts are C++ (parts.cmake); what drives the built program from outside is Python.
+# Component tests are written in C++ (parts.cmake). Tests of the whole program are written in Python.
+
+# The distribution's interpreter is preferred because the tests import modules that apt installs.
+find_program(Python3_EXECUTABLE python3 HINTS /usr/bin)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-# tests/run.sh runs the tests of two builds under one ctest: names tell them apart.
+# tests/run.sh runs the tests of several builds together, so their names must differ.
 set(build_prefix "")
-if(ONCEGATE_SANITIZE)
-  set(build_prefix "sanitized ")
+if(ONCEGATE_SANITIZE MATCHES "thread")
+  set(build_prefix "tsan ")
+elseif(ONCEGATE_SANITIZE)
+  set(build_prefix "asan ")
 endif()
 
-if(ONCEGATE_TEST_PARTS)
-  include(parts.cmake)
-endif()
+# oncegate_python_test(NAME LABEL SCRIPT [ARGUMENT...] [PROGRAM target] [FULL])
+#
+# Registers a script that tests PROGRAM (default: oncegate). SCRIPT is relative to this folder. A FULL test, and any
+# script in a sanitizer build, runs only under tests/run.sh --full.
+function(oncegate_python_test name labels script)
+  cmake_parse_arguments(arg "FULL" "PROGRAM" "" ${ARGN})
+  if(NOT arg_PROGRAM)
+    set(arg_PROGRAM oncegate)
+  endif()
+  if(arg_FULL OR ONCEGATE_SANITIZE)
+    list(APPEND labels full)
+  endif()
+  add_test(NAME "${build_prefix}${name}"
+      COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${arg_UNPARSED_ARGUMENTS})
+  set_tests_properties("${build_prefix}${name}" PROPERTIES
+      TIMEOUT 600 LABELS "${labels}" ENVIRONMENT "ONCEGATE_BIN=$<TARGET_FILE:${arg_PROGRAM}>")
+endfunction()
 
-include(system/system_tests.cmake OPTIONAL)
-include(chaos/chaos_tests.cmake OPTIONAL)
-include(tidy/tidy_tests.cmake OPTIONAL)
-include(deploy/deploy_tests.cmake OPTIONAL)
+if(NOT ONCEGATE_SANITIZE MATCHES "thread")
+  include(chaos/chaos_tests.cmake)
+  include(system/system_tests.cmake)
+endif()
+include(deploy/deploy_tests.cmake)
+include(tidy/tidy_tests.cmake)
+include(parts.cmake)

@@ -40,8 +40,8 @@ for file in "${chosen[@]}"; do
 done
 mapfile -t sources < <(printf '%s\n' "${sources[@]}" | sort -u | sed '/^$/d')
 
-install_missing "${build_packages[@]}" catch2 clang-tidy-19 cppcheck
-cmake --preset release -DONCEGATE_TESTS=ON -DONCEGATE_TEST_PARTS=ON >/dev/null
+install_build_packages catch2 python3 clang-tidy-19 cppcheck
+cmake --preset debug -B build/analysis -DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON >/dev/null
 failed=()
 
 # Headers that the sources beside them would include behind others, or behind the precompiled header, which hides what they lack.
@@ -59,7 +59,7 @@ cppcheck --quiet --std=c++20 --language=c++ --enable=warning,style,performance,p
 
 say "clang-tidy on ${#sources[@]} files"
 # Its closing line counts what the settings have left out.
-tidy() { clang-tidy-19 -p build/release --quiet "$1" 2> >(grep -v 'warnings\? generated' >&2); }
+tidy() { clang-tidy-19 -p build/analysis --quiet "$1" 2> >(grep -v 'warnings\? generated' >&2); }
 export -f tidy
 if [ ${#sources[@]} -gt 0 ]; then
     printf '%s\n' "${sources[@]}" | xargs -P "$(build_jobs)" -I{} bash -c 'tidy {}' || failed+=(clang-tidy)

@@ -22,7 +22,7 @@ case ${1-} in
     *) usage >&2; exit 1 ;;
 esac
 
-install_missing "${build_packages[@]}" catch2 python3
+install_build_packages catch2 python3
 cmake --preset coverage >/dev/null
 cmake --build build/coverage -j "$(build_jobs)" --target "${targets[@]}" </dev/null
 find build/coverage -name '*.gcda' -delete

@@ -1,72 +1,59 @@
-# Test programs of single parts by what they need: unit_* nothing, store_* a database, net_* and proxy_* loopback sockets.
-find_package(Catch2 2.13 REQUIRED)
+# The C++ test programs. unit_* need no external resources, store_tests needs PostgreSQL, and net_tests and proxy_tests
+# need loopback sockets. Each test file has its own namespace, because a unity build compiles several files together.
+find_package(Catch2 REQUIRED)
 include(Catch)
 
-# What is tested is optimised, the tests themselves are not: nearly all the time that a build takes would go there.
+# Test code is not optimised, because that would multiply the build time. The code under test keeps its own flags.
 add_library(test_options INTERFACE)
 target_compile_options(test_options INTERFACE -O0)
-
-# Catch2's main is compiled once for all programs.
-add_library(catch_main STATIC support/catch_main.cpp)
-target_link_libraries(catch_main PUBLIC Catch2::Catch2 oncegate_options test_options)
-
-# The precompiled header of all tests that use Asio.
-add_library(test_pch STATIC support/pch.cpp)
-target_link_libraries(test_pch PRIVATE oncegate_boost catch_main)
-target_precompile_headers(test_pch PRIVATE
-    <boost/asio/awaitable.hpp> <boost/asio/co_spawn.hpp> <boost/asio/detached.hpp> <boost/asio/io_context.hpp>
-    <boost/asio/ip/tcp.hpp> <boost/asio/steady_timer.hpp> <boost/asio/use_awaitable.hpp> <boost/asio/as_tuple.hpp>
-    <boost/asio/post.hpp> <boost/asio/this_coro.hpp> <boost/system/result.hpp> <catch2/catch.hpp>
-    <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string> <string_view> <unordered_map>
-    <variant> <vector>)
-
-# Where the sources lie is told to those who read them alone: the others compile alike in every checkout, and ccache can share them.
-set_source_files_properties(
-    unit/config/golden_test.cpp unit/config/reference_test.cpp unit/config/shipped_files_test.cpp unit/core/json_number_test.cpp
-    unit/core/structured_field_vectors_test.cpp unit/store/distributed_test.cpp support/store/postgres_store.cpp
-    PROPERTIES COMPILE_DEFINITIONS
-    "ONCEGATE_TEST_DATA=\"${CMAKE_CURRENT_SOURCE_DIR}/data\";ONCEGATE_SOURCE_DIR=\"${PROJECT_SOURCE_DIR}\"")
-
+target_compile_definitions(test_options INTERFACE
+    ONCEGATE_CATCH_VERSION=${Catch2_VERSION_MAJOR}
+    "ONCEGATE_TEST_DATA=\"${CMAKE_CURRENT_SOURCE_DIR}/data\"" "ONCEGATE_SOURCE_DIR=\"${PROJECT_SOURCE_DIR}\"")
+target_include_directories(test_options INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})
+target_link_libraries(test_options INTERFACE Catch2::Catch2 oncegate_boost)
 if(ONCEGATE_SANITIZE MATCHES "thread")
-  set_source_files_properties(support/store/turning_thread.cpp PROPERTIES COMPILE_DEFINITIONS ONCEGATE_TURN_MS=200)
+  target_compile_definitions(test_options INTERFACE ONCEGATE_TURN_MS=200)
 elseif(ONCEGATE_SANITIZE)
-  set_source_files_properties(support/store/turning_thread.cpp PROPERTIES COMPILE_DEFINITIONS ONCEGATE_TURN_MS=20)
+  target_compile_definitions(test_options INTERFACE ONCEGATE_TURN_MS=20)
 endif()
 
-function(oncegate_test name)
-  cmake_parse_arguments(arg "ASIO" "" "SOURCES;LINK;LABELS" ${ARGN})
-  set(found)
-  foreach(pattern ${arg_SOURCES})
-    file(GLOB matched CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
-    list(APPEND found ${matched})
-  endforeach()
-  if(NOT found)
-    return()
-  endif()
-  add_executable(${name} ${found})
-  target_include_directories(${name} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-  target_link_libraries(${name} PRIVATE ${arg_LINK} catch_main)
-  if(arg_ASIO)
-    target_precompile_headers(${name} REUSE_FROM test_pch)
-  endif()
-  # A name that a filter cannot match would pass without running anything: NoTests makes that a failure.
-  catch_discover_tests(${name} TEST_PREFIX "${build_prefix}${name}: " EXTRA_ARGS --warn NoTests
-      PROPERTIES TIMEOUT 300 LABELS "${arg_LABELS}")
+add_library(test_pch STATIC support/pch.cpp)
+target_link_libraries(test_pch PRIVATE test_options)
+get_target_property(shared_headers oncegate_pch PRECOMPILE_HEADERS)
+target_precompile_headers(test_pch PRIVATE ${shared_headers} support/catch.hpp)
+
+# Adds the sources in `folder` to `target` and links it with the remaining arguments.
+function(oncegate_test_sources target folder)
+  file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.cpp)
+  target_sources(${target} PRIVATE ${sources})
+  target_link_libraries(${target} PUBLIC ${ARGN} test_options)
+  target_precompile_headers(${target} REUSE_FROM test_pch)
 endfunction()
 
-oncegate_test(unit_core SOURCES unit/core/*.cpp LINK oncegate_core LABELS unit)
-oncegate_test(unit_config SOURCES unit/config/*.cpp LINK oncegate_config LABELS unit)
-# The tests of the pure layers name what they use, and a GCC build (tests/run.sh --quick) tells when they forget to; Clang builds would
-# spend half their time there.
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND TARGET unit_core AND TARGET unit_config)
-  target_precompile_headers(unit_core PRIVATE
-      <catch2/catch.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string> <string_view> <variant> <vector>)
-  target_precompile_headers(unit_config REUSE_FROM unit_core)
+foreach(layer net store proxy)
+  add_library(${layer}_support STATIC)
+  oncegate_test_sources(${layer}_support support/${layer} oncegate_${layer})
+endforeach()
+target_link_libraries(proxy_support PUBLIC net_support store_support)
+
+function(oncegate_test name folder label)
+  add_executable(${name})
+  oncegate_test_sources(${name} ${folder} ${ARGN} Catch2::Catch2WithMain)
+  # Catch2 2 reports success if a test name matches nothing. Catch2 3 reports a failure.
+  if(Catch2_VERSION_MAJOR EQUAL 2)
+    set(arguments EXTRA_ARGS --warn NoTests)
+  endif()
+  catch_discover_tests(${name} TEST_PREFIX "${build_prefix}${name}: " ${arguments}
+      PROPERTIES TIMEOUT 300 LABELS ${label})
+endfunction()
+
+if(NOT ONCEGATE_SANITIZE MATCHES "thread")
+  oncegate_test(unit_core unit/core unit oncegate_core)
+  oncegate_test(unit_config unit/config unit oncegate_config)
+  oncegate_test(unit_store unit/store unit store_support)
+  oncegate_test(unit_async unit/async unit oncegate_async)
+  oncegate_test(unit_admin unit/admin unit oncegate_admin store_support)
 endif()
-oncegate_test(unit_store ASIO SOURCES unit/store/*.cpp support/store/pg_*.cpp LINK oncegate_store LABELS unit)
-oncegate_test(unit_async ASIO SOURCES unit/async/*.cpp LINK oncegate_async LABELS unit)
-oncegate_test(unit_admin ASIO SOURCES unit/admin/*.cpp support/store/memory_*.cpp LINK oncegate_admin LABELS unit)
-oncegate_test(store_tests ASIO SOURCES store/*.cpp support/store/*.cpp LINK oncegate_store LABELS store)
-oncegate_test(net_tests ASIO SOURCES net/*.cpp support/net/*.cpp LINK oncegate_net LABELS net)
-oncegate_test(proxy_tests ASIO SOURCES proxy/*.cpp support/net/*.cpp support/proxy/*.cpp support/store/memory_*.cpp
-    LINK oncegate_proxy LABELS proxy)
+oncegate_test(store_tests store store store_support)
+oncegate_test(net_tests net net net_support)
+oncegate_test(proxy_tests proxy proxy proxy_support)

@@ -1,99 +1,146 @@
 #!/usr/bin/env bash
-# Everything the project can prove, from a clean checkout: installs what the tests need, builds with optimisation, with sanitizers
-# and for fuzzing, and runs every test of these builds through one ctest, whose summary closes the output.
+# Installs the test dependencies, builds Oncegate and runs the tests. See tests/README.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
+# shellcheck source=tests/deploy/tools.sh
+source tests/deploy/tools.sh
 
 usage() {
     cat <<'TEXT'
-usage: tests/run.sh [--quick] [-R REGEX] [-L LABEL] [-E REGEX]
+usage: tests/run.sh [--sanitize | --full] [-R REGEX] [-E REGEX] [-L LABEL]
 
-  --quick     the release build only, without the sanitizer build and fuzzing
-  -R REGEX    only tests whose name matches        (these three are ctest's own)
-  -E REGEX    no tests whose name matches
-  -L LABEL    only tests of that label: unit, store, net, proxy, system, deploy, tidy, fuzz
+Without options, the script tests every feature on the release build.
+
+  --sanitize  Also run the C++ tests under ASan and UBSan. CI uses this option.
+  --full      Also run the C++ and system tests under sanitizers, the fuzzers, the Debian package and
+              Kubernetes tests, and long chaos runs.
+  -R REGEX    Run only the tests whose names match.
+  -E REGEX    Skip the tests whose names match.
+  -L LABEL    Run only the tests with this label: unit, store, net, proxy, system, deploy, tidy or fuzz.
 TEXT
 }
 
-presets=(release asan fuzz)
+tier=default
 selection=()
 while [ $# -gt 0 ]; do
     case $1 in
-        --quick) presets=(release) ;;
+        --sanitize | --full) tier=${1#--} ;;
         -R | -E | -L)
-            [ $# -ge 2 ] || { usage >&2; exit 1; }
+            [ $# -ge 2 ] || fail "$1 requires a value; see tests/run.sh --help"
             selection+=("$1" "$2")
             shift
             ;;
         -h | --help) usage; exit 0 ;;
-        *) usage >&2; exit 1 ;;
+        *) fail "unknown option $1; see tests/run.sh --help" ;;
     esac
     shift
 done
 
-# The tests start PostgreSQL servers of their own in temporary directories; Debian's default cluster is neither wanted nor started.
+# The tests start their own servers in temporary directories, so Debian's default cluster is not created.
 install_postgresql() {
-    [ -n "$(missing_of postgresql-15)" ] || return 0
-    local settings=/etc/postgresql-common/createcluster.conf
+    if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
     if [ -n "$(missing_of postgresql-common)" ]; then
-        install_missing postgresql-common
-        as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' "$settings"
+        install_unstarted postgresql-common
+        as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' \
+            /etc/postgresql-common/createcluster.conf
     fi
-    install_missing postgresql-15
+    install_unstarted postgresql
 }
 
-# Peers and yardsticks of the tests, which start them themselves.
-install_peers() {
-    local wanted=() package
-    for package in nginx-light:nginx pgbouncer:pgbouncer prometheus:prometheus; do
-        [ -x "/usr/sbin/${package#*:}" ] || command -v "${package#*:}" >/dev/null || wanted+=("${package%:*}")
+# Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program from another source is kept,
+# because its package can conflict with the distribution's.
+install_programs() {
+    local wanted=() pair
+    for pair in "$@"; do
+        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || wanted+=("${pair#*:}")
     done
     install_unstarted "${wanted[@]}"
 }
 
-# Other packagers' node brings npm along and conflicts with Debian's package, so the command decides, not the package.
-install_node() {
-    if ! command -v node >/dev/null || ! command -v npm >/dev/null; then install_missing nodejs npm; fi
+# Prints the first of the named packages that apt can install, or nothing.
+first_available() {
+    local package
+    for package in "$@"; do
+        if [ -n "$(apt-cache search --names-only "^$package\$")" ]; then echo "$package"; return; fi
+    done
 }
 
-# The npm packages of a folder of tests. Skipped when the installed tree is that of the lock file.
+# Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
-    local folder=$1
-    local lock=$folder/package-lock.json tree=$folder/node_modules
-    if [ -f "$tree/.from-lock" ] && cmp -s "$tree/.from-lock" "$lock"; then return 0; fi
-    say "Installing the npm packages of $folder"
-    npm ci --prefix "$folder" --ignore-scripts --no-audit --no-fund </dev/null
-    cp "$lock" "$tree/.from-lock"
+    local lock folder
+    for lock in tests/*/node/package-lock.json; do
+        folder=$(dirname "$lock")
+        if cmp -s "$folder/node_modules/.from-lock" "$lock"; then continue; fi
+        say "Installing the npm packages of $folder"
+        npm ci --prefix "$folder" --ignore-scripts --no-audit --no-fund </dev/null
+        cp "$lock" "$folder/node_modules/.from-lock"
+    done
 }
 
-# The parts are tested with sanitizers, the program as it is deployed as a whole; a quick run has one build for both.
+install_dependencies() {
+    local formatter
+    if [ "$tier" = full ]; then
+        install_deploy_tools
+        install_missing systemd man-db adduser file
+    fi
+    install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 shellcheck \
+        python3 python3-psycopg python3-yaml
+    if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
+    install_postgresql
+    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm
+    install_programs promtool:promtool  # a separate package since Debian 13
+    install_programs chromium:"$(first_available chromium chromium-browser)"
+    # Other versions format differently, so the format test is skipped where version 14 is unavailable.
+    formatter=$(first_available clang-format-14)
+    if [ -n "$formatter" ]; then install_missing "$formatter"; fi
+    install_node_modules
+}
+
+# Builds the preset $1. The remaining arguments are the targets.
 build() {
-    local preset=$1 parts=ON
-    if [ "$preset" = release ] && [ ${#presets[@]} -gt 1 ]; then parts=OFF; fi
+    local preset=$1
+    shift
     say "Building $preset"
-    cmake --preset "$preset" -DONCEGATE_TESTS=ON -DONCEGATE_TEST_PARTS="$parts" -DONCEGATE_WERROR=ON
-    cmake --build "build/$preset" -j "$(build_jobs)" </dev/null
+    cmake --preset "$preset" -DONCEGATE_TESTS=ON
+    cmake --build "build/$preset" -j "$(build_jobs)" --target "$@" </dev/null
 }
 
-install_missing "${build_packages[@]}" catch2 ccache curl ca-certificates python3 clang-format openssl wrk nghttp2-client chromium \
-    python3-psycopg python3-yaml sqlite3 systemd man-db adduser iproute2
-if [[ " ${presets[*]} " == *" fuzz "* ]]; then install_missing clang-19 libclang-rt-19-dev; fi
-install_postgresql
-install_peers
-install_node
-install_node_modules tests/system/node
-install_node_modules tests/deploy/node
-for preset in "${presets[@]}"; do build "$preset"; done
+# Runs initdb once. Each test server starts from a copy of the result, which is several times faster.
+create_template_cluster() {
+    local initdb as_owner=()
+    initdb=$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | sort -V | tail -n 1)
+    export ONCEGATE_EMPTY_CLUSTER=$TMPDIR/template-cluster
+    if [ "$(id -u)" = 0 ]; then as_owner=(setpriv --reuid=postgres --regid=postgres --clear-groups); fi
+    env -C "$TMPDIR" "${as_owner[@]}" "$initdb" -D "$ONCEGATE_EMPTY_CLUSTER" -U postgres -A trust -E UTF8 --locale=C \
+        --no-sync >/dev/null
+}
 
-# One ctest over the chosen builds, so that one summary tells about all of them.
-printf 'subdirs(%s)\n' "${presets[*]}" >build/CTestTestfile.cmake
-# Making a PostgreSQL cluster takes longer than most tests that want one: the first is kept, and the others are copies of it.
-clusters=$(mktemp -d)
-trap 'rm -rf "$clusters"' EXIT
-if [ "$(id -u)" = 0 ]; then chown postgres "$clusters"; fi
-export ONCEGATE_EMPTY_CLUSTER=$clusters/empty
+case $tier in
+    default) presets=(release) ;;
+    sanitize) presets=(release asan) ;;
+    full) presets=(release asan tsan fuzz) ;;
+esac
+install_dependencies
+for preset in "${presets[@]}"; do build "$preset" all; done
+if [ "$tier" = full ]; then
+    build debug oncegate headers_alone  # a unity build does not detect missing includes
+else
+    selection+=(-LE full)
+fi
+
+TMPDIR=$(mktemp -d)
+export TMPDIR
+trap 'rm -rf "$TMPDIR"' EXIT
+chmod 1777 "$TMPDIR"  # under root, the servers run as other users
+create_template_cluster
+
+# A single ctest run covers all builds, so the output ends with one summary.
+mkdir -p build/suite
+printf 'subdirs(../%s)\n' "${presets[@]}" >build/suite/CTestTestfile.cmake
+export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
 say "Testing ${presets[*]}"
-# One more than there are cores: many tests wait for a lease to pass, or for a server.
-ctest --test-dir build --output-on-failure --no-tests=error -j "$(($(nproc) + 1))" "${selection[@]}" </dev/null
+# Most tests spend their time waiting for a timeout or a server, so several run per core.
+ctest --test-dir build/suite --output-on-failure --no-tests=error -j "${CTEST_PARALLEL_LEVEL:-$((2 * $(nproc) + 1))}" \
+    "${selection[@]}" </dev/null

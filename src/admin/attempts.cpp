@@ -56,11 +56,11 @@ Answer unavailable() {
     return answer;
 }
 
-using Found = store::Outcome<std::optional<Record>>;
+using AttemptLookup = store::Outcome<std::optional<Record>>;
 
 /// The record that the token's attempt still has, in flight, unknown or settled by it. Malformed tokens are looked for
 /// as well.
-asio::awaitable<Found> find(const Call& call) {
+asio::awaitable<AttemptLookup> find_attempt(const Call& call) {
     const auto named = core::read_attempt_token(call.place);
     const auto attempt = named.value_or(core::NamedAttempt());
     const store::Lookup lookup{attempt.id};
@@ -139,7 +139,7 @@ asio::awaitable<Answer> show_attempt(const Call& call) {
             co_return problem(400, "The only parameter is derive=NAME, of up to 255 bytes, and up to 100 times.");
         names.push_back(std::move(value));
     }
-    const auto found = co_await find(call);
+    const auto found = co_await find_attempt(call);
     if (found.has_error()) co_return unavailable();
     if (!*found) co_return co_await refuse(began);
     const Record& record = **found;
@@ -156,7 +156,7 @@ asio::awaitable<Answer> put_response(const Call& call) {
     auto& store = call.services.store;
     // Twice: the same request may be under way on another connection, and come first.
     for (int looks = 0; looks < 2; ++looks) {
-        const auto found = co_await find(call);
+        const auto found = co_await find_attempt(call);
         if (found.has_error()) co_return unavailable();
         if (!*found) break;
         const Record& record = **found;
@@ -182,7 +182,7 @@ asio::awaitable<Answer> put_checkpoint(const Call& call) {
                           "Send {\"name\": ..., \"state\": ...}, 64 KiB at most: the name has 1 to 255 visible ASCII "
                           "characters, the state is any JSON value.");
     }
-    const auto found = co_await find(call);
+    const auto found = co_await find_attempt(call);
     if (found.has_error()) co_return unavailable();
     if (!*found) co_return co_await refuse(began);
     const Record& record = **found;

@@ -2,12 +2,12 @@
 // Everything that the admin listener offers, as one table: a further endpoint is a row and a function.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <string_view>
 
 #include "admin/answer.hpp"
 #include "admin/call.hpp"
 #include "admin/entrance.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::admin {
 

@@ -2,11 +2,11 @@
 // The record that a path names: by its id, or by the name that logs have for it.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 
 #include "admin/answer.hpp"
 #include "admin/call.hpp"
 #include "core/record.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::admin {
 

@@ -44,7 +44,7 @@ std::string known_value(const config::Route& route, const ScopePart& part) {
     return one_method ? route.enforced_methods.front() : std::string();
 }
 
-const json::key_value_pair* find(const json::object& given, std::string_view name) {
+const json::key_value_pair* find_member(const json::object& given, std::string_view name) {
     const auto* const found = std::find_if(given.begin(), given.end(), [&](const auto& member) {
         return core::iequals({member.key().data(), member.key().size()}, name);
     });
@@ -100,7 +100,7 @@ Scope read_scope(const config::Route& route, const json::value* given, Unsaid un
     for (const auto& part : route.policy->scope) {
         const auto name = core::name_of(part);
         auto value = known_value(route, part);
-        const auto* const member = find(values, name);
+        const auto* const member = find_member(values, name);
         if (member != nullptr) {
             ++used;
             const auto& said = member->value();

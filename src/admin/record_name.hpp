@@ -2,7 +2,6 @@
 // How people name records: by their id, or by route, scope and key as the client sent them.
 
 #include <boost/json/value.hpp>
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -11,6 +10,7 @@
 
 #include "config/config.hpp"
 #include "core/record.hpp"
+#include "core/result.hpp"
 #include "core/scope.hpp"
 
 namespace oncegate::admin {

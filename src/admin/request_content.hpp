@@ -3,12 +3,12 @@
 // are being answered.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <cstddef>
 #include <string>
 
 #include "admin/answer.hpp"
 #include "core/framing.hpp"
+#include "core/result.hpp"
 #include "net/connection.hpp"
 
 namespace oncegate::admin {

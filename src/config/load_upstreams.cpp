@@ -11,7 +11,7 @@ namespace {
 
 using std::chrono::hours;
 
-constexpr Duration any_timeout{milliseconds(1), hours(24)};
+constexpr Duration upstream_timeout_range{milliseconds(1), hours(24)};
 constexpr Duration any_pause{milliseconds(10), hours(24)};
 
 void load_server_url(const Node& node, Upstream& upstream, Problems& problems) {
@@ -83,9 +83,9 @@ void load_upstream(const Node& node, Upstream& upstream, Problems& problems) {
     section.read("balance", upstream.balance, balances);
     if (const Node* timeouts = section.take("timeouts")) {
         Section inner(*timeouts, problems);
-        inner.read("connect", upstream.timeouts.connect, any_timeout);
-        inner.read("response", upstream.timeouts.response, any_timeout);
-        inner.read("idle", upstream.timeouts.idle, any_timeout);
+        inner.read("connect", upstream.timeouts.connect, upstream_timeout_range);
+        inner.read("response", upstream.timeouts.response, upstream_timeout_range);
+        inner.read("idle", upstream.timeouts.idle, upstream_timeout_range);
         inner.finish();
     }
     if (const Node* pool = section.take("pool")) {

@@ -63,7 +63,7 @@ std::string show_waiters(const Policy& policy) {
 }
 
 /// A status, a class or a range, or a list of them.
-std::optional<core::StatusSet> statuses(const Node& node, Problems& problems) {
+std::optional<core::StatusSet> one_or_more_statuses(const Node& node, Problems& problems) {
     const auto before = problems.count();
     core::StatusSet set;
     const auto add = [&](const Node& one) {
@@ -93,8 +93,8 @@ void read_ask(const Node& node, Problems& problems, Policy& policy) {
             problems.add(*get, "must be a path that holds {key}, such as /payments/by-key/{key}");
         }
     }
-    section.read("done", rule.done, statuses);
-    section.read("not_done", rule.not_done, statuses);
+    section.read("done", rule.done, one_or_more_statuses);
+    section.read("not_done", rule.not_done, one_or_more_statuses);
     section.read("not_done_after", rule.not_done_after, Duration{none, hours(24)});
     section.finish();
     if (problems.count() == before && rule.done.overlaps(rule.not_done)) {

@@ -21,7 +21,7 @@ bool is_plain(std::string_view text) {
     });
 }
 
-std::string compound(const std::vector<core::KeyLocation>& parts) {
+std::string format_compound_key(const std::vector<core::KeyLocation>& parts) {
     if (parts.size() == 1) return yaml_text(parts.front());
     std::vector<std::string> texts;
     for (const auto& part : parts) texts.push_back(yaml_text(part));
@@ -69,9 +69,9 @@ std::string yaml_text(const core::KeyLocation& location) {
 }
 
 std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from) {
-    if (from.size() == 1) return compound(from.front());
+    if (from.size() == 1) return format_compound_key(from.front());
     std::vector<std::string> texts;
-    for (const auto& alternative : from) texts.push_back(compound(alternative));
+    for (const auto& alternative : from) texts.push_back(format_compound_key(alternative));
     return "{any: " + yaml_list(texts) + "}";
 }
 

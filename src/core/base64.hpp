@@ -1,9 +1,10 @@
 #pragma once
 // Base64 with the standard alphabet (RFC 4648 §4), as Byte Sequences carry it.
 
-#include <boost/system/result.hpp>
 #include <string>
 #include <string_view>
+
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -13,7 +13,7 @@ constexpr milliseconds longest_look{60'000};
 
 constexpr std::string_view perhaps_executed = "perhaps executed: ";
 
-constexpr std::string_view no_route = "no route '";
+constexpr std::string_view no_route_prefix = "no route '";
 constexpr std::string_view looked_for = "' keeps requests any more; times looked: ";
 
 /// Twice as long each time, or what the upstream asks for, up to the longest.
@@ -74,13 +74,13 @@ std::string reason_to_give_up(Verdict verdict, std::string_view reason) {
 bool is_perhaps_executed(std::string_view reason_to_give_up) { return reason_to_give_up.starts_with(perhaps_executed); }
 
 std::string reason_without_route(std::string_view route, std::uint32_t looks) {
-    std::string text(no_route);
+    std::string text(no_route_prefix);
     return text.append(route).append(looked_for).append(std::to_string(looks));
 }
 
 std::uint32_t looks_without_route(std::string_view reason) {
     const auto at = reason.rfind(looked_for);
-    if (!reason.starts_with(no_route) || at == std::string_view::npos) return 0;
+    if (!reason.starts_with(no_route_prefix) || at == std::string_view::npos) return 0;
     const auto count = reason.substr(at + looked_for.size());
     std::uint32_t looks = 0;
     std::from_chars(count.data(), count.data() + count.size(), looks);

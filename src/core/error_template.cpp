@@ -25,27 +25,27 @@ Form form_of(std::string_view content_type) {
 }
 
 /// As the inside of a JSON string.
-std::string in_json(std::string_view text) {
+std::string json_escape(std::string_view text) {
     const auto quoted = boost::json::serialize(boost::json::string(text));
     return quoted.substr(1, quoted.size() - 2);
 }
 
 std::string escaped(Form form, std::string_view text) {
     switch (form) {
-        case Form::json: return in_json(text);
+        case Form::json: return json_escape(text);
         case Form::markup: return in_markup(text);
         case Form::plain: break;
     }
     return std::string(text);
 }
 
-bool is_name_char(char c) { return is_alpha(c) || is_digit(c) || c == '_'; }
+bool is_placeholder_char(char c) { return is_alpha(c) || is_digit(c) || c == '_'; }
 
 /// The name of the placeholder that begins at `at`; nothing when a brace there is just a brace.
 std::optional<std::string_view> placeholder_at(std::string_view body, std::size_t at) {
     if (body[at] != '{') return std::nullopt;
     auto end = at + 1;
-    while (end < body.size() && is_name_char(body[end])) ++end;
+    while (end < body.size() && is_placeholder_char(body[end])) ++end;
     if (end == at + 1 || end == body.size() || body[end] != '}' || is_digit(body[at + 1])) return std::nullopt;
     return body.substr(at + 1, end - at - 1);
 }
@@ -56,7 +56,7 @@ struct Values {
     int status = 0;
 };
 
-std::optional<std::string> value_of(std::string_view name, const Values& values, Form form) {
+std::optional<std::string> placeholder_value(std::string_view name, const Values& values, Form form) {
     if (name == "code") return escaped(form, values.code);
     if (name == "detail") return escaped(form, values.detail);
     if (name == "status") return std::to_string(values.status);
@@ -69,7 +69,7 @@ std::string filled(const ErrorTemplate& written, const Values& values) {
     std::string out;
     for (std::size_t at = 0; at < body.size();) {
         const auto name = placeholder_at(body, at);
-        const auto value = name ? value_of(*name, values, form) : std::nullopt;
+        const auto value = name ? placeholder_value(*name, values, form) : std::nullopt;
         if (value) {
             out.append(*value);
             at += name->size() + 2;
@@ -89,7 +89,7 @@ std::string template_fault(const ErrorTemplate& written) {
     if (written.body.empty()) return "must not be empty: clients take an error without a body for something else";
     for (std::size_t at = 0; at < written.body.size(); ++at) {
         const auto name = placeholder_at(written.body, at);
-        if (name && !value_of(*name, sample, Form::plain)) {
+        if (name && !placeholder_value(*name, sample, Form::plain)) {
             return std::string("{").append(*name).append("} stands for nothing; there are {code}, {detail}, {status}");
         }
     }

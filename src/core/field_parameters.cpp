@@ -8,9 +8,9 @@ namespace oncegate::core {
 
 namespace {
 
-class Reader {
+class ParameterReader {
  public:
-    Reader(std::string_view text, std::size_t start) : text_(text), at_(start) {}
+    ParameterReader(std::string_view text, std::size_t start) : text_(text), at_(start) {}
 
     std::size_t position() const { return at_; }
     bool at_end() const { return at_ == text_.size(); }
@@ -58,7 +58,7 @@ class Reader {
 };
 
 /// False when what follows is malformed.
-bool take_parameter(Reader& reader, ParameterizedValue& result) {
+bool take_parameter(ParameterReader& reader, ParameterizedValue& result) {
     FieldParameter parameter;
     parameter.begin = reader.position();
     if (!reader.take(';')) return false;
@@ -88,7 +88,7 @@ std::optional<ParameterizedValue> parse_parameters(std::string_view field_value)
     const auto head = field_value.substr(0, field_value.find(';'));
     result.value = to_lower(trim_ows(head));
     if (result.value.empty()) return std::nullopt;
-    Reader reader(field_value, head.size());
+    ParameterReader reader(field_value, head.size());
     while (!reader.at_end()) {
         const bool too_many = result.parameters.size() == parameters_max;
         if (too_many || !take_parameter(reader, result)) return std::nullopt;

@@ -39,16 +39,16 @@ bool reads_json(const FingerprintRule& rule) {
 }
 
 /// The parts of one request, hashed by a rule. However many of them are JSON, the content is read once.
-class Parts {
+class PartHasher {
  public:
-    Parts(const FingerprintRule& rule, const RequestHead& head, const Content& content)
+    PartHasher(const FingerprintRule& rule, const RequestHead& head, const Content& content)
         : rule_(rule), head_(head), content_(content), target_(split_target(head.target)) {
         if (!reads_json(rule)) return;
         document_ = JsonDocument::read(content.bytes);
         if (document_) values_.emplace(*document_, rule.ignore);
     }
-    Parts(const Parts&) = delete;
-    Parts& operator=(const Parts&) = delete;
+    PartHasher(const PartHasher&) = delete;
+    PartHasher& operator=(const PartHasher&) = delete;
 
     Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
@@ -117,7 +117,7 @@ Fingerprint fingerprint(const FingerprintRule& rule, const RequestHead& head, co
     Fingerprint made;
     made.recipe = recipe_of(rule);
     if (rule.off) return made;
-    const Parts parts(rule, head, content);
+    const PartHasher parts(rule, head, content);
     Sha256 whole;
     whole.update_prefixed(made.recipe);
     made.parts.reserve(rule.include.size());

@@ -30,7 +30,7 @@ void append_word(std::string& out, std::string_view prefix, std::string_view nam
     }
 }
 
-std::optional<unsigned> hex_value(std::string_view digit) {
+std::optional<unsigned> parse_hex_digit(std::string_view digit) {
     if (digit.empty()) return std::nullopt;
     if (is_digit(digit[0])) return static_cast<unsigned>(digit[0] - '0');
     if (digit[0] >= 'A' && digit[0] <= 'F') return static_cast<unsigned>(digit[0] - 'A') + 10;
@@ -40,8 +40,8 @@ std::optional<unsigned> hex_value(std::string_view digit) {
 std::string unescape(std::string_view word) {
     std::string out;
     for (std::size_t i = 0; i < word.size(); ++i) {
-        const auto high = word[i] == '%' ? hex_value(word.substr(i + 1, 1)) : std::nullopt;
-        const auto low = high ? hex_value(word.substr(i + 2, 1)) : std::nullopt;
+        const auto high = word[i] == '%' ? parse_hex_digit(word.substr(i + 1, 1)) : std::nullopt;
+        const auto low = high ? parse_hex_digit(word.substr(i + 2, 1)) : std::nullopt;
         out.push_back(low ? static_cast<char>(*high << 4 | *low) : word[i]);
         if (low) i += 2;
     }

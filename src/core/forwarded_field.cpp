@@ -9,9 +9,9 @@ namespace oncegate::core {
 namespace {
 
 /// A cursor over one line; every take_* moves it on.
-class Reader {
+class ForwardedReader {
  public:
-    explicit Reader(std::string_view text) : rest_(text) {}
+    explicit ForwardedReader(std::string_view text) : rest_(text) {}
 
     bool at_end() {
         skip_space();
@@ -77,7 +77,7 @@ bool keep(std::string& place, std::string value) {
 }
 
 /// [ forwarded-pair ] *( ";" [ forwarded-pair ] )
-bool take_element(Reader& reader, ForwardedElement& element) {
+bool take_element(ForwardedReader& reader, ForwardedElement& element) {
     do {
         reader.skip_space();
         const auto name = reader.take_token();
@@ -117,7 +117,7 @@ std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& field
     std::vector<ForwardedElement> elements;
     for (const auto field : fields) {
         if (!iequals(field.name, "Forwarded")) continue;
-        Reader reader(field.value);
+        ForwardedReader reader(field.value);
         while (!reader.at_end()) {
             if (reader.take(',')) continue;  // an empty element of the list (RFC 9110 §5.6.1)
             ForwardedElement element;

@@ -2,12 +2,13 @@
 // Where a message ends (RFC 9112 §6.3). Decided from the head alone, strictly: two readings of one message are a
 // request-smuggling hole, so what is ambiguous is a fault and never guessed (R114-R118).
 
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <string>
 #include <string_view>
 
+#include "core/ascii.hpp"
 #include "core/http_message.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 
@@ -44,5 +45,10 @@ HeadResult<Framing> response_framing(std::string_view method, const ResponseHead
 
 /// Whether the connection may carry another message after this one (RFC 9112 §9.3), judged by version and Connection.
 bool keeps_alive(HttpVersion version, const Fields& fields);
+
+/// Returns true for the fields that determine the body length (RFC 9112, section 6).
+inline bool is_framing_field(std::string_view name) {
+    return iequals(name, "Content-Length") || iequals(name, "Transfer-Encoding");
+}
 
 }  // namespace oncegate::core

@@ -12,13 +12,13 @@
 namespace oncegate::core {
 namespace {
 
-using Parts = std::vector<KeyLocation>;
+using KeyParts = std::vector<KeyLocation>;
 using KeyResult = boost::system::result<std::string, KeyFault>;
 
 /// A control character opens each part, so that a compound key can never equal a plain one.
 constexpr char part_mark = '\x1F';
 
-void append_part(std::string& compound, std::string_view part) {
+void append_key_part(std::string& compound, std::string_view part) {
     compound.append(1, part_mark).append(std::to_string(part.size())).append(":").append(part);
 }
 
@@ -26,12 +26,12 @@ bool lies_in_content(const KeyLocation& location) {
     return location.kind == KeyLocation::Kind::json || location.kind == KeyLocation::Kind::form;
 }
 
-bool lies_in_content(const Parts& parts) {
+bool lies_in_content(const KeyParts& parts) {
     return std::any_of(parts.begin(), parts.end(), [](const KeyLocation& part) { return lies_in_content(part); });
 }
 
 /// "ce-source with ce-id".
-std::string describe_all(const Parts& parts) {
+std::string describe_all(const KeyParts& parts) {
     std::string text;
     for (const auto& part : parts) text.append(text.empty() ? "" : " with ").append(describe(part));
     return text;
@@ -39,13 +39,13 @@ std::string describe_all(const Parts& parts) {
 
 /// Why an alternative gives no key.
 struct Incomplete {
-    const Parts* parts;
+    const KeyParts* parts;
     std::vector<KeyReading> readings;
 };
 
 using Alternative = std::variant<std::string, KeyFault, Incomplete>;
 
-Alternative read_alternative(const KeyRule& rule, const Parts& parts, const RequestHead& head,
+Alternative read_alternative(const KeyRule& rule, const KeyParts& parts, const RequestHead& head,
                              std::string_view content) {
     std::vector<KeyReading> readings;
     readings.reserve(parts.size());
@@ -60,7 +60,7 @@ Alternative read_alternative(const KeyRule& rule, const Parts& parts, const Requ
         auto key = parse_key_text(rule, parts[i], readings[i].text);
         if (!key) return key.error();
         if (parts.size() == 1) return std::move(*key);
-        append_part(compound, *key);
+        append_key_part(compound, *key);
     }
     return compound;
 }
@@ -101,7 +101,7 @@ KeyFault missing(const KeyRule& rule, const std::vector<Incomplete>& incompletes
 /// An event in binary mode: what lies in its content is data, and may well have an `id` of its own.
 bool heads_say_it_all(const KeyRule& rule, const RequestHead& head) {
     if (!content_is_event_data(head)) return false;
-    return std::any_of(rule.from.begin(), rule.from.end(), [&](const Parts& parts) {
+    return std::any_of(rule.from.begin(), rule.from.end(), [&](const KeyParts& parts) {
         return !parts.empty() && std::all_of(parts.begin(), parts.end(), [&](const KeyLocation& part) {
             return is_event_attribute(part) && head.fields.contains(part.name);
         });
@@ -111,7 +111,8 @@ bool heads_say_it_all(const KeyRule& rule, const RequestHead& head) {
 }  // namespace
 
 bool reads_content(const KeyRule& rule) {
-    return std::any_of(rule.from.begin(), rule.from.end(), [](const Parts& parts) { return lies_in_content(parts); });
+    return std::any_of(rule.from.begin(), rule.from.end(),
+                       [](const KeyParts& parts) { return lies_in_content(parts); });
 }
 
 Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now) {
@@ -145,7 +146,7 @@ KeyResult parse_key(const KeyRule& rule, std::string_view field_value) {
 std::string join_key(const std::vector<std::string>& parts) {
     if (parts.size() == 1) return parts.front();
     std::string compound;
-    for (const auto& part : parts) append_part(compound, part);
+    for (const auto& part : parts) append_key_part(compound, part);
     return compound;
 }
 

@@ -2,7 +2,6 @@
 // The key of a request: found in the places that the policy names (R7-R9) and read by its syntax (R11-R33, R141, R142).
 // Checked before any store or upstream work.
 
-#include <boost/system/result.hpp>
 #include <chrono>
 #include <memory>
 #include <optional>
@@ -12,6 +11,7 @@
 
 #include "core/http_message.hpp"
 #include "core/policy.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -36,7 +36,7 @@ void append_utf8(std::string& out, std::uint32_t point) {
 }
 
 /// Whether none of eight bytes is a quotation mark, a backslash or a control character.
-bool is_plain(std::uint64_t bytes) {
+bool is_plain_word(std::uint64_t bytes) {
     constexpr std::uint64_t each = 0x0101'0101'0101'0101;
     const auto below = [](std::uint64_t word, std::uint64_t limit) {
         return ((word - each * limit) & ~word & (each * 0x80)) != 0;
@@ -195,7 +195,7 @@ class JsonDocument::Reader {
         std::uint64_t word = 0;
         for (; text_.size() - at_ >= sizeof word; at_ += sizeof word) {
             std::memcpy(&word, text_.data() + at_, sizeof word);
-            if (!is_plain(word)) break;
+            if (!is_plain_word(word)) break;
         }
         while (at_ < text_.size() && text_[at_] != '"' && text_[at_] != '\\') {
             if (static_cast<unsigned char>(text_[at_]) < 0x20) return false;

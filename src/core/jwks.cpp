@@ -29,14 +29,14 @@ struct Curve {
 constexpr std::array<Curve, 3> curves{Curve{"P-256", "prime256v1", 32}, Curve{"P-384", "secp384r1", 48},
                                       Curve{"P-521", "secp521r1", 66}};
 
-struct Free {
+struct KeyDeleter {
     void operator()(OSSL_PARAM_BLD* builder) const { OSSL_PARAM_BLD_free(builder); }
     void operator()(OSSL_PARAM* parameters) const { OSSL_PARAM_free(parameters); }
     void operator()(EVP_PKEY_CTX* context) const { EVP_PKEY_CTX_free(context); }
     void operator()(BIGNUM* number) const { BN_free(number); }
 };
 template <class T>
-using Owned = std::unique_ptr<T, Free>;
+using Owned = std::unique_ptr<T, KeyDeleter>;
 
 /// Nothing when the member is absent or not base64url.
 std::optional<std::string> bytes_of(const json::object& jwk, std::string_view name) {
@@ -44,10 +44,12 @@ std::optional<std::string> bytes_of(const json::object& jwk, std::string_view na
     return text ? decode_base64url(*text) : std::nullopt;
 }
 
-const unsigned char* data_of(const std::string& bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
+const unsigned char* key_bytes(const std::string& bytes) {
+    return reinterpret_cast<const unsigned char*>(bytes.data());
+}
 
 Owned<BIGNUM> number_of(const std::string& bytes) {
-    return Owned<BIGNUM>(BN_bin2bn(data_of(bytes), static_cast<int>(bytes.size()), nullptr));
+    return Owned<BIGNUM>(BN_bin2bn(key_bytes(bytes), static_cast<int>(bytes.size()), nullptr));
 }
 
 /// Null when the parts make no key of that kind.
@@ -90,7 +92,7 @@ PublicKey ec_key(const json::object& jwk, const Curve& curve) {
 PublicKey ed25519_key(const json::object& jwk) {
     const auto x = bytes_of(jwk, "x");
     if (!x) return nullptr;
-    return PublicKey(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, data_of(*x), x->size()));
+    return PublicKey(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key_bytes(*x), x->size()));
 }
 
 /// Whether a key of this kind could verify here at all; others are no fault of the set (RFC 7517 §5).

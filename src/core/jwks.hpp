@@ -5,12 +5,13 @@
 #include <openssl/evp.h>
 
 #include <boost/json/object.hpp>
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -18,23 +18,23 @@ namespace json = boost::json;
 /// Why a token is refused; empty: it is not.
 using Reason = std::string;
 
-constexpr std::string_view malformed = "The token is malformed";
+constexpr std::string_view malformed_token = "The token is malformed";
 constexpr std::string_view not_accepted = "The signature algorithm of the token is not accepted here";
 constexpr std::string_view not_verified = "The signature of the token could not be verified";
 
-struct Parts {
+struct TokenParts {
     std::string_view header;
     std::string_view payload;
     std::string_view signature;
     std::string_view signed_text;  ///< header and payload with the dot between them
 };
 
-std::optional<Parts> split(std::string_view token) {
+std::optional<TokenParts> split(std::string_view token) {
     const auto first = token.find('.');
     const auto second = first == std::string_view::npos ? first : token.find('.', first + 1);
     if (second == std::string_view::npos || token.find('.', second + 1) != std::string_view::npos) return std::nullopt;
-    return Parts{token.substr(0, first), token.substr(first + 1, second - first - 1), token.substr(second + 1),
-                 token.substr(0, second)};
+    return TokenParts{token.substr(0, first), token.substr(first + 1, second - first - 1), token.substr(second + 1),
+                      token.substr(0, second)};
 }
 
 std::optional<JwtObject> decoded_object(std::string_view part) {
@@ -51,16 +51,16 @@ bool may_be_meant(const TokenKey& key, const std::optional<std::string_view>& ki
     return !kid || key.kid.empty() || key.kid == *kid;
 }
 
-Reason check_signature(const json::object& header, const Parts& parts, const TokenRules& rules) {
+Reason check_signature(const json::object& header, const TokenParts& parts, const TokenRules& rules) {
     const auto alg = string_member(header, "alg");
     const auto kid = string_member(header, "kid");
-    if (!alg || (header.contains("kid") && !kid)) return Reason(malformed);
+    if (!alg || (header.contains("kid") && !kid)) return Reason(malformed_token);
     // Extensions that must be understood, and none is (RFC 7515 §4.1.11).
     if (header.contains("crit")) return Reason("The token asks for an extension that is not known here");
     const auto* algorithm = find_jwt_algorithm(*alg);
     if (algorithm == nullptr || !accepts(rules.algorithms, *alg)) return Reason(not_accepted);
     const auto signature = decode_base64url(parts.signature);
-    if (!signature) return Reason(malformed);
+    if (!signature) return Reason(malformed_token);
     bool any = false;
     for (const auto& key : rules.keys) {
         if (!fits(key, *algorithm)) continue;
@@ -83,12 +83,12 @@ Reason check_times(const json::object& claims, std::int64_t now) {
     const auto leeway = static_cast<double>(token_leeway_seconds);
     if (const auto* exp = claims.if_contains("exp")) {
         const auto end = date_of(*exp);
-        if (!end) return Reason(malformed);
+        if (!end) return Reason(malformed_token);
         if (time >= *end + leeway) return "The token has expired";
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
         const auto start = date_of(*nbf);
-        if (!start) return Reason(malformed);
+        if (!start) return Reason(malformed_token);
         if (time < *start - leeway) return "The token is not valid yet";
     }
     return {};
@@ -139,13 +139,13 @@ boost::system::result<json::object, std::string> verify_token(std::string_view t
                                                               std::int64_t now) {
     if (token.size() > token_bytes_max) return Reason("The token is too long");
     const auto parts = split(token);
-    if (!parts) return Reason(malformed);
+    if (!parts) return Reason(malformed_token);
     const auto header = decoded_object(parts->header);
-    if (!header) return Reason(malformed);
+    if (!header) return Reason(malformed_token);
     auto reason = check_signature(header->members, *parts, rules);
     if (!reason.empty()) return reason;
     auto claims = decoded_object(parts->payload);
-    if (!claims) return Reason(malformed);
+    if (!claims) return Reason(malformed_token);
     reason = check_claims(claims->members, rules, now);
     if (!reason.empty()) return reason;
     for (const auto& [name, text] : claims->inexact) claims->members[name] = text;

@@ -3,13 +3,13 @@
 // decides which algorithms may be meant, never the token. The caller brings the clock.
 
 #include <boost/json/object.hpp>
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "core/jwks.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -30,7 +30,7 @@ constexpr std::array<JwtAlgorithm, 13> table{
     JwtAlgorithm{"EdDSA", Type::ed25519, nullptr, 0},
 };
 
-struct Free {
+struct SignatureDeleter {
     void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
     void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
     void operator()(BIGNUM* number) const { BN_free(number); }
@@ -55,9 +55,9 @@ std::string der_signature(const JwtAlgorithm& algorithm, std::string_view raw) {
     const auto number = [&](std::size_t at) {
         return BN_bin2bn(data_of(raw.substr(at)), static_cast<int>(algorithm.number_bytes), nullptr);
     };
-    const std::unique_ptr<ECDSA_SIG, Free> signature(ECDSA_SIG_new());
-    std::unique_ptr<BIGNUM, Free> r(number(0));
-    std::unique_ptr<BIGNUM, Free> s(number(algorithm.number_bytes));
+    const std::unique_ptr<ECDSA_SIG, SignatureDeleter> signature(ECDSA_SIG_new());
+    std::unique_ptr<BIGNUM, SignatureDeleter> r(number(0));
+    std::unique_ptr<BIGNUM, SignatureDeleter> s(number(algorithm.number_bytes));
     if (!signature || !r || !s || ECDSA_SIG_set0(signature.get(), r.get(), s.get()) != 1) return {};
     static_cast<void>(r.release());  // the signature owns both now
     static_cast<void>(s.release());
@@ -75,7 +75,7 @@ bool use_pss(EVP_PKEY_CTX* context) {
 
 bool verify_public(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                    std::string_view signature) {
-    const std::unique_ptr<EVP_MD_CTX, Free> context(EVP_MD_CTX_new());
+    const std::unique_ptr<EVP_MD_CTX, SignatureDeleter> context(EVP_MD_CTX_new());
     EVP_PKEY_CTX* parameters = nullptr;  // owned by the context
     if (!context || EVP_DigestVerifyInit_ex(context.get(), &parameters, algorithm.digest, nullptr, nullptr,
                                             key.key.get(), nullptr) != 1)

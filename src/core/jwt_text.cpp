@@ -14,7 +14,7 @@ namespace {
 namespace json = boost::json;
 
 /// The six-bit value of a character, or -1 (RFC 4648 §5).
-constexpr int sextet(char c) {
+constexpr int base64url_sextet(char c) {
     if (c >= 'A' && c <= 'Z') return c - 'A';
     if (c >= 'a' && c <= 'z') return c - 'a' + 26;
     if (is_digit(c)) return c - '0' + 52;
@@ -106,7 +106,7 @@ std::optional<std::string> decode_base64url(std::string_view text) {
     std::uint32_t bits = 0;
     unsigned held = 0;
     for (const char c : text) {
-        const int value = sextet(c);
+        const int value = base64url_sextet(c);
         if (value < 0) return std::nullopt;
         bits = (bits << 6U | static_cast<std::uint32_t>(value)) & 0xFFFFU;
         held += 6;

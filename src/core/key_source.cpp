@@ -11,27 +11,25 @@ namespace oncegate::core {
 
 namespace {
 
-using Kind = KeyReading::Kind;
-
 KeyReading of_field(const Fields& fields, std::string_view name) {
     const auto lines = fields.count(name);
-    if (lines != 1) return {lines == 0 ? Kind::absent : Kind::repeated, {}};
-    return {Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
+    if (lines != 1) return {lines == 0 ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
+    return {KeyReading::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
 }
 
 KeyReading of_parameter(std::vector<std::string> values) {
-    if (values.size() != 1) return {values.empty() ? Kind::absent : Kind::repeated, {}};
-    return {Kind::found, std::move(values.front())};
+    if (values.size() != 1) return {values.empty() ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
+    return {KeyReading::Kind::found, std::move(values.front())};
 }
 
 KeyReading of_json(std::string_view content, std::string_view pointer) {
-    if (content.empty()) return {Kind::absent, {}};
+    if (content.empty()) return {KeyReading::Kind::absent, {}};
     auto found = json_text_at(content, pointer);
     switch (found.kind) {
-        case JsonText::Kind::not_json: return {Kind::not_json, {}};
-        case JsonText::Kind::absent: return {Kind::absent, {}};
-        case JsonText::Kind::other: return {Kind::not_string, {}};
-        case JsonText::Kind::string: return {Kind::found, std::move(found.value)};
+        case JsonText::Kind::not_json: return {KeyReading::Kind::not_json, {}};
+        case JsonText::Kind::absent: return {KeyReading::Kind::absent, {}};
+        case JsonText::Kind::other: return {KeyReading::Kind::not_string, {}};
+        case JsonText::Kind::string: return {KeyReading::Kind::found, std::move(found.value)};
     }
     std::abort();
 }

@@ -14,14 +14,13 @@
 namespace oncegate::core {
 namespace {
 
-using Kind = KeyLocation::Kind;
 using KeyResult = boost::system::result<std::string, KeyFault>;
 
 constexpr std::string_view example_key = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 
 KeyFault invalid(const KeyLocation& location, std::string_view what) {
     auto detail = describe(location);
-    if (location.kind != Kind::header) detail.front() = 'T';
+    if (location.kind != KeyLocation::Kind::header) detail.front() = 'T';
     return {KeyFault::Kind::invalid, detail.append(" ").append(what)};
 }
 
@@ -144,7 +143,7 @@ KeyResult parse_event_attribute(const KeyRule& rule, const KeyLocation& location
 }
 
 KeyResult parse_by_place(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
-    if (location.kind != Kind::header) return check_text(rule, location, std::string(text));
+    if (location.kind != KeyLocation::Kind::header) return check_text(rule, location, std::string(text));
     if (trim_ows(text).empty()) return malformed(rule, location, "is empty.");
     const bool event = is_event_attribute(location) && rule.syntax != KeySyntax::string;
     return event ? parse_event_attribute(rule, location, text) : parse_field(rule, location, text);
@@ -194,32 +193,34 @@ bool is_uuid(std::string_view text) {
 
 std::string describe(const KeyLocation& location) {
     switch (location.kind) {
-        case Kind::header: return location.name;
-        case Kind::query: return std::string("the query parameter ").append(location.name);
-        case Kind::json: return std::string("the JSON member ").append(location.name);
-        case Kind::form: return std::string("the form field ").append(location.name);
+        case KeyLocation::Kind::header: return location.name;
+        case KeyLocation::Kind::query: return std::string("the query parameter ").append(location.name);
+        case KeyLocation::Kind::json: return std::string("the JSON member ").append(location.name);
+        case KeyLocation::Kind::form: return std::string("the form field ").append(location.name);
     }
     return location.name;
 }
 
 std::string advice(const KeyRule& rule, const KeyLocation& location) {
-    if (location.kind == Kind::header && is_event_attribute(location) && rule.syntax != KeySyntax::string) {
+    if (location.kind == KeyLocation::Kind::header && is_event_attribute(location) &&
+        rule.syntax != KeySyntax::string) {
         return std::string("Send ").append(location.name).append(" as the HTTP binding of CloudEvents writes it.");
     }
-    if (location.kind == Kind::header) return field_advice(rule.syntax, location.name);
-    if (location.kind == Kind::json) {
+    if (location.kind == KeyLocation::Kind::header) return field_advice(rule.syntax, location.name);
+    if (location.kind == KeyLocation::Kind::json) {
         return std::string("Send the key as a string at ").append(location.name).append(" of a JSON body.");
     }
     return std::string("Send ")
         .append(location.name)
         .append("=")
         .append(example_key)
-        .append(location.kind == Kind::query ? " in the query." : " in the form.");
+        .append(location.kind == KeyLocation::Kind::query ? " in the query." : " in the form.");
 }
 
 bool is_event_attribute(const KeyLocation& location) {
     constexpr std::string_view prefix = "ce-";
-    return location.kind == Kind::header && iequals(std::string_view(location.name).substr(0, prefix.size()), prefix);
+    return location.kind == KeyLocation::Kind::header &&
+           iequals(std::string_view(location.name).substr(0, prefix.size()), prefix);
 }
 
 KeyFault malformed(const KeyRule& rule, const KeyLocation& location, std::string_view what) {

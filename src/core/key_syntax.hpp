@@ -2,11 +2,11 @@
 // What the text of a key may look like (R11-R33, R141, R142): key.syntax, lengths, pattern, personal data. Where it was
 // found is core/key_source's business.
 
-#include <boost/system/result.hpp>
 #include <string>
 #include <string_view>
 
 #include "core/idempotency_key.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -45,7 +45,7 @@ std::string decode_name(std::string_view text) {
     return decoded;
 }
 
-bool holds_control(std::string_view text) {
+bool has_invalid_field_byte(std::string_view text) {
     return std::any_of(text.begin(), text.end(), [](char c) {
         const auto byte = static_cast<unsigned char>(c);
         return (byte < 0x20 && c != '\t') || byte == 0x7F;
@@ -125,7 +125,8 @@ bool MultipartReader::take_headers(MultipartPart& part) {
 
 bool MultipartReader::take_header(std::string_view line, MultipartPart& part) const {
     const auto colon = line.find(':');
-    if (colon == std::string_view::npos || !is_token(line.substr(0, colon)) || holds_control(line)) return false;
+    if (colon == std::string_view::npos || !is_token(line.substr(0, colon)) || has_invalid_field_byte(line))
+        return false;
     const auto value = trim_ows(line.substr(colon + 1));
     auto name = to_lower(line.substr(0, colon));
     if (name != "content-disposition") {

@@ -2,13 +2,13 @@
 // The place of a message among those about the same thing (policy key `order`), read from its content. Places compare
 // byte by byte as the values that they stand for do.
 
-#include <boost/system/result.hpp>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "core/policy.hpp"
 #include "core/record.hpp"
+#include "core/result.hpp"
 #include "core/scope.hpp"
 
 namespace oncegate::core {

@@ -32,9 +32,9 @@ void append_integer(std::string& out, std::string_view digits) {
 }
 
 /// Reads fields of fixed width and the marks between them.
-class Reader {
+class TimestampReader {
  public:
-    explicit Reader(std::string_view text) : rest_(text) {}
+    explicit TimestampReader(std::string_view text) : rest_(text) {}
 
     int number(std::size_t digits, int most) {
         int value = 0;
@@ -73,7 +73,7 @@ class Reader {
 };
 
 /// Minutes east of Greenwich, at the end of the text.
-std::chrono::minutes read_offset(Reader& reader) {
+std::chrono::minutes read_offset(TimestampReader& reader) {
     if (reader.next_is('Z') || reader.next_is('z')) {
         reader.mark("Zz");
         return std::chrono::minutes(0);
@@ -102,7 +102,7 @@ std::string ordered_number(std::string_view number) {
 }
 
 std::optional<std::string> ordered_time(std::string_view text) {
-    Reader reader(text);
+    TimestampReader reader(text);
     const std::chrono::year year(reader.number(4, 9999));
     reader.mark("-");
     const std::chrono::month month(static_cast<unsigned>(reader.number(2, 12)));

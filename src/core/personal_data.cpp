@@ -22,7 +22,7 @@ int number(std::string_view digits) {
 
 // An e-mail address is something, an at sign, and a host name whose last label is letters.
 
-bool is_local(char c) {
+bool is_local_part_char(char c) {
     return is_word(c) || std::string_view("!#$%&'*+/=?^_`{|}~.-\"").find(c) != std::string_view::npos;
 }
 
@@ -51,7 +51,7 @@ bool begins_with_host(std::string_view text) {
 
 bool holds_email(std::string_view text) {
     for (auto at = text.find('@'); at != std::string_view::npos; at = text.find('@', at + 1)) {
-        if (at == 0 || !is_local(text[at - 1])) continue;
+        if (at == 0 || !is_local_part_char(text[at - 1])) continue;
         const auto next = std::min(text.find('@', at + 1), text.size());
         if (begins_with_host(text.substr(at + 1, next - at - 1))) return true;
     }

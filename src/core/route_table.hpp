@@ -3,7 +3,6 @@
 // path; the target itself is forwarded as it came (R126). A target that would select another route when an encoded
 // separator is read as a separator is refused instead of guessed.
 
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -11,6 +10,7 @@
 #include <vector>
 
 #include "core/http_message.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -3,7 +3,6 @@
 
 #include <array>
 #include <boost/json/object.hpp>
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -13,6 +12,7 @@
 #include "core/http_message.hpp"
 #include "core/policy.hpp"
 #include "core/record.hpp"
+#include "core/result.hpp"
 
 namespace oncegate::core {
 

@@ -2,13 +2,14 @@
 // RFC 9651 Items: the parser of §4.2 for one bare item with its parameters. Strict: any deviation is a failure with its
 // position.
 
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <variant>
 #include <vector>
+
+#include "core/result.hpp"
 
 namespace oncegate::core::sf {
 

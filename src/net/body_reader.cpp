@@ -14,7 +14,7 @@ constexpr std::size_t piece_limit = 64U << 10;
 using Kind = core::Framing::Kind;
 using Piece = BodyReader::Piece;
 
-BodyFault fault_of(const error_code& error) {
+BodyFault to_body_error(const error_code& error) {
     BodyFault fault;
     fault.kind = error == asio::error::timed_out ? BodyFault::Kind::timed_out : BodyFault::Kind::cut_off;
     return fault;
@@ -84,7 +84,7 @@ void BodyReader::note(const IoResult& read) {
     if (kind_ == Kind::until_close && read.error == asio::error::eof) {
         finished_ = true;
     } else {
-        broken_ = fault_of(read.error);
+        broken_ = to_body_error(read.error);
     }
 }
 

@@ -1,11 +1,11 @@
 #pragma once
 // A message body in pieces, transfer coding removed, trailers set apart (R9, R78). Strict chunked parsing (R117).
 
-#include <boost/system/result.hpp>
 #include <optional>
 #include <string_view>
 
 #include "core/framing.hpp"
+#include "core/result.hpp"
 #include "net/chunked_decoder.hpp"
 #include "net/connection.hpp"
 

@@ -3,12 +3,12 @@
 // after a crash).
 
 #include <boost/system/error_code.hpp>
-#include <boost/system/result.hpp>
 #include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
 
+#include "core/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {

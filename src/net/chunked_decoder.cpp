@@ -7,6 +7,7 @@
 #include <limits>
 
 #include "core/ascii.hpp"
+#include "core/framing.hpp"
 
 namespace oncegate::net {
 
@@ -119,11 +120,6 @@ Found chunk_size(Cursor& cursor, std::uint64_t& size) {
     return Found::unknown;
 }
 
-/// Framing fields in a trailer section are an attempt to be read in two ways.
-bool is_framing(std::string_view name) {
-    return core::iequals(name, "Content-Length") || core::iequals(name, "Transfer-Encoding");
-}
-
 }  // namespace
 
 ChunkedDecoder::Result ChunkedDecoder::next(std::string_view input) {
@@ -200,7 +196,7 @@ ChunkedDecoder::Parsed ChunkedDecoder::take_trailer_line(std::string_view input,
         return Parsed::whole;
     }
     const auto name = input.substr(0, name_bytes);
-    if (is_framing(name) || !within_overhead(bytes)) return Parsed::wrong;
+    if (core::is_framing_field(name) || !within_overhead(bytes)) return Parsed::wrong;
     trailers_.add(name, core::trim_ows(input.substr(value_at, value_bytes)));
     return Parsed::whole;
 }

@@ -23,7 +23,7 @@ using std::chrono::duration_cast;
 constexpr milliseconds least_share{250};
 constexpr milliseconds between_tries_of_a_full_queue{5};
 
-ConnectFault fault_of(const error_code& error) {
+ConnectFault to_connect_error(const error_code& error) {
     return {error == asio::error::timed_out ? ConnectFault::Kind::timed_out : ConnectFault::Kind::refused, error};
 }
 
@@ -136,9 +136,9 @@ asio::awaitable<Connector::Connected> Connector::open_tcp(const UpstreamServer& 
         const auto& address = (*addresses)[at];
         error = co_await socket.connect(tcp::endpoint(address, server.port), std::min(until, now + share));
         if (!error) co_return make_plain_stream(socket.release());
-        if (!fault_of(error).is_local()) resolver_.set_aside(server.host, address);
+        if (!to_connect_error(error).is_local()) resolver_.set_aside(server.host, address);
     }
-    co_return fault_of(error);
+    co_return to_connect_error(error);
 }
 
 /// A full queue of a unix socket refuses at once (EAGAIN) where TCP's would let the client wait: the waiting is done
@@ -153,7 +153,7 @@ asio::awaitable<Connector::Connected> Connector::open_unix(const std::string& pa
     asio::steady_timer pause(executor_);
     for (;;) {
         const error_code error = co_await socket.connect(peer, until);
-        if (error) co_return fault_of(error);
+        if (error) co_return to_connect_error(error);
         if (socket.has_peer()) co_return make_plain_stream(socket.release());
         if (clock::now() + between_tries_of_a_full_queue >= until) {
             co_return ConnectFault{ConnectFault::Kind::timed_out, asio::error::timed_out};

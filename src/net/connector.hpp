@@ -2,10 +2,10 @@
 // One connection to one server of an upstream within a limit: name to addresses, each address in turn until one
 // answers, and for https the TLS handshake. Unix sockets likewise. Nothing of a request is sent here.
 
-#include <boost/system/result.hpp>
 #include <memory>
 #include <string>
 
+#include "core/result.hpp"
 #include "net/resolver.hpp"
 #include "net/stream.hpp"
 #include "net/tls_client.hpp"

@@ -1,11 +1,11 @@
 #pragma once
 // Reads one message head from a connection: bytes up to the empty line, then core's rules on the raw head.
 
-#include <boost/system/result.hpp>
 #include <string_view>
 #include <variant>
 
 #include "core/head_rules.hpp"
+#include "core/result.hpp"
 #include "net/connection.hpp"
 
 namespace oncegate::net {

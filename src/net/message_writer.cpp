@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "core/ascii.hpp"
+#include "core/framing.hpp"
 
 namespace oncegate::net {
 
@@ -14,10 +15,6 @@ using Kind = core::Framing::Kind;
 
 constexpr std::string_view crlf = "\r\n";
 constexpr std::string_view last_chunk = "0\r\n";
-
-bool is_framing(std::string_view name) {
-    return core::iequals(name, "Content-Length") || core::iequals(name, "Transfer-Encoding");
-}
 
 std::size_t bytes_of(const core::Fields& fields) {
     std::size_t bytes = 0;
@@ -39,7 +36,7 @@ void append_number(std::string& out, std::uint64_t number) {
 /// smuggling hole.
 void append_fields(std::string& out, const core::Fields& fields, const core::Framing& framing) {
     for (const auto field : fields) {
-        if (!is_framing(field.name)) append_line(out, field.name, field.value);
+        if (!core::is_framing_field(field.name)) append_line(out, field.name, field.value);
     }
     if (framing.kind == Kind::length) {
         out.append("Content-Length: ");

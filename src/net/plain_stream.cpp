@@ -28,13 +28,9 @@ using Socket = asio::generic::stream_protocol::socket;
 constexpr auto as_result = asio::as_tuple(asio::use_awaitable);
 
 /// Reads in a row that may be answered without giving other coroutines a turn.
-constexpr int turns_in_a_row = 16;
+constexpr int socket_operations_per_yield = 16;
 
-error_code last_error() { return {errno, asio::error::get_system_category()}; }
-
-bool would_block(const error_code& error) {
-    return error == asio::error::would_block || error == asio::error::try_again;
-}
+error_code last_socket_error() { return {errno, asio::error::get_system_category()}; }
 
 /// The peer, when it is one with an IP address.
 std::optional<asio::ip::address> address_of_peer(const Socket& socket) {
@@ -102,7 +98,7 @@ class PlainStream final : public Stream {
             result.error = asio::error::timed_out;
             co_return result;
         }
-        if (more_expected_ && turns_ < turns_in_a_row) {
+        if (more_expected_ && turns_ < socket_operations_per_yield) {
             ++turns_;
             result = receive(into);
             if (!would_block(result.error)) co_return result;
@@ -180,7 +176,8 @@ class PlainStream final : public Stream {
 
     bool is_quiet() override {
         char byte = 0;
-        return ::recv(socket_.native_handle(), &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && would_block(last_error());
+        return ::recv(socket_.native_handle(), &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 &&
+               would_block(last_socket_error());
     }
 
     std::uint64_t bytes_written() const override { return written_; }
@@ -226,7 +223,7 @@ class PlainStream final : public Stream {
             got = ::recv(socket_.native_handle(), into.data(), into.size(), MSG_DONTWAIT);
         } while (got < 0 && errno == EINTR);
         if (got < 0) {
-            result.error = last_error();
+            result.error = last_socket_error();
         } else if (got == 0) {
             result.error = asio::error::eof;
         } else {
@@ -246,7 +243,7 @@ class PlainStream final : public Stream {
             taken = ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         } while (taken < 0 && errno == EINTR);
         if (taken < 0) {
-            result.error = last_error();
+            result.error = last_socket_error();
         } else {
             result.bytes = static_cast<std::size_t>(taken);
             written_ += result.bytes;

@@ -4,7 +4,6 @@
 // Made for the names of a configuration: what was asked once is remembered for as long as the resolver lives.
 
 #include <boost/asio/ip/address.hpp>
-#include <boost/system/result.hpp>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -12,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "core/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {

@@ -5,6 +5,7 @@
 #include <boost/asio/any_io_executor.hpp>
 #include <boost/asio/awaitable.hpp>
 #include <boost/asio/buffer.hpp>
+#include <boost/asio/error.hpp>
 #include <boost/asio/generic/stream_protocol.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/system/error_code.hpp>
@@ -98,5 +99,10 @@ class Stream {
 
 /// A connected TCP or unix socket.
 std::unique_ptr<Stream> make_plain_stream(asio::generic::stream_protocol::socket socket);
+
+/// Returns true if a non-blocking operation failed only because the socket was not ready.
+inline bool would_block(const error_code& error) {
+    return error == asio::error::would_block || error == asio::error::try_again;
+}
 
 }  // namespace oncegate::net

@@ -3,10 +3,10 @@
 // (R132), ALPN `http/1.1`.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <memory>
 #include <string>
 
+#include "core/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {

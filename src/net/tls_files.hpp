@@ -1,10 +1,10 @@
 #pragma once
 // Reads certificates and keys from PEM files. Errors are words that name the file and never its content.
 
-#include <boost/system/result.hpp>
 #include <string>
 #include <vector>
 
+#include "core/result.hpp"
 #include "net/tls_handles.hpp"
 
 namespace oncegate::net {

@@ -4,11 +4,11 @@
 // `http/1.0` for those who offer no more.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "core/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {

@@ -17,7 +17,7 @@ namespace oncegate::net {
 namespace {
 
 /// Reads in a row that may be answered without giving other coroutines a turn.
-constexpr int turns_in_a_row = 16;
+constexpr int tls_operations_per_yield = 16;
 
 }  // namespace
 
@@ -119,7 +119,7 @@ asio::awaitable<IoResult> TlsStream::read_some(asio::mutable_buffer into) {
     if (!more_expected_) {
         turns_ = 0;
         result.error = co_await wait(Need::readable);
-    } else if (++turns_ > turns_in_a_row) {
+    } else if (++turns_ > tls_operations_per_yield) {
         co_await give_a_turn();
     }
     while (!result.error) {

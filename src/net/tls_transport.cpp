@@ -6,10 +6,6 @@ namespace oncegate::net {
 
 namespace {
 
-bool would_block(const error_code& error) {
-    return error == asio::error::would_block || error == asio::error::try_again;
-}
-
 TlsTransport& transport_of(BIO* bio) { return *static_cast<TlsTransport*>(BIO_get_data(bio)); }
 
 int read_bio(BIO* bio, char* into, int room) {

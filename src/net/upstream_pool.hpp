@@ -3,7 +3,6 @@
 // A failed connect may try the next server (nothing was sent); a started request never moves.
 
 #include <atomic>
-#include <boost/system/result.hpp>
 #include <chrono>
 #include <cstddef>
 #include <memory>
@@ -11,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "core/result.hpp"
 #include "net/connection.hpp"
 #include "net/resolver.hpp"
 #include "net/tls_client.hpp"

@@ -14,7 +14,7 @@ namespace {
 constexpr std::chrono::milliseconds answer_after_broken_write{1'000};
 
 /// Up to here a body fits into what the system buffers, and is sent in one go.
-constexpr std::uint64_t sent_at_once_max = 64U << 10;
+constexpr std::uint64_t inline_body_limit = 64U << 10;
 
 }  // namespace
 
@@ -39,7 +39,7 @@ asio::awaitable<net::error_code> Attempt::send(const core::RequestHead& head, co
     const SendLimits limits{request_.server().timeouts.write_idle, request_.upstream().timeouts.response,
                             answer_after_broken_write};
     auto head_bytes = net::request_head_bytes(head, framing);
-    if (!body.in_memory() || body.size() > sent_at_once_max || !trailers.empty()) {
+    if (!body.in_memory() || body.size() > inline_body_limit || !trailers.empty()) {
         sender_.emplace(stream, body, std::move(trailers), limits);
         sender_->start(std::move(head_bytes), framing);
         co_return net::error_code();

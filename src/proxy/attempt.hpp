@@ -3,10 +3,10 @@
 // It never sends twice (R60). What the outcome means for the record is core/classify's to say.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <optional>
 
 #include "core/classify.hpp"
+#include "core/result.hpp"
 #include "net/body_reader.hpp"
 #include "net/body_spill.hpp"
 #include "net/head_reader.hpp"

@@ -35,7 +35,7 @@ core::Peer peer_of(net::Stream& stream, const std::vector<core::Network>& truste
     return peer;
 }
 
-bool has_content(std::string_view method, int status) {
+bool response_has_body(std::string_view method, int status) {
     return method != "HEAD" && status != 204 && status != 304 && status >= 200;
 }
 
@@ -134,7 +134,7 @@ std::string ClientSide::head_bytes(core::ResponseHead& head, core::Framing frami
 }
 
 asio::awaitable<void> ClientSide::send(core::ResponseHead head, std::string_view body) {
-    const bool content = has_content(request_.method, head.status);
+    const bool content = response_has_body(request_.method, head.status);
     core::Framing framing{core::Framing::Kind::length, body.size()};
     if (head.status == 204 || head.status == 304) framing = core::Framing{};
     if (!head.fields.contains("Date")) head.fields.add("Date", http_date_now());
@@ -154,7 +154,7 @@ asio::awaitable<void> ClientSide::refuse(core::ProblemResponse problem) {
 }
 
 void ClientSide::begin(core::ResponseHead head, core::Framing framing) {
-    const bool content = has_content(request_.method, head.status);
+    const bool content = response_has_body(request_.method, head.status);
     // An answer without content announces what one to GET would have, and that is no chunks for HTTP/1.0 either.
     if (content || framing.kind == core::Framing::Kind::chunked) framing = framing_for(request_.version, framing);
     if (!content && framing.kind == core::Framing::Kind::until_close) framing = core::Framing{};

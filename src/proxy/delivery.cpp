@@ -21,8 +21,8 @@ namespace {
 constexpr std::size_t at_once_max = 32;
 
 /// Between two questions whose turn it is.
-constexpr milliseconds first_pause{20};
-constexpr milliseconds longest_pause{500};
+constexpr milliseconds lock_backoff_min{20};
+constexpr milliseconds lock_backoff_max{500};
 
 std::size_t at_once(const config::Upstream& upstream, Place place) {
     return std::min(at_once_max, share_of(upstream.max_connections, place.index, place.workers) / 2);
@@ -79,7 +79,7 @@ asio::awaitable<Delivery::Turn> Delivery::take_turn() {
     wanted.id = parcel_.ticket.id;
     wanted.remember = policy().ttl;
     asio::steady_timer timer(worker_.executor);
-    for (auto pause = first_pause; !worker_.shared.draining; pause = std::min(pause * 2, longest_pause)) {
+    for (auto pause = lock_backoff_min; !worker_.shared.draining; pause = std::min(pause * 2, lock_backoff_max)) {
         const auto turn = co_await worker_.store->ask(wanted);
         if (turn.has_error()) {
             worker_.shared.log.limited("store", turn.error().detail);

@@ -21,7 +21,7 @@ constexpr milliseconds first_look{10};
 constexpr milliseconds longest_look{40};
 
 /// A waiter on the same instance is woken; but a drain wakes nobody.
-constexpr milliseconds drain_look{200};
+constexpr milliseconds waiter_drain_poll{200};
 
 /// Where an unknown outcome is held somebody has to find it out: a retry a second later is only one request more.
 constexpr std::chrono::seconds held_retry_after{30};
@@ -201,7 +201,7 @@ asio::awaitable<Exchange::Progress> Exchange::with_watch(InFlight::Watch watch) 
             co_return Progress::answered;
         }
         do {
-            news = co_await watch.news(std::min(patience_left(), drain_look));
+            news = co_await watch.news(std::min(patience_left(), waiter_drain_poll));
         } while (!news && patience_left() > milliseconds(0));
         waited_ = true;
     }

@@ -2,7 +2,6 @@
 // One loaded configuration with everything that is made of it. A reload makes the next generation; a request keeps the
 // one it began with until it is over, so that no request ever sees two configurations.
 
-#include <boost/system/result.hpp>
 #include <memory>
 #include <string>
 #include <vector>
@@ -10,6 +9,7 @@
 #include "config/config.hpp"
 #include "core/fingerprint.hpp"
 #include "core/jwt.hpp"
+#include "core/result.hpp"
 #include "core/route_table.hpp"
 #include "net/health_checker.hpp"
 #include "net/tls_client.hpp"

@@ -9,7 +9,7 @@ namespace asio = boost::asio;
 namespace {
 
 /// A drain wakes nobody.
-constexpr std::chrono::milliseconds drain_look{200};
+constexpr std::chrono::milliseconds queue_drain_poll{200};
 
 }  // namespace
 
@@ -27,7 +27,7 @@ class Lanes::Waiting {
     Waiting& operator=(const Waiting&) = delete;
 
     asio::awaitable<bool> granted() {
-        while (!at_->is_set() && !lanes_.draining_) co_await at_->get_within(drain_look);
+        while (!at_->is_set() && !lanes_.draining_) co_await at_->get_within(queue_drain_poll);
         taken_up_ = at_->is_set();
         co_return taken_up_;
     }

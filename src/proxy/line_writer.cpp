@@ -9,7 +9,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-constexpr std::chrono::milliseconds gathering{100};
+constexpr std::chrono::milliseconds flush_interval{100};
 constexpr std::size_t many_bytes = 32U << 10;
 constexpr std::chrono::milliseconds look_up{100};
 constexpr std::chrono::seconds last_wait{1};
@@ -64,7 +64,7 @@ void LineWriter::run() {
     std::unique_lock lock(mutex_);
     for (;;) {
         came_.wait(lock, [this] { return !waiting_.empty() || ending_; });
-        came_.wait_for(lock, gathering, [this] { return waiting_.size() >= many_bytes || hurry_ || ending_; });
+        came_.wait_for(lock, flush_interval, [this] { return waiting_.size() >= many_bytes || hurry_ || ending_; });
         if (waiting_.empty() && ending_) return;
         std::swap(block, waiting_);
         if (next_) output_ = *std::exchange(next_, std::nullopt);

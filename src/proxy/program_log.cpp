@@ -19,7 +19,7 @@ using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
 /// For a reader that is only slow. One that has stopped is not waited for again until it goes on.
-constexpr milliseconds patience{10};
+constexpr milliseconds log_write_timeout{10};
 
 class StandardError final : public spdlog::sinks::base_sink<std::mutex> {
  public:
@@ -29,7 +29,7 @@ class StandardError final : public spdlog::sinks::base_sink<std::mutex> {
     void sink_it_(const spdlog::details::log_msg& message) override {
         spdlog::memory_buf_t line;
         formatter_->format(message, line);
-        const auto written = output_.write({line.data(), line.size()}, held_up_ ? milliseconds(0) : patience);
+        const auto written = output_.write({line.data(), line.size()}, held_up_ ? milliseconds(0) : log_write_timeout);
         held_up_ = written.end == LogOutput::End::held_up;
         if (written.end != LogOutput::End::whole) ++dropped;
     }

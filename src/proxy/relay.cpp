@@ -11,12 +11,6 @@ using core::ProblemKind;
 
 namespace {
 
-asio::awaitable<void> refuse(Request& request, ProblemKind kind) {
-    core::Problem problem;
-    problem.kind = kind;
-    co_await request.refuse(std::move(problem), outcome_of(kind));
-}
-
 /// Only what brings no content can turn into a tunnel: the content would have to end first.
 core::Upgrade upgrade_of(const Request& request) {
     const bool passed_on =

@@ -80,4 +80,7 @@ std::string built_in_policy_page(const ClientSide& client);
 /// The outcome label that goes with a refusal.
 Outcome outcome_of(core::ProblemKind kind);
 
+/// Sends the client the default problem response for `kind`.
+boost::asio::awaitable<void> refuse(Request& request, core::ProblemKind kind);
+
 }  // namespace oncegate::proxy

@@ -20,9 +20,9 @@ namespace {
 constexpr std::size_t waiting_max = 10'000;
 constexpr std::uint64_t memory_bytes_max = 64ULL << 20;
 constexpr std::uint64_t file_bytes_max = 4ULL << 30;
-constexpr milliseconds first_pause{100};
-constexpr milliseconds longest_pause{2'000};
-constexpr std::chrono::hours patience{1};
+constexpr milliseconds write_backoff_min{100};
+constexpr milliseconds write_backoff_max{2'000};
+constexpr std::chrono::hours write_retry_timeout{1};
 constexpr std::array<milliseconds, 3> pauses_of_insistence{milliseconds(0), milliseconds(2'000), milliseconds(10'000)};
 constexpr milliseconds drain_check{200};
 
@@ -126,8 +126,8 @@ asio::awaitable<Settling> Settler::try_once(Unsettled& unsettled) {
 asio::awaitable<void> Settler::settle_later(Unsettled unsettled) {
     Unsettled held(std::move(unsettled));
     const Waiting counted(*this, memory_of(held), file_of(held));
-    const auto until = std::chrono::steady_clock::now() + patience;
-    auto next_pause = first_pause;
+    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
+    auto next_pause = write_backoff_min;
     while (std::chrono::steady_clock::now() < until) {
         if (!co_await paused(next_pause)) co_return;
         const auto settled = co_await try_once(held);
@@ -138,19 +138,19 @@ asio::awaitable<void> Settler::settle_later(Unsettled unsettled) {
             }
             co_return;
         }
-        next_pause = std::min(next_pause * 2, longest_pause);
+        next_pause = std::min(next_pause * 2, write_backoff_max);
     }
 }
 
 asio::awaitable<void> Settler::postpone_later(store::Postpone postponement) {
     const Waiting counted(*this, 0, 0);
-    const auto until = std::chrono::steady_clock::now() + patience;
-    auto next_pause = first_pause;
+    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
+    auto next_pause = write_backoff_min;
     while (std::chrono::steady_clock::now() < until) {
         if (!co_await paused(next_pause)) co_return;
         const auto heard = co_await store_.ask(postponement);
         if (heard.has_value()) co_return;
-        next_pause = std::min(next_pause * 2, longest_pause);
+        next_pause = std::min(next_pause * 2, write_backoff_max);
     }
 }
 
@@ -169,15 +169,15 @@ asio::awaitable<void> Settler::let_go_once(core::RecordId id, core::OwnerToken o
     const store::Release first_attempt{store::Hold{id, owner, 1, 0, true}};
     const store::MarkUnknown any_attempt{store::Hold{id, owner, 0},
                                          "the store broke off while the key was being claimed"};
-    const auto until = std::chrono::steady_clock::now() + patience;
-    auto next_pause = first_pause;
+    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
+    auto next_pause = write_backoff_min;
     while (std::chrono::steady_clock::now() < until) {
         if (!co_await paused(next_pause)) co_return;
         auto settled = co_await store_.release(first_attempt);
         if (settled.has_value() && *settled == store::Change::stale)
             settled = co_await store_.mark_unknown(any_attempt);
         if (settled.has_value()) co_return;
-        next_pause = std::min(next_pause * 2, longest_pause);
+        next_pause = std::min(next_pause * 2, write_backoff_max);
     }
 }
 

@@ -15,7 +15,7 @@ namespace asio = boost::asio;
 
 namespace {
 
-constexpr std::size_t head_bytes_max = 64U << 10;
+constexpr std::size_t subrequest_head_limit = 64U << 10;
 
 using Side = boost::system::result<SideAnswer, SideFault>;
 
@@ -36,7 +36,7 @@ SideFault fault_of(const net::BodyFault& why) {
 
 asio::awaitable<net::HeadOr<core::ResponseHead>> final_head(net::Connection& connection) {
     for (;;) {
-        auto head = co_await net::read_response_head(connection, head_bytes_max);
+        auto head = co_await net::read_response_head(connection, subrequest_head_limit);
         if (head.has_error() || head->status >= 200) co_return head;
         const bool switched = head->status == 101;  // never asked for
         if (switched || connection.stream().overdue()) {

@@ -3,12 +3,12 @@
 // to refresh a replay, for authorisation, and to hand spans to a collector.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <chrono>
 #include <cstdint>
 #include <string>
 
 #include "core/http_message.hpp"
+#include "core/result.hpp"
 #include "net/upstream_pool.hpp"
 #include "proxy/request.hpp"
 

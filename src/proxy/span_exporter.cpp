@@ -19,10 +19,10 @@ using std::chrono::steady_clock;
 
 namespace {
 
-constexpr milliseconds gathering{200};
-constexpr milliseconds first_pause{1'000};
-constexpr milliseconds longest_pause{15'000};
-constexpr std::chrono::seconds patience{60};  ///< with one batch
+constexpr milliseconds export_interval{200};
+constexpr milliseconds export_backoff_min{1'000};
+constexpr milliseconds export_backoff_max{15'000};
+constexpr std::chrono::seconds export_retry_timeout{60};  ///< with one batch
 constexpr milliseconds connect_limit{5'000};
 constexpr SideLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
 
@@ -92,13 +92,13 @@ asio::awaitable<void> SpanExporter::serve(config::Tracing collector) {
         auto tls = net::TlsClient::load({});
         if (tls.has_error()) {
             note(tls.error());
-            co_return co_await pause(longest_pause);
+            co_return co_await pause(export_backoff_max);
         }
         options.tls = std::move(*tls);
     }
     net::UpstreamPool pool(wake_.get_executor(), std::move(options));
     for (bool last = false; !last;) {
-        if (wanted(collector)) co_await pause(gathering);
+        if (wanted(collector)) co_await pause(export_interval);
         last = !wanted(collector);
         auto batch = spans_.take();
         if (batch.spans > 0) co_await deliver(pool, collector, std::move(batch));
@@ -108,9 +108,9 @@ asio::awaitable<void> SpanExporter::serve(config::Tracing collector) {
 asio::awaitable<void> SpanExporter::deliver(net::UpstreamPool& pool, const config::Tracing& collector,
                                             SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
-    const auto until = steady_clock::now() + patience;
+    const auto until = steady_clock::now() + export_retry_timeout;
     auto sent = Sent::try_again;
-    for (auto next = first_pause;; next = std::min(next * 2, longest_pause)) {
+    for (auto next = export_backoff_min;; next = std::min(next * 2, export_backoff_max)) {
         sent = co_await send(pool, collector, body);
         const auto wait = std::max<milliseconds>(scattered(next), asked_to_wait_);
         if (sent != Sent::try_again || !wanted(collector) || steady_clock::now() + wait > until) break;

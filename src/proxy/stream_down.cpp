@@ -17,12 +17,6 @@ core::ProblemKind kind_of(const net::BodyFault& fault) {
     return late ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_failed;
 }
 
-asio::awaitable<void> refuse(Request& request, core::ProblemKind kind) {
-    core::Problem problem;
-    problem.kind = kind;
-    co_await request.refuse(std::move(problem), outcome_of(kind));
-}
-
 }  // namespace
 
 Down down_of(const Request& request, const core::ResponseHead& received, core::Framing framing,

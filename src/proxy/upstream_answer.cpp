@@ -14,7 +14,7 @@ using net::NoHead;
 
 namespace {
 
-constexpr std::size_t head_bytes_max = 256U << 10;
+constexpr std::size_t response_head_limit = 256U << 10;
 
 }  // namespace
 
@@ -22,7 +22,7 @@ asio::awaitable<net::HeadOr<core::ResponseHead>> read_final_head(ClientSide& cli
     // However many they are: a 102 now and then is how an upstream says that it is still at work. The deadline bounds
     // them (RFC 9110 §15.2).
     for (;;) {
-        auto head = co_await net::read_response_head(upstream, head_bytes_max);
+        auto head = co_await net::read_response_head(upstream, response_head_limit);
         if (head.has_error() || head->status >= 200 || head->status == 101) co_return head;
         if (upstream.stream().overdue()) {
             NoHead late;

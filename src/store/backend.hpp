@@ -3,7 +3,6 @@
 // metrics are the batcher's and exist once.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -12,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "core/result.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::store {

@@ -4,13 +4,14 @@
 
 #include <array>
 #include <atomic>
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "core/result.hpp"
 
 namespace oncegate::store {
 

@@ -4,6 +4,8 @@
 #include <concepts>
 #include <cstdint>
 
+#include "store/big_endian.hpp"
+
 namespace oncegate::store {
 namespace {
 
@@ -13,14 +15,8 @@ constexpr char request_head_version = 1;
 constexpr char traced_head_version = 3;  ///< version 1 with the name of a span before everything else
 constexpr char fingerprint_version = 1;
 
-template <std::unsigned_integral Integer>
-void put(std::string& out, Integer value) {
-    for (int shift = static_cast<int>(sizeof(Integer) - 1) * 8; shift >= 0; shift -= 8)
-        out.push_back(static_cast<char>(static_cast<std::uint8_t>(value >> shift)));
-}
-
 void put_text(std::string& out, std::string_view text) {
-    put(out, static_cast<std::uint32_t>(text.size()));
+    append_big_endian(out, static_cast<std::uint32_t>(text.size()));
     out.append(text);
 }
 
@@ -66,14 +62,14 @@ class Reader {
     bool broken_ = false;
 };
 
-std::size_t bytes_of(const core::Fields& fields) {
+std::size_t encoded_size(const core::Fields& fields) {
     std::size_t bytes = 4;
     for (const auto line : fields) bytes += 8 + line.name.size() + line.value.size();
     return bytes;
 }
 
 void put_fields(std::string& out, const core::Fields& fields) {
-    put(out, static_cast<std::uint32_t>(fields.size()));
+    append_big_endian(out, static_cast<std::uint32_t>(fields.size()));
     for (const auto line : fields) {
         put_text(out, line.name);
         put_text(out, line.value);
@@ -95,13 +91,13 @@ void take_fields(Reader& reader, core::Fields& fields) {
 std::string encode_head(const core::StoredResponse& response) {
     if (!response.sealed_head.empty()) return std::string(1, sealed_head_version).append(response.sealed_head);
     std::string out;
-    out.reserve(1 + 2 + 4 + response.reason.size() + bytes_of(response.fields));
+    out.reserve(1 + 2 + 4 + response.reason.size() + encoded_size(response.fields));
     out.push_back(head_version);
     if (!response.span.span().empty()) {
         out.back() = traced_head_version;
         out.append(response.span.trace()).append(response.span.span());
     }
-    put(out, static_cast<std::uint16_t>(response.status));
+    append_big_endian(out, static_cast<std::uint16_t>(response.status));
     put_text(out, response.reason);
     put_fields(out, response.fields);
     return out;
@@ -131,7 +127,7 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
 
 std::string encode_request_head(const core::RequestHead& head) {
     std::string out;
-    out.reserve(1 + 8 + head.method.size() + head.target.size() + bytes_of(head.fields));
+    out.reserve(1 + 8 + head.method.size() + head.target.size() + encoded_size(head.fields));
     out.push_back(request_head_version);
     put_text(out, head.method);
     put_text(out, head.target);
@@ -156,8 +152,8 @@ std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     out.push_back(fingerprint_version);
     put_text(out, fingerprint.recipe);
     for (const auto byte : fingerprint.digest) out.push_back(static_cast<char>(byte));
-    put(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
-    for (const auto part : fingerprint.parts) put(out, part);
+    append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
+    for (const auto part : fingerprint.parts) append_big_endian(out, part);
     return out;
 }
 

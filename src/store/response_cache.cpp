@@ -39,7 +39,7 @@ std::size_t text_bytes(const std::string& text) {
     return text.capacity() <= within_the_object ? 0 : text.capacity() + 1 + allocation_bytes;
 }
 
-std::size_t bytes_of(const core::StoredResponse& response) {
+std::size_t cached_size(const core::StoredResponse& response) {
     return sizeof response + control_bytes + allocation_bytes + text_bytes(response.reason) +
            response.fields.memory_bytes() + 2 * allocation_bytes + text_bytes(response.body);
 }
@@ -60,7 +60,7 @@ std::size_t cached_bytes_of(const Record& record) {
     return in_the_list + in_the_map + sizeof record + control_bytes + allocation_bytes + text_bytes(record.route) +
            text_bytes(record.reason) + text_bytes(fingerprint.recipe) +
            fingerprint.parts.capacity() * sizeof(std::uint64_t) + allocation_bytes +
-           (record.response ? bytes_of(*record.response) : 0);
+           (record.response ? cached_size(*record.response) : 0);
 }
 
 ResponseCache::ResponseCache(const Bounds& bounds)

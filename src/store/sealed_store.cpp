@@ -24,17 +24,17 @@ constexpr char plain_piece = 'P';
 /// A kept request's sealed head begins with this, where a plain one has its version (record_codec).
 constexpr char sealed_request = '\0';
 
-StoreFault fault_of(StoreFault::Kind kind, std::string detail) {
+StoreFault store_error(StoreFault::Kind kind, std::string detail) {
     return StoreFault{kind, StoreFault::Certainty::not_applied, std::move(detail)};
 }
 
 StoreFault not_sealed(const char* what, const std::string& detail) {
-    return fault_of(StoreFault::Kind::refused, std::string(what).append(" cannot be sealed: ").append(detail));
+    return store_error(StoreFault::Kind::refused, std::string(what).append(" cannot be sealed: ").append(detail));
 }
 
 StoreFault unreadable(const RecordId& id, const std::string& detail) {
-    return fault_of(StoreFault::Kind::unreadable,
-                    std::string("record ").append(core::to_hex(id)).append(" cannot be read: ").append(detail));
+    return store_error(StoreFault::Kind::unreadable,
+                       std::string("record ").append(core::to_hex(id)).append(" cannot be read: ").append(detail));
 }
 
 SealedPart part_of(SealedPart::Kind kind, const Hold& hold) {

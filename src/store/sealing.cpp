@@ -8,6 +8,7 @@
 #include <concepts>
 #include <optional>
 
+#include "store/big_endian.hpp"
 #include "store/xaes.hpp"
 
 namespace oncegate::store {
@@ -37,12 +38,6 @@ class Nonces {
     std::size_t used_ = drawn_.size();
 };
 
-template <std::unsigned_integral Integer>
-void put(std::string& out, Integer value) {
-    for (int shift = static_cast<int>(sizeof(Integer) - 1) * 8; shift >= 0; shift -= 8)
-        out.push_back(static_cast<char>(static_cast<std::uint8_t>(value >> shift)));
-}
-
 /// Every field has its place and size, so that no two parts have the same bytes. `header` is what stands before the
 /// nonce.
 std::string associated_data(std::string_view header, const SealedPart& part) {
@@ -51,10 +46,10 @@ std::string associated_data(std::string_view header, const SealedPart& part) {
     out.append(header);
     out.push_back(static_cast<char>(part.kind));
     out.append(part.id.begin(), part.id.end());
-    put(out, static_cast<std::uint64_t>(part.created_ms));
-    put(out, part.attempt);
-    put(out, part.number);
-    put(out, part.body_bytes);
+    append_big_endian(out, static_cast<std::uint64_t>(part.created_ms));
+    append_big_endian(out, part.attempt);
+    append_big_endian(out, part.number);
+    append_big_endian(out, part.body_bytes);
     return out;
 }
 
@@ -96,7 +91,8 @@ bool is_of(const SealingKey& key, std::string_view check) {
 
 using Kind = SealingFault::Kind;
 
-SealingFault fault_of(Kind kind, std::string_view before, std::string_view key = {}, std::string_view after = {}) {
+SealingFault encryption_error(Kind kind, std::string_view before, std::string_view key = {},
+                              std::string_view after = {}) {
     return SealingFault{kind, std::string(before).append(key).append(after)};
 }
 
@@ -116,9 +112,10 @@ Sealer::Sealer(Sealer&&) noexcept = default;
 Sealer& Sealer::operator=(Sealer&&) noexcept = default;
 
 boost::system::result<std::string, SealingFault> Sealer::seal(const SealedPart& part, std::string_view plain) {
-    if (plain.size() > INT_MAX - tag_bytes) return fault_of(Kind::failed, "too large to be sealed in one piece");
+    if (plain.size() > INT_MAX - tag_bytes)
+        return encryption_error(Kind::failed, "too large to be sealed in one piece");
     const auto nonce = contexts_->nonces.next();
-    if (nonce.empty()) return fault_of(Kind::failed, "no randomness");
+    if (nonce.empty()) return encryption_error(Kind::failed, "no randomness");
     std::string out = header_of(keys_->keys().front());
     const auto associated = associated_data(out, part);
     const auto begin = out.size() + nonce.size();
@@ -126,28 +123,31 @@ boost::system::result<std::string, SealingFault> Sealer::seal(const SealedPart& 
     out.append(nonce);
     out.resize(begin + plain.size() + tag_bytes);
     const bool sealed = contexts_->ciphers.front().seal(nonce, associated, plain, out.data() + begin);
-    if (!sealed) return fault_of(Kind::failed, "OpenSSL could not seal");
+    if (!sealed) return encryption_error(Kind::failed, "OpenSSL could not seal");
     return out;
 }
 
 boost::system::result<std::string, SealingFault> Sealer::open(const SealedPart& part, std::string_view sealed) {
     const auto envelope = take_apart(sealed);
-    if (!envelope) return fault_of(Kind::damaged, "it is damaged, or of a version that this program does not know");
+    if (!envelope)
+        return encryption_error(Kind::damaged, "it is damaged, or of a version that this program does not know");
     const auto id = envelope->key_id;
     const auto& keys = keys_->keys();
     if (keys.empty())
-        return fault_of(Kind::no_key, "sealed with key ", id, ", and there is no store.encryption_key_file");
+        return encryption_error(Kind::no_key, "sealed with key ", id, ", and there is no store.encryption_key_file");
     const auto found = std::find_if(keys.begin(), keys.end(), [&](const auto& key) { return key.id == id; });
     if (found == keys.end())
-        return fault_of(Kind::no_key, "sealed with key ", id, ", which is not in store.encryption_key_file");
+        return encryption_error(Kind::no_key, "sealed with key ", id, ", which is not in store.encryption_key_file");
     if (!is_of(*found, envelope->check))
-        return fault_of(Kind::other_key, "key ", id, " of store.encryption_key_file is not the one that sealed it");
+        return encryption_error(Kind::other_key, "key ", id,
+                                " of store.encryption_key_file is not the one that sealed it");
     std::string plain(envelope->sealed.size() - tag_bytes, '\0');
     auto& cipher = contexts_->ciphers[static_cast<std::size_t>(found - keys.begin())];
     const auto associated = associated_data(envelope->header, part);
     const bool opened = cipher.open(envelope->nonce, associated, envelope->sealed, plain.data());
     if (opened) return plain;
-    return fault_of(Kind::damaged, "what key ", id, " sealed is not what lies there: damaged, altered or moved");
+    return encryption_error(Kind::damaged, "what key ", id,
+                            " sealed is not what lies there: damaged, altered or moved");
 }
 
 }  // namespace oncegate::store

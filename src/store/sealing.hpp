@@ -7,7 +7,6 @@
 //
 // Nothing is padded: the length of what was sealed shows.
 
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -15,6 +14,7 @@
 #include <vector>
 
 #include "core/record.hpp"
+#include "core/result.hpp"
 #include "store/key_ring.hpp"
 
 namespace oncegate::store {

@@ -4,7 +4,6 @@
 // claim the caller must not forward. Conformance suite: tests/store.
 
 #include <boost/asio/awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <cstddef>
 #include <memory>
 #include <optional>
@@ -12,6 +11,7 @@
 #include <utility>
 #include <variant>
 
+#include "core/result.hpp"
 #include "store/errand.hpp"
 #include "store/operation.hpp"
 

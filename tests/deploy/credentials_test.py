@@ -16,9 +16,10 @@ def shipped_policies():
     for path in glob.glob("config/*.yaml", root_dir=ROOT) + glob.glob("deploy/**/*.yaml", root_dir=ROOT, recursive=True):
         text = text_of(path)
         if "header:Authorization?" in text:
+            if path.endswith("values.yaml"):
+                text = yaml.safe_load(text)["config"]
             # Other sections can contain ${VARIABLE} in a flow sequence, which PyYAML rejects.
-            document = yaml.safe_load(text[max(0, text.find("\nroutes:")):])
-            routes = document.get("config", document)["routes"]
+            routes = yaml.safe_load(text[text.index("\nroutes:"):])["routes"]
             yield from ((path, route["idempotency"]) for route in routes if "idempotency" in route)
 
 

@@ -42,11 +42,8 @@ class Dockerfile(unittest.TestCase):
 
     def test_the_packages_come_from_the_one_list(self):
         lists = text_of("deploy/debian.sh")
-        used = re.findall(r"\$\{(\w+_packages)\[@\]\}", text_of("Dockerfile"))
-        self.assertEqual(used, ["build_packages", "run_packages"])
-        for name in used:
-            self.assertIn(f"\n{name}=(", lists)
-        for function in ("install_missing", "build_jobs"):
+        for function in ("install_build_packages", "runtime_packages", "install_missing", "build_jobs"):
+            self.assertIn(function, text_of("Dockerfile"))
             self.assertIn(f"\n{function}() {{", lists)
 
     def test_every_command_is_one_of_the_program(self):

@@ -164,8 +164,8 @@ class Parts(unittest.TestCase):
         document = json.loads(run(path_of("deploy/sbom.sh"), binary()))
         self.assertEqual((document["bomFormat"], document["metadata"]["component"]["version"]), ("CycloneDX", project_version()))
         parts = {part["name"]: part for part in document["components"]}
-        for name in ("libpq5", "libssl3", "libsqlite3-0", "libstdc++6", "libboost1.81-dev"):
-            self.assertIn(name, parts)
+        for name in ("libpq5", "libssl3(t64)?", "libsqlite3-0", r"libstdc\+\+6", r"libboost1\.\d+-dev"):
+            self.assertRegex("\n".join(parts), f"(?m)^{name}$")
         for part in parts.values():
             self.assertTrue(part["version"] and part["licenses"], part)
             self.assertRegex(part["purl"], r"^pkg:deb/debian/[^@]+@[^?]+\?arch=")

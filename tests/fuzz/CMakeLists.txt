@@ -10,7 +10,6 @@ list(TRANSFORM above_core APPEND .cpp)
 add_library(fuzzed STATIC entry.cpp ${above_core})
 target_link_libraries(fuzzed PUBLIC oncegate_config)
 target_include_directories(fuzzed PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
-target_precompile_headers(fuzzed REUSE_FROM oncegate_core)
 
 set(ONCEGATE_FUZZ_SECONDS 60 CACHE STRING "How long the suite plays each target")
 
@@ -19,7 +18,6 @@ set(ONCEGATE_FUZZ_SECONDS 60 CACHE STRING "How long the suite plays each target"
 function(oncegate_fuzz_target name)
   add_executable(fuzz_${name} ${name}.cpp)
   target_link_libraries(fuzz_${name} PRIVATE fuzzed)
-  target_precompile_headers(fuzz_${name} REUSE_FROM oncegate_core)
   target_link_options(fuzz_${name} PRIVATE -fsanitize=fuzzer)
   file(GLOB seeds CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/seeds/${name}/* ${ARGN})
   list(JOIN seeds "," seeds)

@@ -2,13 +2,15 @@
 
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <catch2/catch.hpp>
 #include <functional>
 #include <string>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+
+namespace body_reader_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -253,3 +255,5 @@ TEST_CASE("a large body comes through whole, in pieces of bounded size") {
     CHECK(largest <= 64U << 10);
     CHECK(largest > 16U << 10);
 }
+
+}  // namespace body_reader_test

@@ -5,9 +5,12 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <csignal>
 #include <string>
+
+#include "support/catch.hpp"
+
+namespace body_spill_test {
 
 using namespace oncegate;
 using net::BodySpill;
@@ -137,3 +140,5 @@ TEST_CASE("a missing temporary folder is an error, not a loss") {
     CHECK(body.size() == 4);
     CHECK(body.memory() == "abcd");
 }
+
+}  // namespace body_spill_test

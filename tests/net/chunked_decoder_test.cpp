@@ -1,8 +1,11 @@
 #include "net/chunked_decoder.hpp"
 
-#include <catch2/catch.hpp>
 #include <optional>
 #include <string>
+
+#include "support/catch.hpp"
+
+namespace chunked_decoder_test {
 
 using namespace oncegate;
 using net::ChunkedDecoder;
@@ -192,3 +195,5 @@ TEST_CASE("skipping the framing tells of the end without taking content") {
     CHECK(decoder.skip_framing(end + "\n").step == Step::finished);
     CHECK(decoder.finished());
 }
+
+}  // namespace chunked_decoder_test

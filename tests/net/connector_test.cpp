@@ -1,16 +1,18 @@
 #include "net/connector.hpp"
 
 #include <array>
-#include <catch2/catch.hpp>
 #include <cerrno>
 #include <map>
 
+#include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/net/listening_socket.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_responder.hpp"
 #include "support/run.hpp"
+
+namespace connector_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -244,3 +246,5 @@ TEST_CASE("a handshake that fails or stays unanswered is a failed connect with i
     REQUIRE(late.has_error());
     CHECK(late.error().kind == ConnectFault::Kind::timed_out);
 }
+
+}  // namespace connector_test

@@ -1,11 +1,13 @@
 #include "net/head_reader.hpp"
 
 #include <boost/asio/post.hpp>
-#include <catch2/catch.hpp>
 #include <string>
 
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+
+namespace head_reader_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -265,3 +267,5 @@ TEST_CASE("a response that is none, is cut off or too slow is told apart", "[R62
     CHECK(late.error().kind == NoHead::Kind::timed_out);
     CHECK(late.error().started);
 }
+
+}  // namespace head_reader_test

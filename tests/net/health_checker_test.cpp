@@ -1,12 +1,12 @@
 #include "net/health_checker.hpp"
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "async/task_set.hpp"
+#include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/net/health_notes.hpp"
 #include "support/net/listening_socket.hpp"
@@ -14,6 +14,8 @@
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_responder.hpp"
 #include "support/run.hpp"
+
+namespace health_checker_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -265,3 +267,5 @@ TEST_CASE("checks end when they are cancelled, at whatever they are") {
     CHECK(checking.heard.empty());
     if (waiting_for_an_answer) silent.finish();
 }
+
+}  // namespace health_checker_test

@@ -5,11 +5,13 @@
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <catch2/catch.hpp>
 #include <vector>
 
+#include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/run.hpp"
+
+namespace listener_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -170,3 +172,5 @@ TEST_CASE("a pausing listener can be closed") {
     test::run_until(io, [&] { return accepting.ended; });
     CHECK(accepting.streams.empty());
 }
+
+}  // namespace listener_test

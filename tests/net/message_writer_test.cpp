@@ -1,10 +1,12 @@
 #include "net/message_writer.hpp"
 
-#include <catch2/catch.hpp>
 #include <string>
 
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+
+namespace message_writer_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -140,3 +142,5 @@ TEST_CASE("a head without a body is sent by finish") {
     CHECK(result.bytes == 6);
     pair.theirs.expect("HEAD\r\n");
 }
+
+}  // namespace message_writer_test

@@ -3,14 +3,16 @@
 #include <unistd.h>
 
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "net/tls_server.hpp"
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_peer.hpp"
 #include "support/run.hpp"
+
+namespace proxy_header_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -101,3 +103,5 @@ TEST_CASE("a TLS handshake follows a PROXY header in the same packet") {
     REQUIRE(stream);
     CHECK((*stream)->peer_address() == "203.0.113.7");
 }
+
+}  // namespace proxy_header_test

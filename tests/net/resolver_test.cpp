@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/run.hpp"
+
+namespace resolver_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -184,3 +186,5 @@ TEST_CASE("a refresh looks the name up without anyone waiting") {
     test::run_until(io, [&] { return resolver.known("app")->covers("127.0.0.2"); });
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.2");
 }
+
+}  // namespace resolver_test

@@ -1,12 +1,14 @@
 #include "net/staged_close.hpp"
 
 #include <boost/asio/steady_timer.hpp>
-#include <catch2/catch.hpp>
 #include <functional>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+
+namespace staged_close_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -58,3 +60,5 @@ TEST_CASE("a peer that says nothing is left soon, and one that never ends in the
     tick.cancel();
     SUCCEED("returned although the peer never closed");
 }
+
+}  // namespace staged_close_test

@@ -8,14 +8,16 @@
 #include <boost/asio/read.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/asio/write.hpp>
-#include <catch2/catch.hpp>
 #include <functional>
 #include <string>
 #include <thread>
 #include <vector>
 
+#include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+
+namespace stream_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -421,3 +423,5 @@ TEST_CASE("a reader that never has to wait lets others have a turn") {
     CHECK(reads_at_turn >= 0);
     CHECK(reads_at_turn < 100);
 }
+
+}  // namespace stream_test

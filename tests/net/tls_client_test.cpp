@@ -7,13 +7,15 @@
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/detached.hpp>
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 
 #include "net/tls_server.hpp"
+#include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_peer.hpp"
 #include "support/run.hpp"
+
+namespace tls_client_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -343,3 +345,5 @@ TEST_CASE("a client's files that cannot be used are named with what is wrong") {
     options.private_key = other.private_key;
     CHECK(fault_of(options) == other.private_key + ": not the private key of the certificate in " + good.certificate);
 }
+
+}  // namespace tls_client_test

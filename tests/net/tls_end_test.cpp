@@ -4,14 +4,16 @@
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 
 #include "net/tls_fault.hpp"
 #include "net/tls_records.hpp"
+#include "support/catch.hpp"
 #include "support/net/full_stream.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/net/tls_party.hpp"
 #include "support/run.hpp"
+
+namespace tls_end_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -204,3 +206,5 @@ TEST_CASE("garbage in place of a record is a fault that nothing is read from") {
     CHECK_FALSE(both.stream->is_quiet());
     both.stream->close();
 }
+
+}  // namespace tls_end_test

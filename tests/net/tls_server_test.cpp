@@ -3,12 +3,14 @@
 #include "net/tls_server.hpp"
 
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_peer.hpp"
 #include "support/run.hpp"
+
+namespace tls_server_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -429,3 +431,5 @@ TEST_CASE("certificate and key may be in one file") {
     const auto one = authority.write_file(test::content_of(files.private_key) + test::content_of(files.certificate));
     CHECK(shake(io, *load(options_with({{one, one}})), {}).stream);
 }
+
+}  // namespace tls_server_test

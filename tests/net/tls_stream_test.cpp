@@ -6,11 +6,13 @@
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/error.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/net/tls_party.hpp"
 #include "support/run.hpp"
+
+namespace tls_stream_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -284,3 +286,5 @@ TEST_CASE("a reader over TLS that never has to wait lets others have a turn") {
     CHECK(reads_at_turn >= 0);
     CHECK(reads_at_turn < 100);
 }
+
+}  // namespace tls_stream_test

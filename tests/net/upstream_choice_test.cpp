@@ -1,11 +1,11 @@
 // Which server a pool turns to: balance, health, names whose addresses change, unix sockets, https.
 
 #include <boost/asio/steady_timer.hpp>
-#include <catch2/catch.hpp>
 #include <cstdio>
 #include <string>
 
 #include "net/upstream_pool.hpp"
+#include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/net/listening_socket.hpp"
 #include "support/net/ping_peer.hpp"
@@ -13,6 +13,8 @@
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_responder.hpp"
 #include "support/run.hpp"
+
+namespace upstream_choice_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -399,3 +401,5 @@ TEST_CASE("a name is not looked up again before it is time") {
     CHECK(pool.try_take().has_value());
     CHECK(app.names.asked() == 1);
 }
+
+}  // namespace upstream_choice_test

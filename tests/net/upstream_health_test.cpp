@@ -2,10 +2,13 @@
 #include "support/net/health_notes.hpp"
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <string>
 #include <thread>
 #include <vector>
+
+#include "support/catch.hpp"
+
+namespace upstream_health_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -176,3 +179,5 @@ TEST_CASE("of many threads one gets the try after an ejection") {
     for (auto& thread : threads) thread.join();
     CHECK(admitted == 1);
 }
+
+}  // namespace upstream_health_test

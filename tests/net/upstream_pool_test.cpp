@@ -5,14 +5,16 @@
 #include <boost/asio/cancellation_signal.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/post.hpp>
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "net/message_writer.hpp"
+#include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/net/ping_peer.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/run.hpp"
+
+namespace upstream_pool_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -461,3 +463,5 @@ TEST_CASE("a connection assigned over another ends the other") {
     CHECK(pool.in_use() == 1);
     CHECK(run(io, ping(*first)) == "pong");
 }
+
+}  // namespace upstream_pool_test

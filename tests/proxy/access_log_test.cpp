@@ -4,7 +4,10 @@
 #include "proxy/access_log.hpp"
 
 #include <boost/json/parse.hpp>
-#include <catch2/catch.hpp>
+
+#include "support/catch.hpp"
+
+namespace access_log_test {
 
 using namespace oncegate;
 namespace json = boost::json;
@@ -73,3 +76,5 @@ TEST_CASE("any bytes of a request give a line that parses") {
         CHECK_NOTHROW(json::parse(line));
     }
 }
+
+}  // namespace access_log_test

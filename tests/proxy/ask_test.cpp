@@ -1,10 +1,11 @@
 // `unknown_outcome: ask`: the upstream is asked whether an attempt that broke was done. Its answer becomes the record,
 // frees the key, or leaves it unknown; whatever fails on the way, nothing is executed twice.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace ask_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -170,3 +171,5 @@ TEST_CASE("a store that fails while the key is asked about never lets it run twi
     CHECK(answer.body == "paid");
     CHECK(executions == 2);  // the one that broke, and the one after the upstream said that it was not done
 }
+
+}  // namespace ask_test

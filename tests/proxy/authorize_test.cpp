@@ -1,9 +1,10 @@
 // The authorisation service fails at every step, and nobody passes: no byte reaches the upstream and no key is claimed.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace authorize_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -133,3 +134,5 @@ TEST_CASE("a refusal is framed for the request that it answers", "[R76]") {
     CHECK(status_of(client.read_message().head) == 403);
     CHECK(upstream.connections() == 0);
 }
+
+}  // namespace authorize_test

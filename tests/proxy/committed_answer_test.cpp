@@ -1,9 +1,10 @@
 // An upstream that records the answer of its attempt itself: that answer is the client's, whatever came over HTTP.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace committed_answer_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -157,3 +158,5 @@ TEST_CASE("those who wait get the committed answer too", "[R59]") {
     check_recorded(waiter.read_message(), true);
     CHECK(upstream.executions == 1);
 }
+
+}  // namespace committed_answer_test

@@ -1,9 +1,10 @@
 // `completer`: the proxy itself sends again what no client came back for, under the rules that hold for clients.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace completer_test {
 
 using namespace oncegate;
 using std::chrono::seconds;
@@ -187,3 +188,5 @@ TEST_CASE("the next attempt is told how far the last one came, and is not made w
     CHECK(proxy.ask(pay("k")).body == "y");
     CHECK(attempts == 2);
 }
+
+}  // namespace completer_test

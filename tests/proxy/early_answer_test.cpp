@@ -1,9 +1,10 @@
 // A keyed request whose upstream answers before it has the whole body: the answer counts, at once.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace early_answer_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -99,3 +100,5 @@ TEST_CASE("a proxy that ends while a large keyed body is under way leaves nothin
     }
     client.wait_end();  // the sanitizers see to the rest
 }
+
+}  // namespace early_answer_test

@@ -1,11 +1,13 @@
 // A keyed request from its key to its answer, by state of the record: the store's clock is moved by hand, the upstream
 // does what the test says.
 
-#include <catch2/catch.hpp>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace exchange_test {
 
 using namespace oncegate;
 using core::UnknownOutcome;
@@ -401,3 +403,5 @@ TEST_CASE("the owner of a long request keeps its lease", "[R66]") {
     go.open();
     CHECK(first.read_message().body == "paid");
 }
+
+}  // namespace exchange_test

@@ -1,10 +1,11 @@
 // What a route says about the heads that pass through: Host, header edits, and who the client is behind trusted
 // proxies.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace forwarding_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -197,3 +198,5 @@ TEST_CASE("problem types point to where the client came in", "[R95]") {
                           [](config::Config& config) { config.server.trusted_proxies = {network("127.0.0.1")}; });
     CHECK(ask(behind).find("\"https://asked.test/.well-known/idempotency#") != std::string::npos);
 }
+
+}  // namespace forwarding_test

@@ -2,10 +2,12 @@
 
 #include "proxy/in_flight.hpp"
 
-#include <catch2/catch.hpp>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/run.hpp"
+
+namespace in_flight_test {
 
 using namespace oncegate;
 using proxy::InFlight;
@@ -165,3 +167,5 @@ TEST_CASE("many threads never hold one key at once", "[R56]") {
     CHECK_FALSE(shared);
     CHECK(keys.size() == 0);
 }
+
+}  // namespace in_flight_test

@@ -2,12 +2,14 @@
 // acknowledged again and go nowhere.
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <mutex>
 
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
 #include "support/run.hpp"
+
+namespace inbox_test {
 
 using namespace oncegate;
 using core::UnknownOutcome;
@@ -372,3 +374,5 @@ TEST_CASE("messages about one thing come one at a time and never after a newer o
         CHECK(one.back() == messages - 1);
     }
 }
+
+}  // namespace inbox_test

@@ -1,9 +1,10 @@
 // `status_endpoint`: the owner of a key learns what became of it, and nobody else does; nothing is sent or changed.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace key_status_test {
 
 using namespace oncegate;
 using test::pay;
@@ -71,3 +72,5 @@ TEST_CASE("a question without a key, or about a route that answers none, is refu
     CHECK(status_of(answer.head) == 503);
     CHECK(answer.body.find("away") == std::string::npos);
 }
+
+}  // namespace key_status_test

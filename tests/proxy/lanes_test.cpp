@@ -2,12 +2,14 @@
 
 #include "proxy/lanes.hpp"
 
-#include <catch2/catch.hpp>
 #include <memory>
 #include <vector>
 
 #include "async/task_set.hpp"
+#include "support/catch.hpp"
 #include "support/run.hpp"
+
+namespace lanes_test {
 
 using oncegate::proxy::Lanes;
 using oncegate::test::run_until;
@@ -68,3 +70,5 @@ TEST_CASE("whoever waits when the drain begins is turned away") {
     all.inside.clear();
     CHECK(all.inside.empty());
 }
+
+}  // namespace lanes_test

@@ -5,12 +5,15 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <csignal>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
 #include <memory>
+
+#include "support/catch.hpp"
+
+namespace line_writer_test {
 
 using namespace oncegate;
 using proxy::LineWriter;
@@ -119,3 +122,5 @@ TEST_CASE("what comes after a turn goes to the new file") {
     std::filesystem::remove_all(folder);
     CHECK_THROWS_AS(LogOutput::of_file("/dev/null/none"), std::runtime_error);
 }
+
+}  // namespace line_writer_test

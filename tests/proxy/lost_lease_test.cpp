@@ -1,9 +1,10 @@
 // An owner whose lease passed before it sent anything: the key may be in other hands, so nothing is sent any more.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace lost_lease_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -63,3 +64,5 @@ TEST_CASE("an attempt that waited for a connection longer than its lease stood s
     CHECK(executions == 0);
     CHECK(proxy.store().records() == 0);  // let go: nothing was sent
 }
+
+}  // namespace lost_lease_test

@@ -1,11 +1,12 @@
 // Replays from memory are what replays from the store are: the same bytes, the same refusals, the same end, and silence
 // when the store has been out of reach for longer than store.cache.max_age.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
 #include "support/run.hpp"
+
+namespace memory_replay_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -192,3 +193,5 @@ TEST_CASE("a record that another replica withdrew is executed anew within max_ag
     CHECK(has_line(answer.head, "X-Run: 2"));
     CHECK_FALSE(has_line(answer.head, "Idempotent-Replayed: true"));
 }
+
+}  // namespace memory_replay_test

@@ -2,10 +2,12 @@
 // read a route's answers may read them.
 
 #include <boost/json/parse.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace own_errors_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -111,3 +113,5 @@ TEST_CASE("a preflight reaches neither store nor upstream", "[R2][R100]") {
     CHECK(has_line(head, "Access-Control-Allow-Headers: Idempotency-Key, Content-Type"));
     CHECK(has_line(head, "Access-Control-Max-Age: 600"));
 }
+
+}  // namespace own_errors_test

@@ -1,13 +1,13 @@
 // Names of claims: nobody can guess one, and those of one time lie side by side in an index.
 
-#include <catch2/catch.hpp>
 #include <set>
 #include <thread>
 #include <vector>
 
 #include "proxy/owner_token.hpp"
+#include "support/catch.hpp"
 
-namespace oncegate::proxy {
+namespace oncegate::proxy::owner_token_test {
 namespace {
 
 using core::OwnerToken;
@@ -53,4 +53,4 @@ TEST_CASE("all twelve random bytes of a claim's name vary") {
 }
 
 }  // namespace
-}  // namespace oncegate::proxy
+}  // namespace oncegate::proxy::owner_token_test

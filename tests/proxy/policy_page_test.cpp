@@ -3,11 +3,13 @@
 #include "proxy/policy_page.hpp"
 
 #include <boost/json/parse.hpp>
-#include <catch2/catch.hpp>
 
 #include "core/problem.hpp"
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace policy_page_test {
 
 using namespace oncegate;
 namespace json = boost::json;
@@ -263,3 +265,5 @@ TEST_CASE("HEAD of the page announces the page", "[R103]") {
     client.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
     CHECK(test::status_of(client.read_head()) == 200);
 }
+
+}  // namespace policy_page_test

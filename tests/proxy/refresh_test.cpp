@@ -1,10 +1,11 @@
 // `replay.mode: refresh`: a completed create is answered with the state of today where that can be had, and as recorded
 // where not; the answer says which it is.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace refresh_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -92,3 +93,5 @@ TEST_CASE("the caller's credentials go nowhere else: a Location elsewhere is not
     CHECK(has_line(retry.head, "Idempotency-Refreshed: false"));
     CHECK(upstream.connections() == 1);
 }
+
+}  // namespace refresh_test

@@ -2,10 +2,12 @@
 // sending, and what the pool learns of it.
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace relay_edges_test {
 
 using namespace oncegate;
 using std::chrono::milliseconds;
@@ -335,3 +337,5 @@ TEST_CASE("an answer that broke off is counted as the upstream's failure, whatev
     CHECK(metrics.find(R"(oncegate_requests_total{outcome="bad_gateway",route="rest"} 1)") != std::string::npos);
     CHECK(metrics.find(R"(oncegate_upstream_failures_total{kind="broken",upstream="target"} 1)") != std::string::npos);
 }
+
+}  // namespace relay_edges_test

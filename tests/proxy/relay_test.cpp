@@ -1,9 +1,10 @@
 // Plain proxying: both directions stream, an early answer ends the upload, and nothing of the wire is lost or made up.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace relay_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -259,3 +260,5 @@ TEST_CASE("more connections than the limit are told so at once", "[R148]") {
     CHECK(has_line(refused.head, "Connection: close"));
     CHECK(second.wait_end() == RawSocket::End::closed);
 }
+
+}  // namespace relay_test

@@ -5,9 +5,11 @@
 
 #include <boost/json/parse.hpp>
 #include <boost/json/serialize.hpp>
-#include <catch2/catch.hpp>
 
 #include "proxy/otlp.hpp"
+#include "support/catch.hpp"
+
+namespace request_spans_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -208,3 +210,5 @@ TEST_CASE("of many waits the last is kept, under its own number") {
     CHECK(attribute(spans.back(), "http.response.status_code") == R"({"intValue":"208"})");
     CHECK(attribute(spans.back(), "http.request.resend_count") == R"({"intValue":"9"})");
 }
+
+}  // namespace request_spans_test

@@ -1,9 +1,10 @@
 // Further tries of safe requests, on plain routes that ask for them: as long as nothing of an answer was passed on.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace retry_test {
 
 using namespace oncegate;
 using test::ProxyUnderTest;
@@ -130,3 +131,5 @@ TEST_CASE("an answer that has begun is not begun again", "[R60]") {
         CHECK(upstream.connections() == 1);
     }
 }
+
+}  // namespace retry_test

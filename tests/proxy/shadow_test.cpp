@@ -1,10 +1,11 @@
 // `mode: shadow`: everything is forwarded, the first answer is recorded, and what a request would have got is only
 // counted.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace shadow_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -186,3 +187,5 @@ TEST_CASE("a request equal to a recent one under another key is counted and in s
     CHECK(proxy.ask(pay("three", "{\"other\":1}")).head.find("Idempotency-Suspected") == std::string::npos);
     CHECK(suspected(1));
 }
+
+}  // namespace shadow_test

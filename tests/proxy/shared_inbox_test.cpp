@@ -2,11 +2,13 @@
 // or that wait in the store because their upstream has no room.
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
 #include "support/run.hpp"
+
+namespace shared_inbox_test {
 
 using namespace oncegate;
 using test::Gate;
@@ -184,3 +186,5 @@ TEST_CASE("what waits for an upstream without room stays in the store and holds 
         proxy.store().advance(seconds(2));  // some were taken together with the one that there was room for
     }
 }
+
+}  // namespace shared_inbox_test

@@ -1,11 +1,13 @@
 #include "proxy/side_request.hpp"
 
 #include <boost/asio/io_context.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/net/ping_peer.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/run.hpp"
+
+namespace side_request_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -58,3 +60,5 @@ TEST_CASE("a connection whose request and answer were whole is used again", "[R1
     CHECK(pool.idle() == 1);
     pool.shut_down();
 }
+
+}  // namespace side_request_test

@@ -1,10 +1,11 @@
 // The store fails at every step of an exchange, before and after it applied the step: whatever fails, the upstream is
 // reached at most once under `hold`, and every request has a definite answer.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace store_fault_test {
 
 using namespace oncegate;
 using test::has_line;
@@ -207,3 +208,5 @@ TEST_CASE("a large answer during which the store fails is delivered whole, recor
     CHECK(executions == 1);
     CHECK(proxy.metrics().find("oncegate_unrecorded_total{route=\"pay\"} 1") != std::string::npos);
 }
+
+}  // namespace store_fault_test

@@ -2,7 +2,9 @@
 
 #include "proxy/trace.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace trace_test {
 
 using namespace oncegate;
 using proxy::Tracing;
@@ -110,3 +112,5 @@ TEST_CASE("a trace begins here when the caller has none") {
     CHECK_FALSE(fields.contains("tracestate"));  // it was about another trace
     CHECK(proxy::read_traceparent(handed_on(begun({}, share(0)), {}))->sampled == proxy::TraceParent::Sampled::no);
 }
+
+}  // namespace trace_test

@@ -1,10 +1,11 @@
 // Upgrade on routes that opt in: the 101 passes, and then the two connections are one pipe of raw bytes. Everywhere
 // else Upgrade stays behind and a 101 is a fault of the upstream.
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+
+namespace upgrade_test {
 
 using namespace oncegate;
 using namespace std::string_literals;
@@ -219,3 +220,5 @@ TEST_CASE("a 101 that nobody asked for is a fault of the upstream", "[R120][R135
     CHECK(status_of(proxy.ask(asks).head) == 502);
     CHECK(status_of(proxy.ask(test::pay("k")).head) == 502);
 }
+
+}  // namespace upgrade_test

@@ -4,12 +4,12 @@
 
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/cancellation_signal.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/memory_backend.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::batcher_test {
 namespace {
 
 using store::Change;
@@ -306,4 +306,4 @@ TEST_CASE("an io_context may be destroyed while operations are under way") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::batcher_test

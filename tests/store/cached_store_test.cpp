@@ -4,17 +4,17 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <catch2/catch.hpp>
 #include <map>
 #include <mutex>
 #include <random>
 #include <thread>
 
 #include "store/cached_store.hpp"
+#include "support/catch.hpp"
 #include "support/store/memory_backend.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::cached_store_test {
 namespace {
 
 namespace asio = boost::asio;
@@ -286,4 +286,4 @@ TEST_CASE("no replica answers from a record that another withdrew more than max_
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::cached_store_test

@@ -1,13 +1,13 @@
 // How many records there are by their state. Those with an open outcome are counted one by one: an operator has to hear
 // of a single unknown outcome among any number of completed records.
-#include <catch2/catch.hpp>
 #include <optional>
 
 #include "store/postgres/pg_handle.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::census_pgtest {
 namespace {
 
 using store::Change;
@@ -107,4 +107,4 @@ TEST_CASE("records are counted while somebody keeps an expired generation from b
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::census_pgtest

@@ -1,10 +1,10 @@
 // Bodies and bytes, on every store alike: what was recorded comes back as it was, whatever its bytes and its size (R74,
 // R86).
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_body_test {
 namespace {
 
 using core::State;
@@ -237,4 +237,4 @@ TEST_CASE("pieces go with a released record", "[R92]") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_body_test

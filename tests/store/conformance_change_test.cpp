@@ -1,10 +1,10 @@
 // What an owner may change, on every store alike: every change names its attempt, and changes nothing when the record
 // has moved on (design §1 rule 3, R66, R68, R92).
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_change_test {
 namespace {
 
 using core::State;
@@ -225,4 +225,4 @@ TEST_CASE("changes of a key that has no record are stale except a release") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_change_test

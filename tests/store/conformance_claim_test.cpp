@@ -1,9 +1,9 @@
 // What a claim means, on every store alike (design §2, R53, R57, R66).
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_claim_test {
 namespace {
 
 using core::State;
@@ -207,4 +207,4 @@ TEST_CASE("a look-up of a key that was never seen finds nothing") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_claim_test

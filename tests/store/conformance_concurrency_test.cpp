@@ -5,18 +5,18 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <map>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
 extern char** environ;
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_concurrency_test {
 namespace {
 
 using core::State;
@@ -241,4 +241,4 @@ TEST_CASE("of two processes that claim the same keys each key has one winner", "
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_concurrency_test

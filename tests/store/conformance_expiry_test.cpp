@@ -1,9 +1,9 @@
 // Expiry, tombstones and removal, on every store alike (R73, R104-R107).
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_expiry_test {
 namespace {
 
 using core::State;
@@ -360,4 +360,4 @@ TEST_CASE("the longest ttl can be stored", "[R108]") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_expiry_test

@@ -1,11 +1,11 @@
 // Walks through the records of a store, on every store alike: page by page to the end, by state, by route, by scope.
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <functional>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_listing_test {
 namespace {
 
 using core::State;
@@ -221,4 +221,4 @@ TEST_CASE("the youngest records come first") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_listing_test

@@ -1,12 +1,12 @@
 // Whose turn an entity's messages are at, on every store alike: one delivery at a time, and none that is older than
 // what was delivered last.
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_order_test {
 namespace {
 
 using core::State;
@@ -168,4 +168,4 @@ TEST_CASE("of many messages that ask at once for their entity's turn one gets it
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_order_test

@@ -1,13 +1,13 @@
 // Requests that are kept beside their records, on every store alike: there from the claim until the outcome is known,
 // for one sender at a time, and listed when they were given up.
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <map>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_requests_test {
 namespace {
 
 using core::State;
@@ -509,4 +509,4 @@ TEST_CASE("a request that is not needed any more is dropped") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_requests_test

@@ -2,11 +2,11 @@
 // answer itself. Both are for the attempt that still holds the key, and for no other.
 #include <boost/json/parse.hpp>
 #include <boost/json/value.hpp>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_upstream_test {
 namespace {
 
 using core::State;
@@ -168,4 +168,4 @@ TEST_CASE("an upstream records the answer of an attempt once and only while it h
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_upstream_test

@@ -1,10 +1,10 @@
 // An operator takes records away, and every replica can learn which: on every store alike.
 #include <algorithm>
-#include <catch2/catch.hpp>
 
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::conformance_withdraw_test {
 namespace {
 
 using core::State;
@@ -236,4 +236,4 @@ TEST_CASE("the version of the schema is told") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::conformance_withdraw_test

@@ -1,13 +1,15 @@
 // Keys for calls further down are the same whether an upstream asks the database or the proxy for them.
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "core/attempt_token.hpp"
 #include "core/derived_key.hpp"
 #include "store/postgres/pg_handle.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
+
+namespace derived_key_pgtest {
 
 using namespace oncegate;
 
@@ -28,3 +30,5 @@ TEST_CASE("the database derives the keys that core/derived_key does") {
         CHECK(PQgetvalue(result.get(), 0, 0) == core::derived_key(claim.id, claimed.created_ms, name));
     }
 }
+
+}  // namespace derived_key_pgtest

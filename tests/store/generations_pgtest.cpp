@@ -1,16 +1,16 @@
 // Records in generations: what a turn means for each operation, how expired generations go, and that no turn lets a key
 // be claimed twice (conformance_concurrency does that with turns all the time). Only a real PostgreSQL can show it.
-#include <catch2/catch.hpp>
 #include <cstdio>
 
 #include "store/migrations.hpp"
 #include "store/postgres/pg_handle.hpp"
 #include "store/postgres/pg_statements.hpp"
 #include "store/record_codec.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::generations_pgtest {
 namespace {
 
 using core::State;
@@ -366,4 +366,4 @@ TEST_CASE("records of the schema before generations are there after the migratio
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::generations_pgtest

@@ -2,15 +2,15 @@
 // texts that the program sends, with their types. A plan that scans a table fails here, not in the tenth million.
 #include <re2/re2.h>
 
-#include <catch2/catch.hpp>
 #include <sstream>
 
 #include "store/postgres/pg_handle.hpp"
+#include "support/catch.hpp"
 #include "support/store/pg_data_path.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::plans_pgtest {
 namespace {
 
 /// Asks for plans as the program's prepared statements get them: for any values, or for those of one batch.
@@ -180,4 +180,4 @@ TEST_CASE("no statement scans a table of records where there is one slot") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::plans_pgtest

@@ -1,15 +1,15 @@
 // What only a real PostgreSQL can show: killed in mid-batch, restarted, hanging, and awkward settings (R57, R70, R73).
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <thread>
 
 #include "store/postgres/pg_database.hpp"
 #include "store/postgres/pg_handle.hpp"
 #include "store/postgres/pg_statements.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::postgres_pgtest {
 namespace {
 
 using core::State;
@@ -473,4 +473,4 @@ TEST_CASE("many instances that take over and complete the same keys do not deadl
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::postgres_pgtest

@@ -1,11 +1,11 @@
 // Commits that a real PostgreSQL does not finish: what waits for a standby that never comes (R57, R70).
-#include <catch2/catch.hpp>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::postgres_waiting_pgtest {
 namespace {
 
 using store::StoreFault;
@@ -94,4 +94,4 @@ TEST_CASE("where commits hang the next server of the list is tried", "[R70]") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::postgres_waiting_pgtest

@@ -1,15 +1,15 @@
 // Making the schema on a real PostgreSQL and bringing it up to date, beside other instances, other users and backups.
 #include <array>
-#include <catch2/catch.hpp>
 #include <future>
 #include <thread>
 
 #include "store/migrations.hpp"
 #include "store/postgres/pg_handle.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::schema_pgtest {
 namespace {
 
 using store::Change;
@@ -190,4 +190,4 @@ TEST_CASE("a database that does not answer keeps nobody from starting or ending"
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::schema_pgtest

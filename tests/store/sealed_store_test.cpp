@@ -3,12 +3,11 @@
 // nothing.
 #include "store/sealed_store.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "store/record_codec.hpp"
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::sealed_store_test {
 namespace {
 
 using store::Change;
@@ -443,4 +442,4 @@ TEST_CASE("listed records show the heads of their sealed responses", "[R94]") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::sealed_store_test

@@ -2,13 +2,13 @@
 // file when the record goes that they were about.
 #include <sys/resource.h>
 
-#include <catch2/catch.hpp>
 #include <csignal>
 
 #include "store/sqlite/sqlite_connection.hpp"
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::sqlite_errands_test {
 namespace {
 
 using core::State;
@@ -147,4 +147,4 @@ TEST_CASE("large requests that are due come in several answers") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::sqlite_errands_test

@@ -4,15 +4,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 
 #include "store/sqlite/sqlite_connection.hpp"
 #include "store/sqlite/sqlite_file.hpp"
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::sqlite_file_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -233,4 +233,4 @@ TEST_CASE("replays go on while another process is writing", "[R70]") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::sqlite_file_test

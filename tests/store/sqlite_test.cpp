@@ -2,16 +2,16 @@
 #include <sys/stat.h>
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <thread>
 
 #include "store/sqlite/sqlite_connection.hpp"
 #include "store/sqlite/sqlite_database.hpp"
 #include "store/sqlite/sqlite_file.hpp"
+#include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::sqlite_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -225,4 +225,4 @@ TEST_CASE("a URL without a file is refused at the start") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::sqlite_test

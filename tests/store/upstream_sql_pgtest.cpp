@@ -1,14 +1,14 @@
 // What an upstream that shares the database can say of its attempt in its own transaction (schema/003_requests): the
 // answer of a key and the business change are one commit, or neither is there.
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "core/attempt_token.hpp"
 #include "store/postgres/pg_handle.hpp"
+#include "support/catch.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
-namespace oncegate::test {
+namespace oncegate::test::upstream_sql_pgtest {
 namespace {
 
 using core::State;
@@ -323,4 +323,4 @@ TEST_CASE("what HTTP cannot carry is refused before anything is written") {
 }
 
 }  // namespace
-}  // namespace oncegate::test
+}  // namespace oncegate::test::upstream_sql_pgtest

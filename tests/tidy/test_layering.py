@@ -26,6 +26,7 @@ LIBRARY_PLACES = {
     r"spdlog/": r"src/(proxy/program_log\.|app/)",
     r"prometheus/": r"src/(proxy/metric|app/)",
     r"CLI/": r"src/app/",
+    r"boost/system/result": r"src/core/result\.hpp",
     r"re2/": r"src/core/",
 }
 

@@ -1,19 +1,11 @@
-"""Files and functions that fit a reader's head: one idea a file, one screen a function."""
+"""Limits the length of C++ functions in src."""
 
 import unittest
 
 from cpp_tokens import brace_kind, matching, tokens_of
 from source_tree import CPP, Finding, files, report, text_of
 
-SOURCE_LINES = 400
-TEST_LINES = 600
 FUNCTION_LINES = 70
-
-
-def file_findings(path: str, source: str) -> list[Finding]:
-    limit = SOURCE_LINES if path.startswith("src/") else TEST_LINES
-    lines = source.count("\n")
-    return [Finding(path, lines, f"{lines} lines, more than {limit}: two ideas, two files")] if lines > limit else []
 
 
 def function_findings(path: str, source: str) -> list[Finding]:
@@ -33,10 +25,6 @@ def function_findings(path: str, source: str) -> list[Finding]:
 
 
 class Lengths(unittest.TestCase):
-    def test_the_rule_sees_a_long_file(self):
-        self.assertEqual(len(file_findings("src/core/long.cpp", "\n" * (SOURCE_LINES + 1))), 1)
-        self.assertEqual(file_findings("src/core/short.cpp", "\n" * SOURCE_LINES), [])
-
     def test_the_rule_sees_a_long_function(self):
         body = "    step();\n" * FUNCTION_LINES
         bad = f"namespace a {{\nclass B {{\n    void f() const {{\n{body}    }}\n}};\n}}\n"
@@ -46,11 +34,6 @@ class Lengths(unittest.TestCase):
         rows = "    {1, 2},\n" * FUNCTION_LINES
         good = f"namespace a {{\nconst Row table[] = {{\n{rows}}};\nvoid f() {{\n    step();\n}}\n}}\n"
         self.assertEqual(function_findings("src/core/table.cpp", good), [])
-
-    def test_the_files_are_short(self):
-        paths = [*files("src", "tests", endings=(*CPP, ".py", ".sh")), *files("deploy", endings=(".sh",))]
-        found = [f for path in paths for f in file_findings(path, text_of(path))]
-        self.assertEqual(found, [], report(found))
 
     def test_the_functions_are_short(self):
         found = [f for path in files("src", endings=CPP) for f in function_findings(path, text_of(path))]

@@ -21,5 +21,6 @@ foreach(header ${headers})
   file(CONFIGURE OUTPUT ${probe} CONTENT "#include \"${header}\"\n#include \"${header}\"\n")
   list(APPEND probes ${probe})
 endforeach()
-add_library(headers_alone OBJECT ${probes})
+add_library(headers_alone OBJECT EXCLUDE_FROM_ALL ${probes})  # built by tests/run.sh --full
+set_target_properties(headers_alone PROPERTIES UNITY_BUILD OFF)
 target_link_libraries(headers_alone PRIVATE oncegate_config)

@@ -24,7 +24,7 @@ std::string join(std::initializer_list<std::string_view> parts) {
 /// Whether both still count at ?1.
 std::string still_count() { return join({"(", expiry, " > ?1 OR (q.acknowledged = 1 AND q.given_up = 0))"}); }
 
-std::string due_sql() {
+std::string due_requests_sql() {
     return join({"SELECT q.id, q.created_at, r.route, q.tries + 1, q.entity, q.sequence, c.head, c.body", kept,
                  " JOIN request_contents c ON c.id = q.id WHERE q.given_up = 0 AND q.due_at BETWEEN ?4 AND ?5 AND ",
                  still_count(), " AND instr(?3, char(10) || r.route || char(10)) = 0 ORDER BY q.due_at LIMIT ?2"});
@@ -85,7 +85,7 @@ constexpr std::string_view get_checkpoint_sql = "SELECT name, state FROM checkpo
 Outcome<SqliteErrandStatements> SqliteErrandStatements::prepare(SqliteConnection& connection) {
     SqliteErrandStatements all;
     auto fault = connection.prepare_all({
-        {&all.due, due_sql()},
+        {&all.due, due_requests_sql()},
         {&all.look_ahead, look_ahead_sql},
         {&all.mark_taken, mark_taken_sql},
         {&all.postpone, postpone_sql()},

@@ -5,12 +5,12 @@
 #include <openssl/ssl.h>
 
 #include <boost/asio/io_context.hpp>
-#include <boost/system/result.hpp>
 #include <future>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "core/result.hpp"
 #include "net/stream.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/run.hpp"

@@ -7,7 +7,7 @@
 namespace oncegate::test {
 namespace {
 
-using Kind = ModelStatement::Kind;
+using QueryKind = ModelStatement::Kind;
 using Row = ModelDatabase::Row;
 constexpr auto now_ms = ModelDatabase::now_ms;
 
@@ -31,14 +31,14 @@ Row completed(store::StoredRecord row, const store::Complete& complete) {
 
 /// What the statement makes of the record that it finds; none when it leaves it alone.
 Row changed(const Row& row, const ModelStatement& statement) {
-    if (statement.kind == Kind::claim) {
+    if (statement.kind == QueryKind::claim) {
         if (row || statement.is_there) return std::nullopt;
         return claimed(row, std::get<store::Claim>(*statement.operation));
     }
     // It is found in the snapshot, and judged as it is once nobody else is changing it.
     if (!row || !statement.is_there) return std::nullopt;
-    if (statement.kind == Kind::take) return claimed(row, std::get<store::Claim>(*statement.operation));
-    if (statement.kind == Kind::complete) return completed(*row, std::get<store::Complete>(*statement.operation));
+    if (statement.kind == QueryKind::take) return claimed(row, std::get<store::Claim>(*statement.operation));
+    if (statement.kind == QueryKind::complete) return completed(*row, std::get<store::Complete>(*statement.operation));
     return judge(*row, now_ms) ? row : std::nullopt;
 }
 
@@ -59,7 +59,7 @@ store::PgGenerations generations_in(const ModelTables& tables) {
 
 bool ModelStatement::uses(store::PgSlot which) const {
     const auto& older = made_for.older;
-    const bool looks_there = kind == Kind::claim && std::find(older.begin(), older.end(), which) != older.end();
+    const bool looks_there = kind == QueryKind::claim && std::find(older.begin(), older.end(), which) != older.end();
     return is_locked && (which == slot || which == made_for.current || looks_there);
 }
 
@@ -75,13 +75,13 @@ std::string name_of(const ModelStatement& statement) {
            (statement.is_there ? " there" : "") + (statement.is_locked ? " locked" : "");
 }
 
-ModelStatement ModelDatabase::begin(const ModelTables& tables, Kind kind, const store::Operation* operation,
+ModelStatement ModelDatabase::begin(const ModelTables& tables, QueryKind kind, const store::Operation* operation,
                                     const store::PgGenerations& made_for, store::PgSlot slot) const {
     ModelStatement statement{kind, operation, made_for, slot};
     statement.is_open = omitted_ == Omitted::number || generations_in(tables).number == made_for.number;
     const auto is_there = [&](store::PgSlot where) { return slot_in(tables, where).row.has_value(); };
     statement.is_there =
-        kind == Kind::claim ? std::any_of(made_for.older.begin(), made_for.older.end(), is_there) : is_there(slot);
+        kind == QueryKind::claim ? std::any_of(made_for.older.begin(), made_for.older.end(), is_there) : is_there(slot);
     statement.is_locked = omitted_ != Omitted::young_snapshot;
     return statement;
 }
@@ -90,7 +90,7 @@ Row ModelDatabase::commit(ModelTables& tables, const ModelStatement& statement) 
     auto& here = slot_in(tables, statement.slot).row;
     auto row = statement.is_open ? changed(here, statement) : std::nullopt;
     if (!row) return row;
-    const bool stays = omitted_ == Omitted::leaving && statement.kind != Kind::carry;
+    const bool stays = omitted_ == Omitted::leaving && statement.kind != QueryKind::carry;
     if (!stays) here.reset();
     (stays ? here : slot_in(tables, statement.made_for.current).row) = row;
     return row;

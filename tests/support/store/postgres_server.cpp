@@ -169,11 +169,6 @@ void PostgresServer::make_cluster() const {
     if (kept != nullptr && fs::exists(kept)) return run({"/bin/cp", "-a", kept, folder_ / "data"});
     run({programs() / "initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-D",
          folder_ / "data"});
-    if (kept == nullptr) return;
-    const auto mine = std::string(kept) + "-" + std::to_string(::getpid());
-    run({"/bin/cp", "-a", folder_ / "data", mine});
-    std::error_code somebody_was_first;
-    fs::rename(mine, kept, somebody_was_first);
 }
 
 PostgresServer::~PostgresServer() {

@@ -38,8 +38,7 @@ class PostgresServer {
     std::string query(const std::string& sql) const;
 
  private:
-    /// The files of a new cluster: made by initdb, or copied from those that the first test of a run left for the
-    /// others (tests/run.sh).
+    /// Copies the template cluster that tests/run.sh created, or runs initdb if there is none.
     void make_cluster() const;
 
     std::filesystem::path folder_;

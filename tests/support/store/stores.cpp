@@ -1,7 +1,6 @@
 #include "support/store/stores.hpp"
 
 #include <atomic>
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <random>
@@ -10,6 +9,7 @@
 #include "store/record_codec.hpp"
 #include "store/sqlite/sqlite_connection.hpp"
 #include "store/sqlite/sqlite_database.hpp"
+#include "support/catch.hpp"
 #include "support/store/memory_backend.hpp"
 #include "support/store/postgres_store.hpp"
 

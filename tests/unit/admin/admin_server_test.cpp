@@ -1,8 +1,9 @@
 // What the admin listener says of the program, and to whom.
 
-#include <catch2/catch.hpp>
-
 #include "desk.hpp"
+#include "support/catch.hpp"
+
+namespace admin_server_test {
 
 using namespace oncegate;
 using test::Desk;
@@ -81,3 +82,5 @@ TEST_CASE("who opens the listener's address in a browser is led to the console")
     CHECK(answer.fields.find("Location") == "/console");
     CHECK(desk.ask("GET", "/console").status == 200);
 }
+
+}  // namespace admin_server_test

@@ -3,7 +3,10 @@
 #include "admin/log_control.hpp"
 
 #include <boost/json/parse.hpp>
-#include <catch2/catch.hpp>
+
+#include "support/catch.hpp"
+
+namespace log_control_test {
 
 using namespace oncegate;
 namespace json = boost::json;
@@ -74,3 +77,5 @@ TEST_CASE("a mistake changes nothing and is named") {
     }
     CHECK(log.log.watches("pay"));
 }
+
+}  // namespace log_control_test

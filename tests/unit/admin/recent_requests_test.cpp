@@ -2,7 +2,9 @@
 
 #include "proxy/recent_requests.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace recent_requests_test {
 
 using namespace oncegate::proxy;
 
@@ -41,3 +43,5 @@ TEST_CASE("however many requests come, only the last are remembered") {
     CHECK(told.front().outcome == Outcome::in_flight);
     CHECK(told.back().outcome == Outcome::replayed);
 }
+
+}  // namespace recent_requests_test

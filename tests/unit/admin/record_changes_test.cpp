@@ -2,9 +2,11 @@
 // is freed or blocked that should not be.
 
 #include <boost/json/value_to.hpp>
-#include <catch2/catch.hpp>
 
 #include "desk.hpp"
+#include "support/catch.hpp"
+
+namespace record_changes_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -125,3 +127,5 @@ TEST_CASE("whatever is not running can be released, and only an unknown outcome 
     CHECK(desk.ask("POST", path + "/release", R"({"reason":"r","state":"unknown"})").status == 200);
     CHECK(state_of(desk) == "none");
 }
+
+}  // namespace record_changes_test

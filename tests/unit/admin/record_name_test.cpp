@@ -3,9 +3,11 @@
 #include "admin/record_name.hpp"
 
 #include <boost/json/parse.hpp>
-#include <catch2/catch.hpp>
 
 #include "core/idempotency_key.hpp"
+#include "support/catch.hpp"
+
+namespace record_name_test {
 
 using namespace oncegate;
 using core::ScopePart;
@@ -113,3 +115,5 @@ TEST_CASE("an id has 64 hexadecimal digits") {
         CHECK_FALSE(admin::read_id(wrong));
     }
 }
+
+}  // namespace record_name_test

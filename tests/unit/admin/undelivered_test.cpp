@@ -1,10 +1,11 @@
 // Requests that are kept beside their records and were given up: a state of its own for operators, who find them, have
 // them sent again, or take them away.
 
-#include <catch2/catch.hpp>
-
 #include "core/delivery.hpp"
 #include "desk.hpp"
+#include "support/catch.hpp"
+
+namespace undelivered_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -109,3 +110,5 @@ TEST_CASE("a kept request goes with its record, whoever settles that", "[R67]") 
     CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->ask(store::FindRequest{id})));
     CHECK(listed(desk, "state=undelivered").empty());
 }
+
+}  // namespace undelivered_test

@@ -5,12 +5,14 @@
 #include <array>
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/cancellation_signal.hpp>
-#include <catch2/catch.hpp>
 #include <future>
 #include <stdexcept>
 #include <thread>
 
+#include "support/catch.hpp"
 #include "support/run.hpp"
+
+namespace offload_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -83,3 +85,5 @@ TEST_CASE("a cancelled caller returns while the call is still running") {
     auto next = [] { return 3; };
     CHECK(run(io, blocking.run(next)) == 3);
 }
+
+}  // namespace offload_test

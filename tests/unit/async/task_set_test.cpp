@@ -2,12 +2,14 @@
 
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
-#include <catch2/catch.hpp>
 #include <stdexcept>
 #include <string>
 
 #include "async/one_shot.hpp"
+#include "support/catch.hpp"
 #include "support/run.hpp"
+
+namespace task_set_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -131,3 +133,5 @@ TEST_CASE("an exception that leaves a task is reported and ends only that task")
     signal.set(1);
     run(io, tasks.wait_empty());
 }
+
+}  // namespace task_set_test

@@ -1,10 +1,12 @@
 #include "async/within.hpp"
 
 #include <boost/asio/post.hpp>
-#include <catch2/catch.hpp>
 
 #include "async/one_shot.hpp"
+#include "support/catch.hpp"
 #include "support/run.hpp"
+
+namespace within_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
@@ -54,3 +56,5 @@ TEST_CASE("a value may come after a wait for it gave up") {
     asio::post(io, [&] { shot.set(5); });
     CHECK(run(io, shot.get()) == 5);
 }
+
+}  // namespace within_test

@@ -3,6 +3,8 @@
 #include "config/explain.hpp"
 #include "support.hpp"
 
+namespace access_test {
+
 using namespace config_test;
 using namespace oncegate;
 
@@ -119,3 +121,5 @@ TEST_CASE("explain says that a preflight is answered by the proxy", "[R2][R100]"
     REQUIRE(other);
     CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
 }
+
+}  // namespace access_test

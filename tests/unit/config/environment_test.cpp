@@ -1,7 +1,8 @@
-#include <catch2/catch.hpp>
-
 #include "config/environment.hpp"
 #include "config/flow_shield.hpp"
+#include "support/catch.hpp"
+
+namespace environment_test {
 
 using namespace oncegate::config;
 
@@ -77,3 +78,5 @@ TEST_CASE("shielding keeps every column and comes back as the same text and leav
         CHECK(shield(yaml) == yaml);
     }
 }
+
+}  // namespace environment_test

@@ -2,6 +2,8 @@
 
 #include "support.hpp"
 
+namespace explain_test {
+
 using namespace config_test;
 using oncegate::config::explain;
 using oncegate::config::explained_request;
@@ -191,3 +193,5 @@ TEST_CASE("a request that the proxy would not read is not explained") {
     CHECK(refusal("POST", "http://example.com", {}) == "accepted");
     CHECK(refusal("POST", "http://example.com?a=1#b", {}) == "accepted");
 }
+
+}  // namespace explain_test

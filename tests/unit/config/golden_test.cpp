@@ -2,7 +2,6 @@
 // right. Adding a case is adding a file. The environment holds PORT=8080, an empty EMPTY, and FILES, the directory of
 // files that configurations may name; in the errors it is written ${FILES} again.
 
-#include <catch2/catch.hpp>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -10,6 +9,9 @@
 #include <set>
 
 #include "config/load.hpp"
+#include "support/catch.hpp"
+
+namespace golden_test {
 
 namespace {
 
@@ -68,3 +70,5 @@ TEST_CASE("each golden configuration has exactly the errors written below it") {
         }
     }
 }
+
+}  // namespace golden_test

@@ -7,6 +7,8 @@
 #include <filesystem>
 #include <fstream>
 
+namespace load_test {
+
 using namespace config_test;
 using namespace std::chrono_literals;
 namespace config = oncegate::config;
@@ -335,3 +337,5 @@ TEST_CASE("anchors and aliases and merge keys give what they name") {
     CHECK(loaded_config.upstreams[1].max_connections == 8);
     CHECK(loaded_config.upstreams[0].max_connections == 4);
 }
+
+}  // namespace load_test

@@ -2,6 +2,8 @@
 
 #include "support.hpp"
 
+namespace policy_layers_test {
+
 using namespace config_test;
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -187,3 +189,5 @@ TEST_CASE("a route that takes messages in has a completer, written or not, and s
           "{status: 200, content_type: application/json, body: \"{}\"}");
     CHECK(value_of(written.routes[0], "order").value == "{entity: json:/data/id, sequence: json:/created}");
 }
+
+}  // namespace policy_layers_test

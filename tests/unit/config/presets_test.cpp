@@ -2,7 +2,9 @@
 
 #include "core/presets.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace presets_test {
 
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -202,3 +204,5 @@ TEST_CASE("only the AWS preset refreshes and sends the present date") {
         CHECK((preset(name)->replay.date == ReplayRule::Date::now) == aws);
     }
 }
+
+}  // namespace presets_test

@@ -1,6 +1,8 @@
 #include "config/problems.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace problems_test {
 
 using namespace oncegate::config;
 
@@ -36,3 +38,5 @@ TEST_CASE("errors come in the file's order and once each") {
     CHECK(errors[2].text() == "f.yaml:2:5: b");
     CHECK(problems.count() == 5);
 }
+
+}  // namespace problems_test

@@ -10,6 +10,8 @@
 #include "settings_tree.hpp"
 #include "support.hpp"
 
+namespace reference_test {
+
 using namespace config_test;
 
 namespace {
@@ -184,3 +186,5 @@ TEST_CASE("what the reference says of a default is looked at") {
         CHECK(fault_of_default({path, value, false, ""}) != "");
     }
 }
+
+}  // namespace reference_test

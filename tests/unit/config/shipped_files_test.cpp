@@ -5,6 +5,8 @@
 
 #include "support.hpp"
 
+namespace shipped_files_test {
+
 using namespace config_test;
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -102,3 +104,5 @@ TEST_CASE("the values in oncegate.yaml are the defaults") {
         CHECK(value_of(config.routes[0], value.key).value == value.value);
     }
 }
+
+}  // namespace shipped_files_test

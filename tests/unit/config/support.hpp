@@ -1,10 +1,10 @@
 #pragma once
 // A whole configuration around the part a test is about.
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "config/load.hpp"
+#include "support/catch.hpp"
 
 namespace config_test {
 

@@ -1,6 +1,7 @@
-#include <catch2/catch.hpp>
-
 #include "config/units.hpp"
+#include "support/catch.hpp"
+
+namespace units_test {
 
 using namespace oncegate::config;
 using namespace std::chrono_literals;
@@ -109,3 +110,5 @@ TEST_CASE("dates are days that exist") {
         CHECK_FALSE(parse_date(text, why));
     }
 }
+
+}  // namespace units_test

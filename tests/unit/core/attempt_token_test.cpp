@@ -3,10 +3,12 @@
 
 #include "core/attempt_token.hpp"
 
-#include <catch2/catch.hpp>
 #include <numeric>
 
 #include "core/derived_key.hpp"
+#include "support/catch.hpp"
+
+namespace attempt_token_test {
 
 using namespace oncegate::core;
 
@@ -72,3 +74,5 @@ TEST_CASE("a derived key is the same for every attempt of one life of a key and 
     CHECK(derived_key(id, created_ms, "zahlung-\xC3\xBC") == "c28a177b-0b47-89ca-8f0b-639d74cb92e1");
     CHECK(derived_key(id, created_ms + 1, "charge") != derived_key(id, created_ms, "charge"));
 }
+
+}  // namespace attempt_token_test

@@ -1,8 +1,11 @@
 #include "core/base64.hpp"
 
-#include <catch2/catch.hpp>
 #include <utility>
 #include <vector>
+
+#include "support/catch.hpp"
+
+namespace base64_test {
 
 using namespace oncegate::core;
 
@@ -21,3 +24,5 @@ TEST_CASE("base64 is written as in RFC 4648 and read back") {
         CHECK(*decode_base64(text) == bytes);
     }
 }
+
+}  // namespace base64_test

@@ -3,9 +3,12 @@
 #include "core/classify.hpp"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <chrono>
 #include <vector>
+
+#include "support/catch.hpp"
+
+namespace classify_test {
 
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -150,3 +153,5 @@ TEST_CASE("the upstream overrules the table only where the policy lets it", "[R9
     CHECK(first(policy, answered(200, "nonsense")) == Verdict::complete);
     CHECK(classify(policy, answered(200, "free"), 2) == Verdict::unknown);
 }
+
+}  // namespace classify_test

@@ -2,8 +2,11 @@
 
 #include "core/client_address.hpp"
 
-#include <catch2/catch.hpp>
 #include <random>
+
+#include "support/catch.hpp"
+
+namespace client_address_test {
 
 using namespace oncegate::core;
 
@@ -151,3 +154,5 @@ TEST_CASE("a client certificate stands for an identity that outlives it") {
     CHECK(certificate_identity("", {"email:b@example", "dns:a.example"}, print) == "dns:a.example, email:b@example");
     CHECK(certificate_identity("", {}, print) == "sha256:ab12");
 }
+
+}  // namespace client_address_test

@@ -2,9 +2,10 @@
 
 #include "core/connection_options.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "core/known_fields.hpp"
+#include "support/catch.hpp"
+
+namespace connection_options_test {
 
 using namespace oncegate::core;
 
@@ -76,3 +77,5 @@ TEST_CASE("ten thousand options beside as many fields are looked through quickly
     for (int i = 0; i < 20'000; ++i) nominated += options.nominates("X-" + std::to_string(i)) ? 1U : 0U;
     CHECK(nominated == 10'000);
 }
+
+}  // namespace connection_options_test

@@ -2,7 +2,9 @@
 
 #include "core/cors.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace cors_test {
 
 using namespace oncegate::core;
 
@@ -149,3 +151,5 @@ TEST_CASE("a list names a field once whatever its case", "[R100]") {
     for (const auto name : {"Link", "", "link", "Retry-After", "LINK"}) add_field_name(list, name);
     CHECK(list == "Link, Retry-After");
 }
+
+}  // namespace cors_test

@@ -4,8 +4,11 @@
 #include "core/decide.hpp"
 
 #include <array>
-#include <catch2/catch.hpp>
 #include <vector>
+
+#include "support/catch.hpp"
+
+namespace decide_test {
 
 using namespace oncegate::core;
 
@@ -141,3 +144,5 @@ TEST_CASE("a key that expires while it is looked at is claimed anew where it may
     const auto record = standing_in(State::tombstone);
     CHECK(std::holds_alternative<Forward>(decide(Policy(), &record, {Sameness::differs, Patience::fresh})));
 }
+
+}  // namespace decide_test

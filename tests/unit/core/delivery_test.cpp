@@ -3,9 +3,10 @@
 
 #include "core/delivery.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "core/decide.hpp"
+#include "support/catch.hpp"
+
+namespace delivery_test {
 
 using namespace oncegate::core;
 
@@ -170,3 +171,5 @@ TEST_CASE("the proxy's own attempts are never counted too low, whoever else was 
     CHECK(own_attempts(messages, 1, 2) == 2);    // the first was made when the message came
     CHECK(own_attempts(messages, 500, 3) == 3);  // it waited long for room
 }
+
+}  // namespace delivery_test

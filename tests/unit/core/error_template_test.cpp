@@ -3,7 +3,10 @@
 #include "core/error_template.hpp"
 
 #include <boost/json.hpp>
-#include <catch2/catch.hpp>
+
+#include "support/catch.hpp"
+
+namespace error_template_test {
 
 using namespace oncegate::core;
 namespace json = boost::json;
@@ -126,3 +129,5 @@ TEST_CASE("problems that come before a route is known have no template") {
         CHECK(has_route(kind) == !early);
     }
 }
+
+}  // namespace error_template_test

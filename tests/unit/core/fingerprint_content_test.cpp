@@ -1,10 +1,12 @@
 // Fingerprints that look into the content: JSON values and form fields in place of bytes, and parts of a JSON value.
 
-#include <catch2/catch.hpp>
 #include <set>
 
 #include "core/fingerprint.hpp"
 #include "core/record.hpp"
+#include "support/catch.hpp"
+
+namespace fingerprint_content_test {
 
 using namespace oncegate::core;
 
@@ -232,3 +234,5 @@ TEST_CASE("a mismatch names the part and nothing of its content", "[R41][R55]") 
     }
     CHECK(differing_part(original, of(compared_as(BodyComparison::form), "x")).empty());
 }
+
+}  // namespace fingerprint_content_test

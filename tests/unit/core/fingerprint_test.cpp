@@ -2,9 +2,10 @@
 
 #include "core/fingerprint.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "core/record.hpp"
+#include "support/catch.hpp"
+
+namespace fingerprint_test {
 
 using namespace oncegate::core;
 
@@ -123,3 +124,5 @@ TEST_CASE("length prefixes keep neighbours apart", "[R54]") {
     second.update_prefixed("bc");
     CHECK(first.finish() != second.finish());
 }
+
+}  // namespace fingerprint_test

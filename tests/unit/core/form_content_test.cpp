@@ -4,10 +4,13 @@
 #include "core/form_content.hpp"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <cctype>
 #include <chrono>
 #include <random>
+
+#include "support/catch.hpp"
+
+namespace form_content_test {
 
 using namespace oncegate::core;
 
@@ -375,3 +378,5 @@ TEST_CASE("random multipart forms stay the same under any boundary and differ wh
         REQUIRE(form_digest(multipart(one), spell_multipart(form, one, random)) != digest);
     }
 }
+
+}  // namespace form_content_test

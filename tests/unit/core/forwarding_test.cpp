@@ -2,7 +2,9 @@
 
 #include "core/forwarding.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace forwarding_test {
 
 using namespace oncegate::core;
 
@@ -396,3 +398,5 @@ TEST_CASE("an unclosed comment in Via hides nobody", "[R122]") {
     CHECK(loops(Fields{{"Via", "1.1 x (, 1.1 oncegate-3f9a1c"}}, us));
     CHECK(!loops(Fields{{"Via", "1.1 x (1.1 oncegate-3f9a1c, really)"}}, us));
 }
+
+}  // namespace forwarding_test

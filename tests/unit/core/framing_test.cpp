@@ -3,7 +3,9 @@
 
 #include "core/framing.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace framing_test {
 
 using namespace oncegate::core;
 
@@ -205,3 +207,5 @@ TEST_CASE("a connection persists by version and Connection", "[R127]") {
     INFO(row.fields.combined("Connection").value_or("(none)"));
     CHECK(keeps_alive(row.version, row.fields) == row.keeps);
 }
+
+}  // namespace framing_test

@@ -3,7 +3,9 @@
 
 #include "core/head_rules.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace head_rules_test {
 
 using namespace oncegate::core;
 using namespace std::string_literals;
@@ -401,3 +403,5 @@ TEST_CASE("any single byte put anywhere in a head is either refused or kept", "[
         }
     }
 }
+
+}  // namespace head_rules_test

@@ -2,7 +2,9 @@
 
 #include "core/header_edits.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace header_edits_test {
 
 using namespace oncegate::core;
 
@@ -19,3 +21,5 @@ TEST_CASE("no edits change nothing") {
     apply(HeaderEdits{}, fields);
     CHECK(fields == before);
 }
+
+}  // namespace header_edits_test

@@ -2,7 +2,9 @@
 
 #include "core/http_message.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace http_message_test {
 
 using oncegate::core::Fields;
 using oncegate::core::FieldView;
@@ -82,3 +84,5 @@ TEST_CASE("a copy of the fields stands on its own") {
     original.set("A", "a much longer value that moves the text buffer");
     CHECK(copy.find("A") == "1");
 }
+
+}  // namespace http_message_test

@@ -3,8 +3,11 @@
 
 #include "core/idempotency_key.hpp"
 
-#include <catch2/catch.hpp>
 #include <random>
+
+#include "support/catch.hpp"
+
+namespace idempotency_key_test {
 
 using namespace oncegate::core;
 
@@ -332,3 +335,5 @@ TEST_CASE("a key field named in Connection is read all the same", "[R121]") {
     const auto head = request(Fields{{"Connection", "close, Idempotency-Key"}, {"Idempotency-Key", "\"a\""}});
     CHECK(*read_key(rule_with(KeySyntax::string), head) == "a");
 }
+
+}  // namespace idempotency_key_test

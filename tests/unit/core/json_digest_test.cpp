@@ -4,10 +4,12 @@
 #include "core/json_digest.hpp"
 
 #include <boost/json.hpp>
-#include <catch2/catch.hpp>
 #include <set>
 
 #include "core/json_text.hpp"
+#include "support/catch.hpp"
+
+namespace json_digest_test {
 
 using namespace oncegate::core;
 
@@ -281,3 +283,5 @@ TEST_CASE("many pointers into a large array are followed", "[R50]") {
     CHECK(json_digest(text + "]", ignore));
     CHECK_FALSE(digest(text + "]", ignore) == digest(text + "]"));
 }
+
+}  // namespace json_digest_test

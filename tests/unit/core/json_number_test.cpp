@@ -2,10 +2,13 @@
 
 #include "core/json_number.hpp"
 
-#include <catch2/catch.hpp>
 #include <cstdlib>
 #include <fstream>
 #include <string>
+
+#include "support/catch.hpp"
+
+namespace json_number_test {
 
 using namespace oncegate::core;
 
@@ -110,3 +113,5 @@ TEST_CASE("a million zeros before or behind the digits are counted once", "[R48]
     CHECK(same_number(exact_decimal("1." + zeros), exact_decimal("1")));
     CHECK(same_number(exact_decimal("0." + zeros), exact_decimal("0")));
 }
+
+}  // namespace json_number_test

@@ -2,12 +2,14 @@
 // are never taken for what they are not. Random is what to write; what it means is known from how it was made.
 
 #include <boost/json.hpp>
-#include <catch2/catch.hpp>
 #include <optional>
 #include <random>
 
 #include "core/json_text.hpp"
+#include "support/catch.hpp"
 #include "support/json_equality.hpp"
+
+namespace json_property_test {
 
 using namespace oncegate::core;
 using oncegate::test::roughly_equal;
@@ -310,3 +312,5 @@ TEST_CASE("random bytes have a value only where others see one", "[R49]") {
     }
     CHECK(with_value > 500);
 }
+
+}  // namespace json_property_test

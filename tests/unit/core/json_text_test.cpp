@@ -3,10 +3,11 @@
 
 #include "core/json_text.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "core/json_digest.hpp"
 #include "core/json_pointer.hpp"
+#include "support/catch.hpp"
+
+namespace json_text_test {
 
 using namespace oncegate::core;
 using namespace std::string_literals;
@@ -281,3 +282,5 @@ TEST_CASE("a string is found unescaped", "[R8]") {
     CHECK(string_at(R"({"a":"long enough for eight at once \\ and then more of it \" and the end"})", "/a") ==
           "long enough for eight at once \\ and then more of it \" and the end");
 }
+
+}  // namespace json_text_test

@@ -1,6 +1,8 @@
 #include "core/json_writer.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace json_writer_test {
 
 using namespace oncegate::core;
 
@@ -20,3 +22,5 @@ TEST_CASE("JSON comes back in its order, with its numbers as they were written")
     CHECK(written("[[[7]]]") == "[[[7]]]");
     CHECK(written(R"("\u00e9\n\"")") == "\"\u00e9\\n\\\"\"");
 }
+
+}  // namespace json_writer_test

@@ -2,9 +2,10 @@
 
 #include "core/jwks.hpp"
 
-#include <catch2/catch.hpp>
-
+#include "support/catch.hpp"
 #include "token_signer.hpp"
+
+namespace jwks_test {
 
 using namespace oncegate::core;
 using token_test::jwks;
@@ -104,3 +105,5 @@ TEST_CASE("an RSA exponent with which everybody signs is refused", "[R36]") {
     }
     CHECK(fault(jwks({text})) == "taken");
 }
+
+}  // namespace jwks_test

@@ -4,11 +4,13 @@
 #include "core/jwt.hpp"
 
 #include <array>
-#include <catch2/catch.hpp>
 
 #include "core/jwt_algorithm.hpp"
 #include "core/jwt_text.hpp"
+#include "support/catch.hpp"
 #include "token_signer.hpp"
+
+namespace jwt_test {
 
 using namespace oncegate::core;
 using token_test::base64url;
@@ -264,3 +266,5 @@ TEST_CASE("a number that no integer holds keeps its digits among the claims", "[
     CHECK(claims->at("n") == 7);
     CHECK(claims->at("big") == 18446744073709551615ULL);
 }
+
+}  // namespace jwt_test

@@ -1,10 +1,11 @@
 // Where a key is read from (R7-R9): query, JSON, forms, compounds and alternatives, and what a request without one
 // gets.
 
-#include <catch2/catch.hpp>
-
 #include "core/idempotency_key.hpp"
 #include "core/presets.hpp"
+#include "support/catch.hpp"
+
+namespace key_places_test {
 
 using namespace oncegate::core;
 
@@ -301,3 +302,5 @@ TEST_CASE("a key that is required from a date on is announced before it and refu
     rule.required = KeyRule::Required::no;
     CHECK(when_missing(rule, sys_days(year(2050) / 1 / 1)) == Keyless::forwarded);
 }
+
+}  // namespace key_places_test

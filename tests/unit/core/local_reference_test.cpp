@@ -1,8 +1,9 @@
 // Where a Location leads (RFC 3986 §5.4), and whose credentials may go there.
 
-#include <catch2/catch.hpp>
-
 #include "core/local_reference.hpp"
+#include "support/catch.hpp"
+
+namespace local_reference_test {
 
 using oncegate::core::local_target;
 
@@ -51,3 +52,5 @@ TEST_CASE("a Location elsewhere is not followed") {
     CHECK(target("not a reference") == std::nullopt);
     CHECK(target("/line\r\nbreak") == std::nullopt);
 }
+
+}  // namespace local_reference_test

@@ -3,7 +3,10 @@
 #include "core/log_names.hpp"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
+
+#include "support/catch.hpp"
+
+namespace log_names_test {
 
 using namespace oncegate::core;
 
@@ -53,3 +56,5 @@ TEST_CASE("a secret that was learned counts from then on, and no other after it"
     CHECK(names.of_record(id) == LogNames("shared").of_record(id));
     CHECK(names.of_fingerprint(id) == LogNames("shared").of_fingerprint(id));
 }
+
+}  // namespace log_names_test

@@ -2,7 +2,9 @@
 
 #include "core/network.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace network_test {
 
 using namespace oncegate::core;
 
@@ -69,3 +71,5 @@ TEST_CASE("no address lies in no networks") {
     CHECK_FALSE(is_among("10.0.0.1", {}));
     CHECK(is_among("10.0.0.1", {*Network::parse("::1"), *Network::parse("10.0.0.0/8")}));
 }
+
+}  // namespace network_test

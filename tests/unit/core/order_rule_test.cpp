@@ -2,10 +2,12 @@
 
 #include "core/order_rule.hpp"
 
-#include <catch2/catch.hpp>
 #include <vector>
 
 #include "core/ordered_bytes.hpp"
+#include "support/catch.hpp"
+
+namespace order_rule_test {
 
 using namespace oncegate::core;
 
@@ -132,3 +134,5 @@ TEST_CASE("a message without entity or sequence says what it lacks") {
     CHECK(why_not(message("1", "\"" + std::string(sequence_bytes_max + 1, 'a') + "\"")) ==
           "too long a value at /created");
 }
+
+}  // namespace order_rule_test

@@ -3,9 +3,12 @@
 
 #include "core/personal_data.hpp"
 
-#include <catch2/catch.hpp>
 #include <random>
 #include <string>
+
+#include "support/catch.hpp"
+
+namespace personal_data_test {
 
 using namespace oncegate::core;
 
@@ -152,3 +155,5 @@ TEST_CASE("every kind has words of its own and none has no words") {
     CHECK(describe(PersonalData::us_social_security) == "a US social security number");
     CHECK(describe(PersonalData::korean_registration) == "a Korean resident registration number");
 }
+
+}  // namespace personal_data_test

@@ -1,6 +1,8 @@
 #include "core/policy.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
+
+namespace policy_test {
 
 using oncegate::core::Policy;
 using oncegate::core::StatusSet;
@@ -37,3 +39,5 @@ TEST_CASE("two status sets overlap when they share a status") {
     CHECK(!StatusSet{502}.overlaps(StatusSet{503}));
     CHECK(!StatusSet{}.overlaps(StatusSet{503}));
 }
+
+}  // namespace policy_test

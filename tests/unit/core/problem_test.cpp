@@ -3,9 +3,12 @@
 #include "core/problem.hpp"
 
 #include <boost/json.hpp>
-#include <catch2/catch.hpp>
 #include <map>
 #include <set>
+
+#include "support/catch.hpp"
+
+namespace problem_test {
 
 using namespace oncegate::core;
 namespace json = boost::json;
@@ -222,3 +225,5 @@ TEST_CASE("statuses have the reason phrases that are registered", "[R95]") {
         CHECK(reason_phrase(status) == (found == registered.end() ? "Unknown" : found->second));
     }
 }
+
+}  // namespace problem_test

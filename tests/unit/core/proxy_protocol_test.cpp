@@ -2,8 +2,11 @@
 
 #include "core/proxy_protocol.hpp"
 
-#include <catch2/catch.hpp>
 #include <string>
+
+#include "support/catch.hpp"
+
+namespace proxy_protocol_test {
 
 using oncegate::core::longest_proxy_header;
 using oncegate::core::parse_proxy_header;
@@ -150,3 +153,5 @@ TEST_CASE("a PROXY line of 107 bytes is taken and a longer one is refused before
     CHECK(parse_proxy_header(spaced).status == Status::incomplete);
     CHECK(parse_proxy_header(spaced + "x").status == Status::malformed);
 }
+
+}  // namespace proxy_protocol_test

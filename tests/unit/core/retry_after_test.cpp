@@ -1,9 +1,9 @@
 // Retry-After, RFC 9110 §10.2.3.
 #include "core/retry_after.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::core {
+namespace oncegate::core::retry_after_test {
 namespace {
 
 std::int64_t seconds_of(std::string_view value) {
@@ -22,4 +22,4 @@ TEST_CASE("a number of seconds is a pause, anything else is none") {
 }
 
 }  // namespace
-}  // namespace oncegate::core
+}  // namespace oncegate::core::retry_after_test

@@ -4,7 +4,10 @@
 #include "core/route_table.hpp"
 
 #include <algorithm>
-#include <catch2/catch.hpp>
+
+#include "support/catch.hpp"
+
+namespace route_table_test {
 
 using namespace oncegate::core;
 
@@ -238,3 +241,5 @@ TEST_CASE("star and authority targets match only routes for every path", "[R135]
     CHECK(found(table, request("CONNECT", "example.com:443")) == 2);
     CHECK(found(RouteTable({route("/"), route("/v1/**")}), request("OPTIONS", "*")) == missing);
 }
+
+}  // namespace route_table_test

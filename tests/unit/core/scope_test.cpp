@@ -3,8 +3,11 @@
 #include "core/scope.hpp"
 
 #include <boost/json/value.hpp>
-#include <catch2/catch.hpp>
 #include <set>
+
+#include "support/catch.hpp"
+
+namespace scope_test {
 
 using namespace oncegate::core;
 using Kind = ScopePart::Kind;
@@ -173,3 +176,5 @@ TEST_CASE("a scope holds as long as the authorisation service says the same of w
     CHECK_FALSE(still_holds(parts, scope, {{"X-User", "alice"}}));
     CHECK_FALSE(still_holds(parts, scope, {{"X-Tenant", "acme"}, {"X-Team", "red"}}));
 }
+
+}  // namespace scope_test

@@ -1,10 +1,12 @@
 // RFC 9651 §4.2: what the working group's vectors leave open: failure positions, limits, and that input is never
 // echoed.
 
-#include <catch2/catch.hpp>
 #include <string>
 
 #include "core/structured_field.hpp"
+#include "support/catch.hpp"
+
+namespace structured_field_test {
 
 namespace sf = oncegate::core::sf;
 
@@ -163,3 +165,5 @@ TEST_CASE("a repeated parameter among thousands still takes the last value in th
     REQUIRE(item.parameters.size() == 8000);
     CHECK(item.parameters[7999] == std::pair<std::string, sf::BareItem>("p7999", std::int64_t{8000}));
 }
+
+}  // namespace structured_field_test

@@ -2,13 +2,15 @@
 // says (R28).
 
 #include <boost/json.hpp>
-#include <catch2/catch.hpp>
 #include <cmath>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
 
 #include "core/structured_field.hpp"
+#include "support/catch.hpp"
+
+namespace structured_field_vectors_test {
 
 namespace sf = oncegate::core::sf;
 namespace json = boost::json;
@@ -116,3 +118,5 @@ TEST_CASE("every Item vector of the structured field suite is read or refused as
     }
     CHECK(vectors >= 569);
 }
+
+}  // namespace structured_field_vectors_test

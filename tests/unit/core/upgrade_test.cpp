@@ -2,9 +2,10 @@
 
 #include "core/upgrade.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "core/forwarding.hpp"
+#include "support/catch.hpp"
+
+namespace upgrade_test {
 
 using namespace oncegate::core;
 
@@ -123,3 +124,5 @@ TEST_CASE("only a protocol that was asked for is switched to", "[R135]") {
     CHECK_FALSE(switches_as_asked(asked, switching("websocket", 200)));
     CHECK_FALSE(switches_as_asked(request({{"Host", "a"}}), switching("websocket")));
 }
+
+}  // namespace upgrade_test

@@ -1,9 +1,9 @@
 // Which operations share a batch: one per record, bounds kept, order kept.
 #include "store/batch_plan.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::batch_plan_test {
 namespace {
 
 struct Item {
@@ -143,4 +143,4 @@ TEST_CASE("a request that is kept with a claim counts towards the bound") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::batch_plan_test

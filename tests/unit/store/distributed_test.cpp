@@ -3,12 +3,12 @@
 #include <re2/re2.h>
 
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <fstream>
 
+#include "support/catch.hpp"
 #include "support/store/pg_data_path.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::distributed_test {
 namespace {
 
 /// The statements that a statement is made of: one for each name in its WITH clause, and at last the one they serve.
@@ -143,4 +143,4 @@ TEST_CASE("the tables for a distributed database are keyed by the record's id") 
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::distributed_test

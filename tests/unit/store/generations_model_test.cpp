@@ -1,16 +1,16 @@
 // A change of generation against claims, in every order of their steps (R56): two instances claim one key, and the
 // first completes it, while the generations turn, are carried and emptied; and a connection may be lost at any step.
 // The instances are the program's own (PgBatch); the database is pg_model's. Each state is looked at once.
-#include <catch2/catch.hpp>
 #include <deque>
 #include <unordered_set>
 
 #include "store/postgres/pg_batch.hpp"
 #include "store/record_codec.hpp"
+#include "support/catch.hpp"
 #include "support/store/pg_model.hpp"
 #include "support/store/pg_replies.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::generations_model_test {
 namespace {
 
 using core::State;
@@ -407,4 +407,4 @@ TEST_CASE("without any one of its rules a change of generation breaks the promis
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::generations_model_test

@@ -1,10 +1,10 @@
 // Which generation is the current one, when it turns and which older one is emptied.
-#include <catch2/catch.hpp>
 
 #include "store/postgres/pg_statements.hpp"
 #include "store/postgres/pg_upkeep.hpp"
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::generations_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -122,4 +122,4 @@ TEST_CASE("counting takes a hundredth of the time at the most") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::generations_test

@@ -4,12 +4,13 @@
 
 #include <stdlib.h>
 
-#include <catch2/catch.hpp>
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
 
-namespace oncegate::store {
+#include "support/catch.hpp"
+
+namespace oncegate::store::key_ring_test {
 namespace {
 
 // Of 32 bytes 0x00 to 0x1F, and of 32 bytes "A".
@@ -106,4 +107,4 @@ TEST_CASE("keys that replace others are another edition", "[R94]") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::key_ring_test

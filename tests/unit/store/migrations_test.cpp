@@ -1,9 +1,9 @@
 // The embedded schema steps.
 #include "store/migrations.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::migrations_test {
 namespace {
 
 TEST_CASE("both schemas have the same number of steps counted from one") {
@@ -27,4 +27,4 @@ TEST_CASE("a schema that does not fit says what to do") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::migrations_test

@@ -2,12 +2,11 @@
 // failing (R57, R70).
 #include "store/postgres/pg_batch.hpp"
 
-#include <catch2/catch.hpp>
-
 #include "store/record_codec.hpp"
+#include "support/catch.hpp"
 #include "support/store/pg_replies.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::pg_batch_test {
 namespace {
 
 using core::State;
@@ -410,4 +409,4 @@ TEST_CASE("a connection lost while asking what stands leaves the claim not appli
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::pg_batch_test

@@ -1,9 +1,9 @@
 // PostgreSQL's binary forms, against bytes written down from its protocol documentation (array_recv, timestamptz_recv).
 #include "store/postgres/pg_binary.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::pg_binary_test {
 namespace {
 
 template <std::size_t size>
@@ -66,4 +66,4 @@ TEST_CASE("an identifier is quoted and its quotes are doubled", "[R39]") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::pg_binary_test

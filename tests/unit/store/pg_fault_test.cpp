@@ -1,9 +1,9 @@
 // What SQLSTATEs mean for operations (PostgreSQL manual, appendix A).
 #include "store/postgres/pg_fault.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::pg_fault_test {
 namespace {
 
 struct Case {
@@ -49,4 +49,4 @@ TEST_CASE("a missing table says which command makes it") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::pg_fault_test

@@ -1,10 +1,11 @@
 // A connection URL taken apart into servers.
 #include "store/postgres/pg_target.hpp"
 
-#include <catch2/catch.hpp>
 #include <stdexcept>
 
-namespace oncegate::store {
+#include "support/catch.hpp"
+
+namespace oncegate::store::pg_target_test {
 namespace {
 
 std::string value_of(const PgKeywords& keywords, const std::string& name) {
@@ -87,4 +88,4 @@ TEST_CASE("what cannot be parsed is refused at the start") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::pg_target_test

@@ -2,9 +2,9 @@
 // encoder.
 #include "store/record_codec.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::record_codec_test {
 namespace {
 
 core::StoredResponse response_with(core::Fields fields) {
@@ -183,4 +183,4 @@ TEST_CASE("flipping any byte of a stored value crashes nothing") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::record_codec_test

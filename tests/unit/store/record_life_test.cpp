@@ -2,7 +2,7 @@
 // promises hold in all of them, and a wrong rule in the place of a real one is found out.
 #include "record_life.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
 namespace record_life {
 namespace {

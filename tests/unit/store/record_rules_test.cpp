@@ -2,9 +2,9 @@
 // (R66, R104-R107).
 #include "store/record_rules.hpp"
 
-#include <catch2/catch.hpp>
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::record_rules_test {
 namespace {
 
 using core::State;
@@ -200,4 +200,4 @@ TEST_CASE("a record with an unreadable fingerprint is not made up") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::record_rules_test

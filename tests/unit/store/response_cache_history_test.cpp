@@ -2,13 +2,13 @@
 // committed, in whatever order and with whatever delays questions, answers, fills and withdrawals come. In made-up
 // time, against a store of a few lines.
 #include <algorithm>
-#include <catch2/catch.hpp>
 #include <random>
 #include <thread>
 
 #include "store/response_cache.hpp"
+#include "support/catch.hpp"
 
-namespace oncegate::store {
+namespace oncegate::store::response_cache_history_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -239,4 +239,4 @@ TEST_CASE("many threads may use the cache at once") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::response_cache_history_test

@@ -2,11 +2,12 @@
 // nothing before it knows what was withdrawn. Times are made up here; no clock is read.
 #include "store/response_cache.hpp"
 
-#include <catch2/catch.hpp>
 #include <cstring>
 #include <random>
 
-namespace oncegate::store {
+#include "support/catch.hpp"
+
+namespace oncegate::store::response_cache_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -273,4 +274,4 @@ TEST_CASE("whatever is put in the bytes stay within the bound and add up") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::response_cache_test

@@ -2,10 +2,11 @@
 // its key, as the part that it is.
 #include "store/sealing.hpp"
 
-#include <catch2/catch.hpp>
 #include <set>
 
-namespace oncegate::store {
+#include "support/catch.hpp"
+
+namespace oncegate::store::sealing_test {
 namespace {
 
 using Fault = SealingFault::Kind;
@@ -134,4 +135,4 @@ TEST_CASE("why a value cannot be opened is told apart", "[R94]") {
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::sealing_test

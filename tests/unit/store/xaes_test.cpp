@@ -1,10 +1,11 @@
 // The cipher against the values that its specification publishes (C2SP, XAES-256-GCM), and its refusals.
 #include "store/xaes.hpp"
 
-#include <catch2/catch.hpp>
 #include <string>
 
-namespace oncegate::store {
+#include "support/catch.hpp"
+
+namespace oncegate::store::xaes_test {
 namespace {
 
 const std::string nonce = "ABCDEFGHIJKLMNOPQRSTUVWX";
@@ -63,4 +64,4 @@ TEST_CASE("a nonce of another size and a value without a tag are refused", "[R94
 }
 
 }  // namespace
-}  // namespace oncegate::store
+}  // namespace oncegate::store::xaes_test
