@@ -34,7 +34,9 @@ function(oncegate_layer name)
   endif()
 endfunction()
 
-oncegate_layer(core LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto PkgConfig::re2)
+oncegate_layer(core LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto)
+# RE2 is private because its compile flags would invalidate the precompiled header in the other layers.
+target_link_libraries(oncegate_core PRIVATE PkgConfig::re2)
 oncegate_layer(config LINK oncegate_core yaml-cpp::yaml-cpp)
 oncegate_layer(async PCH LINK oncegate_core)
 oncegate_layer(store PCH LINK oncegate_async PkgConfig::libpq PkgConfig::sqlite3)

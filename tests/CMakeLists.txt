@@ -27,6 +27,7 @@ function(oncegate_python_test name labels script)
   add_test(NAME "${build_prefix}${name}"
       COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${arg_UNPARSED_ARGUMENTS})
   set_tests_properties("${build_prefix}${name}" PROPERTIES
+      COST 100  # starts the scripts before the much shorter C++ tests
       TIMEOUT 600 LABELS "${labels}" ENVIRONMENT "ONCEGATE_BIN=$<TARGET_FILE:${arg_PROGRAM}>")
 endfunction()
 

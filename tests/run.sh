@@ -22,6 +22,8 @@ Without options, the script tests every feature on the release build.
 TEXT
 }
 
+# Many tests wait for a timeout or a server, so several run per core. Beyond 16, the longest test sets the total time.
+jobs=${CTEST_PARALLEL_LEVEL:-$(($(nproc) < 8 ? 2 * $(nproc) + 1 : 16))}
 tier=default
 selection=()
 while [ $# -gt 0 ]; do
@@ -59,13 +61,7 @@ install_programs() {
     install_unstarted "${wanted[@]}"
 }
 
-# Prints the first of the named packages that apt can install, or nothing.
-first_available() {
-    local package
-    for package in "$@"; do
-        if [ -n "$(apt-cache search --names-only "^$package\$")" ]; then echo "$package"; return; fi
-    done
-}
+apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
 
 # Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
@@ -80,7 +76,6 @@ install_node_modules() {
 }
 
 install_dependencies() {
-    local formatter
     if [ "$tier" = full ]; then
         install_deploy_tools
         install_missing systemd man-db adduser file
@@ -91,10 +86,10 @@ install_dependencies() {
     install_postgresql
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm
     install_programs promtool:promtool  # a separate package since Debian 13
-    install_programs chromium:"$(first_available chromium chromium-browser)"
+    # Ubuntu provides Chromium only as a snap.
+    if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi
     # Other versions format differently, so the format test is skipped where version 14 is unavailable.
-    formatter=$(first_available clang-format-14)
-    if [ -n "$formatter" ]; then install_missing "$formatter"; fi
+    if apt_offers clang-format-14; then install_missing clang-format-14; fi
     install_node_modules
 }
 
@@ -105,6 +100,16 @@ build() {
     say "Building $preset"
     cmake --preset "$preset" -DONCEGATE_TESTS=ON
     cmake --build "build/$preset" -j "$(build_jobs)" --target "$@" </dev/null
+}
+
+# Prints the directory for temporary files. The tests create hundreds of databases, which is much faster in memory.
+# No test simulates a power failure, so none depends on a real disk. Some tests execute files from this directory.
+scratch_root() {
+    local free_mib
+    free_mib=$(df -m --output=avail /dev/shm 2>/dev/null | tail -n 1) || free_mib=0
+    if [ "$free_mib" -ge $((2048 + 400 * jobs)) ] && ! findmnt -O noexec /dev/shm >/dev/null; then echo /dev/shm
+    else echo /tmp
+    fi
 }
 
 # Runs initdb once. Each test server starts from a copy of the result, which is several times faster.
@@ -130,7 +135,7 @@ else
     selection+=(-LE full)
 fi
 
-TMPDIR=$(mktemp -d)
+TMPDIR=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
 export TMPDIR
 trap 'rm -rf "$TMPDIR"' EXIT
 chmod 1777 "$TMPDIR"  # under root, the servers run as other users
@@ -141,6 +146,4 @@ mkdir -p build/suite
 printf 'subdirs(../%s)\n' "${presets[@]}" >build/suite/CTestTestfile.cmake
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
 say "Testing ${presets[*]}"
-# Most tests spend their time waiting for a timeout or a server, so several run per core.
-ctest --test-dir build/suite --output-on-failure --no-tests=error -j "${CTEST_PARALLEL_LEVEL:-$((2 * $(nproc) + 1))}" \
-    "${selection[@]}" </dev/null
+ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null

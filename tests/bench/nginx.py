@@ -7,6 +7,7 @@ import socket
 import subprocess
 
 from harness.ports import free_port
+from harness.programs import NGINX
 from harness.waiting import dies_with_test, wait_until
 
 CONFIG = """\
@@ -59,7 +60,7 @@ class Nginx:
         path = os.path.join(directory, f"{name}.conf")
         with open(path, "w", encoding="ascii") as file:
             file.write(CONFIG.format(user=getpass.getuser(), directory=directory, name=name, content=content))
-        self._process = subprocess.Popen(["nginx", "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
+        self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
                                          stderr=subprocess.DEVNULL, preexec_fn=dies_with_test(signal.SIGTERM))
         wait_until(self._listening, f"{name} listens")
 

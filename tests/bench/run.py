@@ -147,7 +147,7 @@ def parse():
     parser.add_argument("--records", type=int, default=10_000_000, help="with --size: how many are many")
     parser.add_argument("--minutes", type=float, default=10, help="with --size: of load, for each of the two")
     options = parser.parse_args()
-    missing = [program for program in ("nginx", "wrk", "pgbench") if not shutil.which(program)]
+    missing = [program for program in ("nginx", "wrk", "pgbench") if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin")]
     if missing or not options.binary:
         parser.error(f"needs {' and '.join(missing) or '--binary'}")
     os.environ["ONCEGATE_BIN"] = os.path.abspath(options.binary)

@@ -11,15 +11,17 @@ from history import digest
 PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.01, 0.2  # doubled from try to try
 TRIES = 12  # longer than a lease; then the key is left for the end
 PATIENCE_SECONDS = 1.2  # then it asks again
+FINAL_PATIENCE_SECONDS = 5  # A timeout in the final requests violates a rule, so a busy machine must not cause one.
 INLINE_BYTES = 256 << 10  # the head of a larger answer goes out before it is known whether the record will hold it
 
 
 class Client:
     """One at a time; keeps a connection to each proxy."""
 
-    def __init__(self, number, history, proxies, acknowledged):
+    def __init__(self, number, history, proxies, acknowledged, timeout=PATIENCE_SECONDS):
         self._number, self._history, self._proxies = number, history, proxies
         self._connections = {}
+        self._timeout = timeout
         self.acknowledged = acknowledged
 
     def ask(self, job, at):
@@ -28,7 +30,7 @@ class Client:
         begun = self._history.now()
         try:
             if at not in self._connections:
-                self._connections[at] = Connection(self._proxies[at].port, PATIENCE_SECONDS)
+                self._connections[at] = Connection(self._proxies[at].port, self._timeout)
             response = self._connections[at].ask("POST", f"/{job.route}/{job.patience}", fields, b'{"amount":%d}' % job.amount)
             facts = {"lost": "closed"} if response is None else facts_of(response)
         except (OSError, Broken) as error:
@@ -102,7 +104,10 @@ class Clients:
         self._join()
 
     def settle(self, seconds):
-        """Asks for every key until the answer is definite, `seconds` at most; then every proxy for each, to hear the same."""
+        """Repeats each request until its response is definite, then sends it to every proxy for comparison.
+
+        The limit of `seconds` restarts after a failed upstream attempt, up to PATIENCE seconds in addition. The plan
+        can fail several attempts in a row, and the number that fit into a fixed time depends on the machine."""
         self._stopping.clear()
         left, every = iter(sorted(self._seen)), sorted(self._seen)
         until = self._history.now() + seconds
@@ -113,15 +118,20 @@ class Clients:
                 return next(jobs, None)
 
         def ask_until_definite(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged)
+            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_PATIENCE_SECONDS)
             turns = itertools.cycle(range(len(self._proxies)))
             while (job := next_job(left)) is not None:
-                while not is_definite(job, client.ask(job, next(turns))) and self._history.now() < until:
+                deadline = until
+                while not is_definite(job, facts := client.ask(job, next(turns))):
+                    if facts.get("execution") or facts.get("status") in (502, 504):
+                        deadline = min(self._history.now() + seconds, until + PATIENCE)
+                    if self._history.now() >= deadline:
+                        break
                     self._stopping.wait(0.1)
             client.leave()
 
         def ask_everywhere(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged)
+            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_PATIENCE_SECONDS)
             while (job := next_job(again)) is not None:
                 for at in range(len(self._proxies)):
                     client.ask(job, at)

@@ -22,20 +22,23 @@ FAULTS = {
     "descriptors-leak": ("bounded", "calm", 2),
 }
 
-
-SEEDS = (1, 2, 3)  # what the first does not meet, the next ones do
 AT_ONCE = 3  # runs wait for most of their time
 
 
-def rules_broken(fault, mode, seconds, seed=SEEDS[0]):
+def violated_rules(events):
+    return {breach.rule for breach in run.rules.breaches(events)}
+
+
+def rules_broken(fault, mode, seconds, until=None):
     with tempfile.NamedTemporaryFile(suffix=".jsonl") as file:
-        run.play(Plan(seed, mode, seconds, clients=64), file.name, {"ONCEGATE_FAULT": fault} if fault else {})
-        return {breach.rule for breach in run.rules.breaches(run.histories.read(file.name))}
+        run.play(Plan(1, mode, seconds, clients=64), file.name, {"ONCEGATE_FAULT": fault} if fault else {}, until)
+        return violated_rules(run.histories.read(file.name))
 
 
 def is_found(fault):
+    """Runs until the rule is violated, because the number of requests in a fixed time depends on the machine."""
     rule, mode, seconds = FAULTS[fault]
-    return any(rule in rules_broken(fault, mode, seconds, seed) for seed in SEEDS)
+    return rule in rules_broken(fault, mode, seconds, until=lambda events: rule in violated_rules(events))
 
 
 class Faults(unittest.TestCase):

@@ -31,6 +31,12 @@ class History:
             if not self._file.closed:
                 self._file.write(line)
 
+    def events(self):
+        """Returns the events written so far."""
+        with self._lock:
+            self._file.flush()
+            return read(self._file.name)
+
     def close(self):
         with self._lock:
             self._file.close()

@@ -213,7 +213,7 @@ TEST_CASE("pieces in time keep a long body going") {
     asio::io_context io;
     ConnectedPair pair(io);
     asio::steady_timer tick(io);
-    int left = 8;
+    int left = 22;
     std::function<void()> drip = [&] {
         pair.theirs.send("x");
         if (--left == 0) return;
@@ -221,8 +221,8 @@ TEST_CASE("pieces in time keep a long body going") {
         tick.async_wait([&](net::error_code) { drip(); });
     };
     drip();
-    net::BodyReader reader(pair.ours, length(8), 300ms);  // less than the 420 ms of the whole
-    CHECK(run(io, read_whole(reader)).content == "xxxxxxxx");
+    net::BodyReader reader(pair.ours, length(22), 1s);  // The whole body takes at least 1260 ms.
+    CHECK(run(io, read_whole(reader)).content == std::string(22, 'x'));
 }
 
 TEST_CASE("a large body comes through whole, in pieces of bounded size") {

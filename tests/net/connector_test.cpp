@@ -131,7 +131,8 @@ TEST_CASE("an address that gives no answer does not eat the whole limit and come
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", silent.port());
     FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
     Connector connector(io.get_executor(), asking(names));
-    const auto stream = run(io, connector.connect(named(silent.port()), 600ms));
+    // The second address is tried only if the process runs during the second half of the limit.
+    const auto stream = run(io, connector.connect(named(silent.port()), 2s));
     REQUIRE(stream.has_value());
     CHECK((*stream)->peer_address() == "127.0.0.2");
 

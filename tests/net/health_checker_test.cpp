@@ -147,6 +147,11 @@ TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
     asio::io_context io;
     HealthEndpoint endpoint(bad.answer);
     Checking checking(io, {at_port(endpoint.port())});
+    // The interval is also the timeout of a check, and a timeout would replace the expected reason.
+    if (*bad.answer != '\0') {
+        checking.options.interval = 2s;
+        checking.options.unhealthy_after = 1;
+    }
     checking.start();
     checking.wait_for(0, Verdict::down);
     REQUIRE(checking.heard.size() == 1);
@@ -154,7 +159,12 @@ TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
     CHECK(checking.heard[0].reason == bad.reason);
 
     endpoint.answer(good == 204 ? "HTTP/1.1 204 No Content\r\n\r\n" : response(good));
-    checking.wait_for(0, Verdict::up);
+    // A timeout only delays recovery, so this part can use the short interval.
+    checking.stop();
+    Checking recovery(io, {at_port(endpoint.port())});
+    recovery.options.health = checking.options.health;
+    recovery.start();
+    recovery.wait_for(0, Verdict::up);
     REQUIRE(checking.heard.size() == 2);
     CHECK(checking.heard[1].change == ServerChange::came_up);
 }
@@ -164,6 +174,7 @@ TEST_CASE("a server that refuses is down, and its neighbour stays up") {
     const test::RefusingPort refusing;
     HealthEndpoint well(response(200));
     Checking checking(io, {at_port(well.port()), at_port(refusing.port())});
+    checking.options.interval = 500ms;  // The healthy server must not time out twice in a row.
     checking.start();
     checking.wait_for(1, Verdict::down);
     CHECK(checking.heard[0].reason == "the connect failed: Connection refused");
@@ -175,11 +186,17 @@ TEST_CASE("a server that refuses is down, and its neighbour stays up") {
 TEST_CASE("fewer failures in a row than configured change nothing") {
     asio::io_context io;
     std::atomic<int> asked = 0;
-    ScriptedPeer peer([&](RawSocket& client) {
-        client.read_head();
-        client.send(response(asked++ % 3 == 2 ? 200 : 503));
-        client.wait_end();
-    });
+    // The status depends on the connection number because the server threads can run in any order.
+    std::vector<ScriptedPeer::Script> scripts;
+    for (int number = 0; number < 100; ++number) {
+        scripts.emplace_back([&asked, number](RawSocket& client) {
+            client.read_head();
+            ++asked;
+            client.send(response(number % 3 == 2 ? 200 : 503));
+            client.wait_end();
+        });
+    }
+    ScriptedPeer peer(std::move(scripts));
     Checking checking(io, {at_port(peer.port())});
     checking.options.unhealthy_after = 3;
     checking.options.interval = 100ms;
@@ -216,6 +233,8 @@ TEST_CASE("a server behind a unix socket is checked there") {
     server.authority = "localhost";
     server.unix_path = socket.path();
     Checking checking(io, {server});
+    checking.options.interval = 1s;  // The interval is also the timeout, and no check may time out.
+    checking.options.unhealthy_after = 1;
     checking.start();
     checking.wait_for(0, Verdict::down);
     CHECK(checking.heard[0].reason == "status 500");
@@ -241,7 +260,7 @@ TEST_CASE("an https server is checked with its certificate verified") {
 
     Checking checking(io, {one, other});
     checking.options.tls = *tls;
-    checking.options.interval = 500ms;
+    checking.options.interval = 1s;  // Both handshakes must finish within the interval.
     checking.start();
     checking.wait_for(1, Verdict::down);
     CHECK(checking.heard[0].reason.find("the TLS handshake failed: ") == 0);

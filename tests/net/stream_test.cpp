@@ -188,7 +188,7 @@ TEST_CASE("a reader waits for as long as the peer takes what is written beside i
     pair.theirs.shrink_receive_buffer();  // so that what it takes in time makes no room for another write
     const std::string text = too_much();
     bool ended = false;
-    pair.ours.stream().deadline(300ms);
+    pair.ours.stream().deadline(1s);  // The peer reads for more than twice this time.
     asio::co_spawn(io, write_text(pair.ours.stream(), text), [&](std::exception_ptr, const IoResult& written) {
         CHECK(written.error == asio::error::timed_out);
         ended = true;
@@ -198,7 +198,7 @@ TEST_CASE("a reader waits for as long as the peer takes what is written beside i
     std::function<void()> take = [&] {
         pair.theirs.read(1000);
         if (--left == 0) return;
-        tick.expires_after(10ms);
+        tick.expires_after(25ms);
         tick.async_wait([&](net::error_code) { take(); });
     };
     asio::post(io, take);

@@ -160,14 +160,14 @@ TEST_CASE("a write to a peer that takes nothing times out and tells what may hav
     const TlsParty party;
     auto both = accepted(io, party);
     const std::string text = pattern(32U << 20, 5);
-    both.stream->deadline(50ms);
+    both.stream->deadline(1s);  // The deadline must not expire before the socket buffer is full.
     const IoResult result = run(io, write_text(*both.stream, text));
     CHECK(result.error == asio::error::timed_out);
     CHECK(result.bytes > 0);
     CHECK(result.bytes < text.size());
     CHECK(both.stream->bytes_written() == result.bytes);
     // The record that hangs must not go out as a part of something else.
-    both.stream->deadline(50ms);
+    both.stream->deadline(10s);
     CHECK(run(io, write_text(*both.stream, "more")).error == asio::error::broken_pipe);
     both.stream->close();
     std::size_t received = 0;

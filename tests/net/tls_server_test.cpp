@@ -353,7 +353,7 @@ TEST_CASE("a handshake that takes too long is cut off though the client sends on
     std::string hello("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 11);
     std::size_t sent = 0;
     std::function<void()> drip = [&] {
-        pace.expires_after(5ms);
+        pace.expires_after(75ms);
         pace.async_wait([&](auto) {
             if (sent < hello.size()) client.send(hello.substr(sent++, 1));
             drip();
@@ -361,10 +361,10 @@ TEST_CASE("a handshake that takes too long is cut off though the client sends on
     };
     drip();
     const auto begin = std::chrono::steady_clock::now();
-    const auto result = run(io, server->accept(std::move(loopback.stream), 50ms));
+    const auto result = run(io, server->accept(std::move(loopback.stream), 1s));
     REQUIRE(result.has_error());
     CHECK(result.error() == asio::error::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin >= 40ms);  // deadlines are as coarse as the system's tick
+    CHECK(std::chrono::steady_clock::now() - begin >= 900ms);  // deadlines are as coarse as the system's tick
     CHECK(sent > 1);
     client.wait_end();
 }
@@ -373,9 +373,9 @@ TEST_CASE("no deadline is left behind by the handshake") {
     asio::io_context io;
     const TestAuthority authority;
     const auto server = load(options_with({authority.issue(named("a.example"))}));
-    Handshake both(io, {}, [&](auto transport) { return server->accept(std::move(transport), 200ms); });
+    Handshake both(io, {}, [&](auto transport) { return server->accept(std::move(transport), 1s); });
     REQUIRE(both.stream);
-    asio::steady_timer later(io, 300ms);
+    asio::steady_timer later(io, 1100ms);
     later.async_wait([&](auto) { both.peer.write("late"); });
     CHECK(read_some(io, *both.stream) == "late");
 }

@@ -1,6 +1,5 @@
 // Which server a pool turns to: balance, health, names whose addresses change, unix sockets, https.
 
-#include <boost/asio/steady_timer.hpp>
 #include <cstdio>
 #include <string>
 
@@ -58,11 +57,6 @@ std::uint16_t port_of_next(asio::io_context& io, UpstreamPool& pool) {
     const auto port = taken->server().port;
     std::move(*taken).give_back();
     return port;
-}
-
-void wait_for(asio::io_context& io, std::chrono::milliseconds time) {
-    asio::steady_timer timer(io, time);
-    run(io, timer.async_wait(asio::use_awaitable));
 }
 
 /// A name with two addresses on loopback, and servers listening at one port of both.
@@ -180,7 +174,7 @@ TEST_CASE("a server whose connects fail is ejected, and tried again after the ti
     asio::io_context io;
     auto options = loopback_upstream({well.port()});
     options.servers.insert(options.servers.begin(), at_path(socket.path()));
-    options.health = health_of(2, {2, 300ms});
+    options.health = health_of(2, {2, 1min});
     UpstreamPool pool(io.get_executor(), options);
 
     REQUIRE(std::rename(socket.path().c_str(), away.c_str()) == 0);
@@ -193,7 +187,11 @@ TEST_CASE("a server whose connects fail is ejected, and tried again after the ti
     // The socket is there again, but its server is left out.
     REQUIRE(std::rename(away.c_str(), socket.path().c_str()) == 0);
     for (int i = 0; i < 4; ++i) CHECK(port_of_next(io, pool) == well.port());
-    wait_for(io, 350ms);
+
+    // The ejection ends after a minute. The pool uses the real clock, so a backdated failure replaces the wait.
+    const auto now = UpstreamHealth::clock::now();
+    REQUIRE(options.health->admit(0, now + 1min));
+    options.health->failed(0, now - 3min);
 
     // One try; the others go where it is well.
     auto on_trial = run(io, pool.take());

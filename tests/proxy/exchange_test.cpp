@@ -393,7 +393,7 @@ TEST_CASE("the owner of a long request keeps its lease", "[R66]") {
     Gate go;
     Gate arrived;
     ScriptedPeer upstream(held_answer(arrived, go));
-    ProxyUnderTest proxy(upstream.port(), policy([](core::Policy& policy) { policy.lease = milliseconds(30); }));
+    ProxyUnderTest proxy(upstream.port(), policy([](core::Policy& policy) { policy.lease = milliseconds(600); }));
     auto first = proxy.connect();
     first.send(pay("k"));
     arrived.wait();

@@ -68,7 +68,7 @@ TEST_CASE("an upstream that is late is tried again too", "[R60]") {
                            answers});
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
         config.routes[1].retries = 1;
-        config.upstreams[0].timeouts.response = std::chrono::milliseconds(50);
+        config.upstreams[0].timeouts.response = std::chrono::seconds(1);  // The second attempt must not time out.
     });
     CHECK(status_of(proxy.ask("GET / HTTP/1.1\r\nHost: a\r\n\r\n").head) == 200);
 }

@@ -122,7 +122,7 @@ TEST_CASE("an instance that lost its claim does not have the message sent a seco
 TEST_CASE("a message whose turn may have passed with its lease is not sent before it has asked again", "[R66]") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), one_by_one([](core::Policy& policy) {
-                             policy.lease = milliseconds(100);
+                             policy.lease = milliseconds(1000);  // The lease must expire only when renewals fail.
                              policy.order = core::OrderRule{"/id", "/at"};
                          }));
     CHECK(status_of(proxy.ask(pay("first", "{\"id\":1,\"at\":1}")).head) == 202);
@@ -133,8 +133,8 @@ TEST_CASE("a message whose turn may have passed with its lease is not sent befor
     store::StoreFault cut_off;
     cut_off.certainty = store::StoreFault::Certainty::not_applied;
     const auto renewals = proxy.store().tried("renew");
-    proxy.store().fail_next(cut_off, MemoryDatabase::When::before_applying, "renew", 40);
-    wait_until_tried(proxy, "renew", renewals + 44);
+    proxy.store().fail_next(cut_off, MemoryDatabase::When::before_applying, "renew", 24);
+    wait_until_tried(proxy, "renew", renewals + 28);
     upstream.go.open();
     proxy.wait_for_metric(deliveries("postponed", 1));
     CHECK(upstream.messages == 1);

@@ -161,7 +161,7 @@ TEST_CASE("a step of removal that fails says nothing about the store", "[R70]") 
 TEST_CASE("an operation ends with its time whether it waits or is in a batch", "[R70]") {
     MemoryDatabase database;
     store::BatcherLimits limits;
-    limits.operation_timeout = 100ms;
+    limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
     Client client(database, limits);
     claimed(client.claim(claim_of(id_of(1))));
     database.hold();
@@ -174,7 +174,7 @@ TEST_CASE("an operation ends with its time whether it waits or is in a batch", "
     const auto begun = std::chrono::steady_clock::now();
     run_until(client, [&] { return in_batch.size() == 1 && waiting.size() == 4; });
 
-    CHECK(std::chrono::steady_clock::now() - begun >= 100ms);
+    CHECK(std::chrono::steady_clock::now() - begun >= 1s);
     REQUIRE(in_batch.front().has_error());
     CHECK(in_batch.front().error().kind == StoreFault::Kind::timeout);
     CHECK(in_batch.front().error().certainty == StoreFault::Certainty::uncertain);
@@ -220,7 +220,7 @@ TEST_CASE("letting go of a claim whose time has passed waits for that claim", "[
 TEST_CASE("a full queue is empty again when the time of what waits has passed") {
     MemoryDatabase database;
     store::BatcherLimits limits;
-    limits.operation_timeout = 100ms;
+    limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
     limits.queue_operations = 5;
     limits.queue_bytes = 5000;
     Client client(database, limits);

@@ -213,6 +213,7 @@ asio::awaitable<void> withdraw_at_random(store::Store& store, History& history, 
     std::mt19937 random(1);
     std::map<std::uint32_t, int> lives;
     asio::steady_timer pause(co_await asio::this_coro::executor);
+    const auto deadline = Clock::now() + 60s;
     for (int round = 0; round < rounds; ++round) {
         const auto key = std::uniform_int_distribution<std::uint32_t>(0, keys - 1)(random);
         store::Withdraw withdraw{id_of(key), "test"};
@@ -226,8 +227,11 @@ asio::awaitable<void> withdraw_at_random(store::Store& store, History& history, 
         auto completion = completion_of(hold, std::to_string(++lives[key]));
         const auto completed = co_await store.complete(std::move(completion));
         if (completed.has_error()) ++faults;
-        pause.expires_after(10ms);  // so that the others meet each life several times
-        co_await pause.async_wait(asio::use_awaitable);
+        // Waiting for cache hits makes their minimum number independent of the CPU time that the readers get.
+        do {
+            pause.expires_after(10ms);
+            co_await pause.async_wait(asio::use_awaitable);
+        } while (history.given() < 7 * (round + 1) && Clock::now() < deadline);
     }
 }
 
@@ -267,13 +271,14 @@ TEST_CASE("no replica answers from a record that another withdrew more than max_
         bool finished = false;
         asio::co_spawn(io, replay_at_random(store, history, seed, over, max_age),
                        [&](std::exception_ptr) { finished = true; });
-        run_until(io, [&] { return finished; });
+        run_until(
+            io, [&] { return finished; }, 100s);
     };
     {
         std::jthread one(serve, 11U);
         std::jthread two(serve, 12U);
         Replica operators(sut->database(), max_age);
-        run(operators.client.io, withdraw_at_random(*operators.client.store, history, 150, faults));
+        run(operators.client.io, withdraw_at_random(*operators.client.store, history, 150, faults), 90s);
         // What was withdrawn last must fall silent too, while the others go on.
         asio::steady_timer end(operators.client.io, max_age + 200ms);
         run(operators.client.io, end.async_wait(asio::use_awaitable));

@@ -169,7 +169,8 @@ TEST_CASE("a restart between two operations costs none of them", "[R70]") {
 TEST_CASE("a server that hangs is a timeout within the limit", "[R70]") {
     PostgresServer server;
     const auto database = open(server, 500ms);
-    REQUIRE(database->migrate().empty());
+    const auto setup = open(server, 20s);  // Migration and verification must not be subject to the short timeout.
+    REQUIRE(setup->migrate().empty());
     Client client(*database);
     until_back(client, 1);
     server.pause();
@@ -195,23 +196,25 @@ TEST_CASE("a server that hangs is a timeout within the limit", "[R70]") {
     server.resume();
     until_back(client, 100);
     // Whatever became of the uncertain claim, its record is one whole record or none.
-    const auto record = client.lookup(id_of(2));
+    Client verifier(*setup);
+    const auto record = verifier.lookup(id_of(2));
     REQUIRE(record.has_value());
     if (record->has_value()) CHECK((*record)->attempt == 1);
 }
 
 TEST_CASE("a large batch against a server that hangs does not block the thread", "[R70]") {
     PostgresServer server;
-    const auto database = open(server, 500ms);
-    REQUIRE(database->migrate().empty());
+    const auto database = open(server, 1500ms);  // The first claim must connect and commit within this time.
+    REQUIRE(open(server, 20s)->migrate().empty());
     Client client(*database);
     const auto claim = claim_of(id_of(1));
     claimed(client.claim(claim));
+    auto completion = completion_of(hold_of(claim), std::string(30U << 20, 'x'));
     server.pause();
     const auto begun = Clock::now();
-    const auto outcome = client.complete(completion_of(hold_of(claim), std::string(30U << 20, 'x')));
+    const auto outcome = client.complete(std::move(completion));
     CHECK(outcome.has_error());
-    CHECK(Clock::now() - begun < 4s);
+    CHECK(Clock::now() - begun < 5s);
     server.resume();
     until_back(client, 2);
 }
@@ -248,6 +251,10 @@ TEST_CASE("a table that was small when a statement was planned is not scanned wh
     };
     run_keys(*std::make_unique<Client>(*database), 0, 3);
     server.query("ANALYZE " + schema + ".records_0, " + schema + ".responses_0");
+    // A session can report its scans as late as its exit, and the baseline must include those of the migration.
+    const auto exit_deadline = Clock::now() + 20s;
+    while (server.query("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'oncegate'") != "0")
+        REQUIRE(Clock::now() < exit_deadline);
     const auto before = scans("seq_scan");
     run_keys(*std::make_unique<Client>(*database), 3, 30);
     // A session tells the statistics when it ends at the latest.

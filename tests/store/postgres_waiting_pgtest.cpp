@@ -25,6 +25,8 @@ void wait_for_standby(const PostgresServer& server, const std::string& name) {
     server.query("SELECT pg_reload_conf()");
     const auto deadline = Clock::now() + 20s;
     while (server.query("SHOW synchronous_standby_names") != name) REQUIRE(Clock::now() < deadline);
+    // Commits wait only after the checkpointer has reloaded the setting, which it does before it starts a checkpoint.
+    if (!name.empty()) server.query("CHECKPOINT");
 }
 
 std::string sessions_that_wait() { return "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
@@ -57,7 +59,7 @@ TEST_CASE("a claim whose session was made to give up waiting for the standby is 
 
 TEST_CASE("sessions that go on waiting in the server are few however long it lasts", "[R70]") {
     PostgresServer server;
-    const auto database = open(server.url(), 100ms);
+    const auto database = open(server.url(), 500ms);  // Each session must connect and reach its commit in this time.
     REQUIRE(open(server.url(), 5s)->migrate().empty());
     Client client(*database);
     until_claimed(client, 1);

@@ -183,10 +183,10 @@ TEST_CASE("a database that does not answer keeps nobody from starting or ending"
     store::DatabaseOptions options;
     options.url = PostgresServer::shared().url();
     options.schema = schema;
+    options.timeout = 1500ms;  // The query must time out, not the connection attempt.
+    CHECK(store::open_database(options)->check() == "the database did not answer in time");
     options.timeout = 300ms;
-    const auto database = store::open_database(options);
-    CHECK(database->check() == "the database did not answer in time");
-    CHECK_FALSE(database->migrate().empty());
+    CHECK_FALSE(store::open_database(options)->migrate().empty());
 }
 
 }  // namespace

@@ -116,7 +116,7 @@ TEST_CASE("a schema of a newer program is not touched") {
 
 TEST_CASE("a file that another process keeps busy is a fault within the time and not for longer", "[R70]") {
     const Folder folder;
-    const auto database = open(folder.path / "a.db", 100ms);
+    const auto database = open(folder.path / "a.db", 1s);  // The timeout also applies to the claims that must succeed.
     REQUIRE(database->migrate().empty());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
@@ -157,7 +157,7 @@ TEST_CASE("what waits for the file longer than the time is not done late", "[R57
     const Folder folder;
     StoppedClock clock;
     const auto path = (folder.path / "a.db").string();
-    const auto database = store::open_sqlite_database(path, 200ms, [&] { return clock.now_ms(); });
+    const auto database = store::open_sqlite_database(path, 1s, [&] { return clock.now_ms(); });
     REQUIRE(database->migrate().empty());
     Client slow(*database);
     bool granted = false;
@@ -169,7 +169,7 @@ TEST_CASE("what waits for the file longer than the time is not done late", "[R57
     clock.await_question();
 
     store::BatcherLimits limits;
-    limits.operation_timeout = 400ms;
+    limits.operation_timeout = 1200ms;
     Client waiting(*database, limits);
     const auto outcome = waiting.claim(claim_of(id_of(2)));
     REQUIRE(outcome.has_error());

@@ -18,22 +18,24 @@ constexpr std::chrono::seconds patience{20};
 
 /// Runs `io` until `done()`; work of others that is still pending stays pending.
 template <class Done>
-void run_until(boost::asio::io_context& io, Done done) {
-    const auto limit = std::chrono::steady_clock::now() + patience;
+void run_until(boost::asio::io_context& io, Done done, std::chrono::seconds timeout = patience) {
+    const auto limit = std::chrono::steady_clock::now() + timeout;
     io.restart();
     while (!done()) {
         if (io.run_one_until(limit) == 0) throw std::runtime_error("the event loop stopped before the awaited event");
     }
 }
 
-inline void run(boost::asio::io_context& io, boost::asio::awaitable<void> task) {
+inline void run(boost::asio::io_context& io, boost::asio::awaitable<void> task,
+                std::chrono::seconds timeout = patience) {
     bool finished = false;
     std::exception_ptr escaped;
     boost::asio::co_spawn(io, std::move(task), [&](std::exception_ptr error) {
         escaped = error;
         finished = true;
     });
-    run_until(io, [&] { return finished; });
+    run_until(
+        io, [&] { return finished; }, timeout);
     if (escaped) std::rethrow_exception(escaped);
 }
 

@@ -328,18 +328,24 @@ class Authorisation(AccessCase):
         self.assertEqual(self.app.hits(), 1)
 
     def test_an_answer_that_breaks_off_or_never_comes_lets_nobody_pass(self):
-        proxy = self.asked(timeout="300ms")
+        def config(timeout):
+            url = f"http://127.0.0.1:{self.service.port}/check"
+            return self.route_config(self.app, {"authorize": {"url": url, "timeout": timeout}})
+
+        proxy = self.proxy(config("10s"))
         self.service.answer_next(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf", CLOSE)
         self.assert_problem(proxy.post('"k"', BODY), "upstream-unreachable")
         self.service.answer_next(response_bytes(200, b"x" * (64 << 10) + b"x"))
         self.assert_problem(proxy.post('"k"', BODY), "upstream-unreachable")
         gate = Gate()
+        proxy.reload(config("500ms"))  # Only the next request is meant to time out.
         self.service.answer_next(gate, response_bytes(200))
         late = proxy.post('"k"', BODY)
         gate.set()
         self.assert_problem(late, "upstream-timeout")
         self.assertIn("Nothing was done", late.json()["detail"])
         self.assertEqual(self.app.hits(), 0)
+        proxy.reload(config("10s"))
         self.assertEqual(proxy.post('"k"', BODY).replayed, False)
 
     def test_it_is_asked_before_the_body_is_invited(self):

@@ -103,8 +103,10 @@ class TrustedProxies(SystemCase):
         upstream = self.upstream()
         policy = {"scope": ["route", "client_ip"]}
         proxy = self.proxy(self.config(upstream, policy, server={"trusted_proxies": ["127.0.0.1"]}))
-        for client, replayed in (("192.0.2.1", False), ("192.0.2.2", False), ("203.0.113.9, 192.0.2.1", True)):
+        cases = (("192.0.2.1", False), ("192.0.2.2", False), ("203.0.113.9, 192.0.2.1", True))
+        for number, (client, replayed) in enumerate(cases, 1):
             self.assertEqual(self.ask_as(proxy, client).replayed, replayed, client)
+            proxy.access_log(number)  # Two worker threads could otherwise log in either order.
         self.assertEqual([entry["client"] for entry in proxy.access_log(3)], ["192.0.2.1", "192.0.2.2", "192.0.2.1"])
         request = upstream.wait_for(1)
         self.assertEqual(request.get("X-Forwarded-For"), "192.0.2.1, 127.0.0.1")

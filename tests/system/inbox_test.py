@@ -12,9 +12,10 @@ from harness.http import Broken, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
-INBOX = {"delivery": "async", "unknown_outcome": "retry", "lease": "1s",
+INBOX = {"delivery": "async", "unknown_outcome": "retry", "lease": "10s",
          "completer": {"after": "1s", "attempts": 100, "backoff": "100ms..1s"}}
 
+SHORT_LEASE = {**INBOX, "lease": "1s"}  # Tests that stop a proxy wait for its leases to expire.
 HOLD_SECONDS = 60  # a request that was taken from the store to be sent is nobody else's for so long, also when its taker is killed
 
 
@@ -73,7 +74,7 @@ class Inbox(SystemCase):
         upstream, proxy = self.setup_pair(policy={**INBOX, "completer": {"after": "1s", "attempts": 100, "backoff": "30m..30m"}})
         upstream.answer(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
-        upstream.wait_for(1)
+        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="postponed")
         (record,) = wait_until(lambda: json.loads(proxy.keys("list", "--state", "in_flight", "--json").stdout)["records"], "its record")
         refused = proxy.keys("release", record["id"], "--reason", "never booked")
         self.assertEqual(refused.returncode, 1)
@@ -127,7 +128,8 @@ class Inbox(SystemCase):
         wrong["routes"][0]["name"] = "pya"
         upstream.answer(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
-        upstream.wait_for(12)
+        for attempt in range(1, 13):  # Attempts are about a second apart, so each has its own deadline.
+            upstream.wait_for(attempt)
         before = proxy.metric("oncegate_deliveries_total", route="pay", result="postponed")
         proxy.reload(wrong)
 
@@ -137,7 +139,7 @@ class Inbox(SystemCase):
 
         record = wait_until(waiting, "it was looked at without its route")
         self.assertEqual(record["state"], "in_flight")
-        self.assertGreater(proxy.metric("oncegate_deliveries_total", route="pay", result="postponed"), before)
+        wait_until(lambda: results([proxy], "postponed") > before, "the postponement is counted")
         upstream.answer(response_bytes(200, b""))
         proxy.reload(right)
         self.assertEqual(proxy.keys("redeliver", record["id"], "--reason", "the route is back").returncode, 0)
@@ -159,7 +161,7 @@ class Inbox(SystemCase):
     def test_kills_lose_nothing_that_was_acknowledged(self):
         """[R57][R72] Five kills amid bursts of messages: each one that got its 202 is delivered."""
         receiver = Receiver()
-        upstream, proxy = self.setup_pair(receiver, policy=INBOX)
+        upstream, proxy = self.setup_pair(receiver, policy=SHORT_LEASE)
         acknowledged = []
         for burst in range(5):
             connections = []
@@ -190,7 +192,7 @@ class Inbox(SystemCase):
 
     def test_killed_under_hold(self):
         """[R57][R62] What was being sent is not sent again; what was not begun, or not taken, is delivered."""
-        upstream, proxy = self.setup_pair(Gate(), policy={**INBOX, "unknown_outcome": "hold",
+        upstream, proxy = self.setup_pair(Gate(), policy={**SHORT_LEASE, "unknown_outcome": "hold",
                                                           "completer": {"after": "1s", "attempts": 100, "backoff": "3s..3s"}})
         self.assertEqual(proxy.post('"begun"', b"{}").status, 202)
         upstream.wait_for(1)
@@ -206,7 +208,7 @@ class Inbox(SystemCase):
 
     def test_a_drain_leaves_what_waits_to_the_next_process(self):
         """What an upstream that is away did not take is delivered after a restart."""
-        upstream, proxy = self.setup_pair(policy=INBOX)
+        upstream, proxy = self.setup_pair(policy=SHORT_LEASE)
         upstream.stop()
         for number in range(20):
             self.assertEqual(proxy.post(f'"{number}"', b"{}").status, 202)
@@ -235,7 +237,7 @@ class SeveralInstances(OnPostgres, SystemCase):
         """[R66] Killed while its upstream works on the messages: they are delivered by the other."""
         gate = Gate()
         upstream = self.upstream(gate, response_bytes(200, b""))
-        config = self.config(upstream, INBOX)
+        config = self.config(upstream, SHORT_LEASE)
         dead, alive = self.proxy(config), self.proxy(config)
         for number in range(5):
             self.assertEqual(dead.post(f'"{number}"', b"{}").status, 202)

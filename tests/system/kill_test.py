@@ -92,7 +92,8 @@ class KilledAtEveryStep(SystemCase):
     def test_after_the_response_and_before_it_is_recorded(self):
         """[R62][R72] Killed while the store does not take the response: never executed again."""
         gate = Gate()
-        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), policy=SHORT_LEASE)
+        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), policy=SHORT_LEASE,
+                                          store={"timeout": "2s"})
         connection = self.begin(proxy, '"answered"')
         upstream.wait_for(1)
         with blocked_store(self):

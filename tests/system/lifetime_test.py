@@ -10,6 +10,8 @@ from harness.upstream import Gate
 from harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
+# A lease is renewed after a third of its duration, so this one tolerates a delay of one second.
+LEASE, LEASE_SECONDS = "1500ms", 1.5
 
 
 @on_both_stores
@@ -52,7 +54,7 @@ class Lifetime(SystemCase):
     def test_lease_of_a_running_request_is_renewed(self):
         """[R66] The upstream takes several leases long: the key stays in flight and is completed."""
         gate = Gate()
-        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": "1s"})
+        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
@@ -61,7 +63,7 @@ class Lifetime(SystemCase):
 
             def still_in_flight():
                 self.assertEqual(proxy.post('"k"', BODY).summary(), (409, "in-flight"))
-                return time.monotonic() - began > 3.5
+                return time.monotonic() - began > 3.5 * LEASE_SECONDS
 
             wait_until(still_in_flight, "three leases and a half")
             gate.set()
@@ -73,7 +75,7 @@ class Lifetime(SystemCase):
     def test_ttl_does_not_end_a_running_request(self):
         """[R104][R107] Older than its ttl and still in flight: refused, not executed a second time."""
         gate = Gate()
-        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": "1s", "ttl": "1s"})
+        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE, "ttl": LEASE})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
@@ -81,7 +83,7 @@ class Lifetime(SystemCase):
 
             def still_in_flight():
                 self.assertEqual(proxy.post('"k"', BODY).summary(), (409, "in-flight"))
-                return time.monotonic() - began > 2.5
+                return time.monotonic() - began > 2.5 * LEASE_SECONDS
 
             wait_until(still_in_flight, "twice the ttl")
             gate.set()

@@ -83,6 +83,7 @@ class Limits(SystemCase):
                 while connection.receive() is not None:
                     pass
         self.assertEqual(upstream.bytes_received, 0)
+        proxy.reload(self.config(upstream))  # The short timeouts must not apply to the valid request.
         self.assertEqual(proxy.post('"k"').status, 201)
 
 
@@ -96,7 +97,7 @@ class Times(SystemCase):
 
     def test_half_a_head(self):
         """`timeouts.head`: from its first byte on; 408, and the connection ends."""
-        upstream, proxy = self.setup_pair(server={"timeouts": {"keep_alive": "120s", "head": "300ms"}})
+        upstream, proxy = self.setup_pair(server={"timeouts": {"keep_alive": "120s", "head": "1500ms"}})
         with proxy.connect() as connection:
             self.assertEqual(connection.ask("GET", "/plain").status, 201)
             connection.send(b"GET /plain HTTP/1.1\r\nHost: a\r\n")

@@ -211,7 +211,7 @@ class Metrics(SystemCase):
         for outcome in ("forwarded", "in_flight", "replayed"):
             wait_until(lambda name=outcome: proxy.metric("oncegate_requests_total", route="pay", outcome=name) == 1, outcome)
             self.assert_metric(proxy, 1, "oncegate_request_duration_seconds_count", route="pay", outcome=outcome)
-        self.assertEqual(proxy.metric("oncegate_requests_in_flight", route="pay"), 0)
+        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") == 0, "no request is in flight")
         self.assertEqual(proxy.metric("oncegate_upstream_duration_seconds_count", upstream="app"), 1)
 
     def test_what_an_alert_waits_for_is_there_before(self):

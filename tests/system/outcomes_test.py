@@ -122,6 +122,7 @@ class FailedAttempts(SystemCase):
         upstream, proxy = self.setup_pair(Gate(), upstreams={"app": {"timeouts": {"response": "300ms"}}})
         self.assert_problem(proxy.post('"k"'), "upstream-timeout")
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+        upstream.wait_for(1)  # The timeout can expire before the upstream has read the request.
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_stalled_body(self):

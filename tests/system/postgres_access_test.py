@@ -40,7 +40,7 @@ class Access(SystemCase):
 
     def serve(self, url):
         upstream = self.upstream(unique_answer())
-        return upstream, self.proxy(self.config(upstream, store={"url": url, "timeout": "1s"}))
+        return upstream, self.proxy(self.config(upstream, store={"url": url}))
 
 
 class Password(Access):

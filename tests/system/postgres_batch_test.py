@@ -32,7 +32,7 @@ class OneOfABatch(OnPostgres, SystemCase):
         super().setUp()
         self.gate = Gate()
         self.server = self.upstream(self.gate, response_bytes(201, b"fine"))
-        config = self.config(self.server, server={"threads": 1})
+        config = self.config(self.server, server={"threads": 1}, store={"timeout": "4s"})
         pay = config["routes"][0]
         poisoned = {**pay, "name": "poison", "match": {"methods": ["POST"], "path": "/refused/**"}}
         config["routes"].insert(0, poisoned)
@@ -52,9 +52,10 @@ class OneOfABatch(OnPostgres, SystemCase):
 
     def test_a_claim(self):
         """[R70] A row that the database refuses: 503 for that request, nothing of it forwarded; the others are served."""
-        others = [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2)]
-        refused = self.begin("/refused/x", '"bad"')
-        others += [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2, NEIGHBOURS)]
+        with self.running.suspended():  # The requests must arrive together to share a batch.
+            others = [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2)]
+            refused = self.begin("/refused/x", '"bad"')
+            others += [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2, NEIGHBOURS)]
         self.server.wait_for(NEIGHBOURS)
         self.gate.set()
         self.assertEqual({connection.receive().summary() for connection in others}, {(201, None)})
@@ -67,7 +68,8 @@ class OneOfABatch(OnPostgres, SystemCase):
         self.server.answer(self.gate, lambda request: response_bytes(201, b"poison" if request.key == '"bad"' else b"fine"))
         keys = [f'"{number}"' for number in range(NEIGHBOURS)]
         keys.insert(NEIGHBOURS // 2, '"bad"')
-        connections = {key: self.begin("/pay", key) for key in keys}
+        with self.running.suspended():  # The requests must arrive together to share a batch.
+            connections = {key: self.begin("/pay", key) for key in keys}
         self.server.wait_for(len(keys))
         self.gate.set()
         for key, connection in connections.items():

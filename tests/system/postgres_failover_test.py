@@ -92,7 +92,7 @@ class Replicated(SystemCase):
         self.standby.promote()
         self.primary.start()
         for url in (self.store_url(), self.store_url("")):
-            upstream, proxies = self.pair(url=url)
+            upstream, proxies = self.pair(timeout="10s", url=url)
             self.assertEqual(proxies[0].post('"k"', BODY).status, 201)
             self.assertGreater(self.sessions_on(self.standby), 0)
             self.assertEqual(self.sessions_on(self.primary), 0)
@@ -103,7 +103,7 @@ class Replicated(SystemCase):
     def test_standby_first_in_the_url(self):
         """[R70] A standby answers reads; it is passed over, also when the URL does not ask for read-write."""
         url = f"postgresql://postgres@127.0.0.1:{self.standby.port},127.0.0.1:{self.primary.port}/{self._name}"
-        upstream, proxies = self.pair(url=url)
+        upstream, proxies = self.pair(timeout="10s", url=url)
         self.assertEqual(proxies[0].post('"k"', BODY).status, 201)
         self.assertTrue(proxies[1].post('"k"', BODY).replayed)
         self.assertEqual(upstream.hits(), 1)

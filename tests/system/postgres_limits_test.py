@@ -161,7 +161,7 @@ class Paused(OnServer):
 
     def test_many_clients_meet_a_server_that_does_not_answer(self):
         """[R70] Each of 300 connections gets its refusal within the store's time, again and again; memory and descriptors stay."""
-        upstream, proxy = self.pair(timeout="500ms")
+        upstream, proxy = self.pair(timeout="1s")
         self.assertEqual(proxy.post('"before"', BODY).status, 201)
         asks, lock = [], threading.Lock()
 
@@ -184,7 +184,7 @@ class Paused(OnServer):
         self.assertEqual({ask.summary for ask in asks}, {(503, "store-unavailable")})
         self.assertTrue(all(ask.retry_after for ask in asks))
         slowest = max(ask.seconds for ask in asks)
-        self.assertLess(slowest, 0.5 + 3)
+        self.assertLess(slowest, 1 + 3)
         self.assertEqual(upstream.hits(), 1)
         self.assertLess(watch.memory_growth, (400 if sanitized() else 60) * MIB)
         self.assertLess(watch.descriptors, watch.descriptors_before + self.CLIENTS + 40)
@@ -201,7 +201,8 @@ class Paused(OnServer):
         (64 MiB wait to be recorded) is recorded afterwards, the rest stays without an answer, and none is executed again."""
         gate = Gate()
         body = b"x" * (200 << 10)
-        upstream, proxy = self.pair(gate, response_bytes(201, body), timeout="1s", threads=1)
+        # All 400 claims must succeed within the timeout before the server is paused.
+        upstream, proxy = self.pair(gate, response_bytes(201, body), timeout="3s", threads=1)
         keys = [f'"{number}"' for number in range(400)]
         connections = [Connection(proxy.port) for _ in keys]
         self.addCleanup(lambda: [connection.close() for connection in connections])

@@ -37,7 +37,7 @@ class Pooled(SystemCase):
 
     def instances(self, count, **store):
         upstream = self.upstream(unique_answer())
-        config = self.config(upstream, store={"timeout": "2s", **store})
+        config = self.config(upstream, store=store)
         return upstream, [self.proxy(config, f"proxy{number}") for number in range(count)]
 
     def server_sessions(self):

@@ -63,16 +63,17 @@ class RealClients(SystemCase):
         self.assertIn("syntax", refused.json()["detail"])
 
     def test_curl_with_a_large_body(self):
-        """[R123] Expect: 100-continue is answered at once: curl would wait a second otherwise."""
+        """[R123] Expect: 100-continue is answered at once: curl would wait 20 seconds otherwise."""
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, b"%d" % len(request.body)))
         path = os.path.join(self.directory, "large")
         with open(path, "wb") as file:
             file.write(bytes(range(256)) * 12_000)
         shown = run("curl", "-sS", "-o", os.devnull, "-w", "%{time_total} %{http_code}", "-H", "Idempotency-Key: large",
-                    "-H", "Expect: 100-continue", "--data-binary", f"@{path}", f"http://127.0.0.1:{proxy.port}/pay")
+                    "-H", "Expect: 100-continue", "--expect100-timeout", "20",
+                    "--data-binary", f"@{path}", f"http://127.0.0.1:{proxy.port}/pay")
         seconds, status = shown.split()
         self.assertEqual(status, b"201")
-        self.assertLess(float(seconds), 1.0)
+        self.assertLess(float(seconds), 10)
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
     def test_node_fetch(self):

@@ -127,8 +127,10 @@ class Reload(SystemCase):
         clients = [threading.Thread(target=load, args=(number,)) for number in range(4)]
         for client in clients:
             client.start()
+        self.addCleanup(stop.set)
         for turn in range(20):
             proxy.reload(other if turn % 2 == 0 else config)
+            wait_until(lambda: faults or min(served) > turn + 1, "every client makes progress")
         stop.set()
         for client in clients:
             client.join()

@@ -18,6 +18,11 @@ BODY = b'{"amount":100}'
 
 
 class Signals(SystemCase):
+    def wait_for_reopen(self, proxy, log):
+        wait_until(lambda: os.path.exists(log), "the log file is created")
+        # The file exists before it is in use. The thread that reopens it also serves admin requests.
+        proxy.admin("/healthz")
+
     def test_log_rotation(self):
         """SIGUSR1, or SIGHUP, after the access log was moved away: what comes goes to a new file."""
         log = os.path.join(self.directory, "access.log")
@@ -33,13 +38,13 @@ class Signals(SystemCase):
             moved = f"{log}.{number}"
             os.rename(log, moved)
             proxy.process.send_signal(signal_number)
-            wait_until(lambda: os.path.exists(log), "a new file")
+            self.wait_for_reopen(proxy, log)
             proxy.ask("GET", "/after")
             wait_until(lambda: lines(log) == 1, "the line of after is in the new file")
             self.assertEqual(lines(moved), 1)
             os.remove(log)
             proxy.process.send_signal(signal.SIGUSR1)
-            wait_until(lambda: os.path.exists(log), "a new file")
+            self.wait_for_reopen(proxy, log)
 
     def test_a_crash_leaves_no_core_dump(self):
         """Keys and answers are in memory."""

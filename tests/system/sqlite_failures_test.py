@@ -132,12 +132,12 @@ class FullDisk(Embedded):
 
     def test_full(self):
         """[R57][R70][R72] Claims 503, replays as ever, an answer under way is given and recorded later, no damage."""
-        upstream, proxy = self.setup_pair(response_bytes(201, b"done"), store=QUICK)
+        upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"before"', BODY)
         gate = Gate()
         upstream.answer_next(gate, response_bytes(201, b"late"))
         waiting = self.begin(proxy, '"late"')
-        wait_until(lambda: upstream.hits('"late"') == 1, "the upstream works")
+        upstream.wait_for(2)
         ballast = self.fill()
         self.until_refused(proxy)
         wait_until(lambda: proxy.post('"none"', BODY).status == 503, "claims are refused")

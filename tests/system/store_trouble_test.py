@@ -10,7 +10,7 @@ from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
-QUICK = {"timeout": "500ms"}
+QUICK = {"timeout": "1500ms"}  # This timeout must expire only while the store is unavailable.
 BODY = b'{"amount":100}'
 
 
@@ -51,7 +51,7 @@ class PostgresAway(OnPostgres, Trouble):
 
     def test_stopped_before_the_request(self):
         """[R70] 503 #store-unavailable with Retry-After, nothing forwarded; recovery without a restart of the proxy."""
-        upstream, proxy = self.setup_pair(store=QUICK)
+        upstream, proxy = self.setup_pair()
         proxy.post('"before"', BODY)
         self.postgres.stop()
         for _ in range(3):
@@ -67,7 +67,7 @@ class PostgresAway(OnPostgres, Trouble):
 
     def test_monitoring_hears_of_it_without_a_request(self):
         """A route that is rarely used must not be the first to find out."""
-        _, proxy = self.setup_pair(store=QUICK)
+        _, proxy = self.setup_pair()
         self.assertEqual(proxy.metric("oncegate_store_up"), 1)
         self.postgres.stop()
         wait_until(lambda: proxy.metric("oncegate_store_up") == 0, "the metric says that the store is away")
@@ -75,7 +75,7 @@ class PostgresAway(OnPostgres, Trouble):
     def test_away_at_the_start(self):
         """[R70] `store.required: false`: the proxy starts, refuses, and works once the server is there."""
         upstream = self.upstream()
-        config = self.config(upstream, store=QUICK)
+        config = self.config(upstream)
         self.postgres.stop()
         proxy = self.proxy(config, until="alive")
         self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
@@ -86,7 +86,7 @@ class PostgresAway(OnPostgres, Trouble):
 
     def test_pass(self):
         """[R71] `store_down: pass`: forwarded unprotected, marked, counted."""
-        upstream, proxy = self.setup_pair(store=QUICK, policy={"store_down": "pass"})
+        upstream, proxy = self.setup_pair(policy={"store_down": "pass"})
         self.postgres.stop()
         for _ in range(2):
             answer = proxy.post('"k"', BODY)
@@ -114,7 +114,7 @@ class PostgresAway(OnPostgres, Trouble):
 
     def test_crash_between_requests(self):
         """[R57] Records survive an immediate shutdown of the server."""
-        upstream, proxy = self.setup_pair(store=QUICK)
+        upstream, proxy = self.setup_pair()
         first = {number: proxy.post(f'"{number}"', BODY) for number in range(20)}
         self.postgres.crash()
         proxy.stop()
@@ -126,7 +126,7 @@ class PostgresAway(OnPostgres, Trouble):
 
     def test_connections_killed_by_the_server(self):
         """[R70][R72] An administrator ends every session: at most some 503, then all is as before."""
-        upstream, proxy = self.setup_pair(store=QUICK)
+        upstream, proxy = self.setup_pair()
         database = self.store_url().rpartition("/")[2]
         for number in range(5):
             key = f'"{number}"'

@@ -199,6 +199,7 @@ class BehindABalancer(TlsCase):
                     secure.sendall(request_bytes("GET", "/x", [("Connection", "close")]))
                     self.assertTrue(secure.recv(4096).startswith(b"HTTP/1.1 200 "))
             self.assertEqual(upstream.wait_for(number).get("X-Forwarded-For"), address)
+            proxy.access_log(number)  # Two worker threads could otherwise log in either order.
         self.assertEqual([entry["client"] for entry in proxy.access_log(2)], list(headers))
 
 

@@ -74,7 +74,8 @@ class SystemCase(unittest.TestCase):
         laid over the defaults, one level deep; None takes a key out."""
         idempotency = {"key": {"syntax": "any"}, "scope": ["route"], "lease": "60s", "ttl": "1h"}
         server = {"threads": 2, "timeouts": {"drain": "2s"}}
-        store = {"url": self.store_url(), "timeout": "2s"}
+        # The timeout must not expire on a busy machine. Tests that wait for it set a shorter one.
+        store = {"url": self.store_url(), "timeout": "10s"}
         base = {"server": server, "store": store,
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
                 "routes": [

@@ -20,6 +20,7 @@ class Authority:
         self._key = self._path(name, "key")
         self.certificate = self._path(name, "crt")
         openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+                "-addext", "keyUsage=critical,keyCertSign,cRLSign",  # RFC 5280, section 4.2.1.3
                 "-subj", f"/CN=Test {name}", "-keyout", self._key, "-out", self.certificate)
 
     def _path(self, name, kind):

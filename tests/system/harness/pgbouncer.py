@@ -70,8 +70,10 @@ class PgBouncer:
         return f"{scheme}@127.0.0.1:{self.port}/{rest.partition('/')[2]}"
 
     def stop(self):
-        """At once, as its SIGTERM does: clients and servers are cut off."""
-        self._end(signal.SIGTERM)
+        """Requests an immediate shutdown. Since PgBouncer 1.23, SIGTERM waits for the clients to disconnect."""
+        version = subprocess.check_output([PGBOUNCER, "--version"], text=True).split()[1]
+        major, minor = map(int, version.split(".")[:2])
+        self._end(signal.SIGQUIT if (major, minor) >= (1, 23) else signal.SIGTERM)
 
     def kill(self):
         self._end(signal.SIGKILL)

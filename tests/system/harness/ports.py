@@ -33,13 +33,8 @@ def free_port():
 
 
 def listen(port=0, backlog=512):
-    """A listening socket. The port it chooses itself is none that another test listened on before: what its program still
-    sends there would arrive here."""
-    while True:
-        listener = socket.create_server(("127.0.0.1", port), backlog=backlog)
-        if port != 0 or _take(listener.getsockname()[1]):
-            return listener
-        listener.close()
+    """Returns a listening socket. The default port is reserved, so a test can close it and listen on it again."""
+    return socket.create_server(("127.0.0.1", port or free_port()), backlog=backlog)
 
 
 def _take(port):

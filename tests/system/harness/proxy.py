@@ -18,6 +18,11 @@ PORT_TAKEN = 2  # exit code of a program that could not run
 # Only read by a sanitized build: freed memory is given back soon, so that the memory of a stream can still be judged.
 SANITIZER_OPTIONS = {"ASAN_OPTIONS": "quarantine_size_mb=4:" + os.environ.get("ASAN_OPTIONS", "")}
 
+# The proxy disables core dumps, so only root can list its /proc/PID/fd. Since Linux 6.2, the size of that directory is
+# the number of descriptors. On older kernels, an ordinary user runs the proxy as the root of a user namespace.
+KERNEL_COUNTS_DESCRIPTORS = os.stat("/proc/self/fd").st_size > 0
+LAUNCHER = [] if KERNEL_COUNTS_DESCRIPTORS or os.geteuid() == 0 else ["unshare", "--map-root-user"]
+
 
 def binary():
     path = os.environ.get("ONCEGATE_BIN")
@@ -81,7 +86,8 @@ class Oncegate(Front):
         self._ended_by_test = False
         self._write_config()
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
-            self.process = subprocess.Popen([binary(), "serve", "-c", self.config_path], stdout=out, stderr=err,
+            self.process = subprocess.Popen([*LAUNCHER, binary(), "serve", "-c", self.config_path],
+                                            stdout=out, stderr=err,
                                             stdin=subprocess.DEVNULL, cwd=self._directory,
                                             env={**os.environ, **SANITIZER_OPTIONS, **self._environment}, preexec_fn=dies_with_test())
 
@@ -202,8 +208,9 @@ class Oncegate(Front):
         return 0.0
 
     def descriptors(self):
-        """How many are open."""
-        return len(os.listdir(f"/proc/{self.process.pid}/fd"))
+        """Returns the number of open file descriptors."""
+        path = f"/proc/{self.process.pid}/fd"
+        return os.stat(path).st_size if KERNEL_COUNTS_DESCRIPTORS else len(os.listdir(path))
 
     def memory_bytes(self):
         """Resident set size."""

@@ -119,6 +119,8 @@ class RecordingUpstream:
             source = Buffered(connection)
             while (request := self._read(source)) is not None:
                 steps = self._next.popleft() if self._next else self._default
+                # The steps are chosen first because a test may change them as soon as wait_for() returns.
+                request.complete.set()
                 if not self._perform(connection, request, steps):
                     return
         except (OSError, Broken, ValueError):
@@ -147,7 +149,6 @@ class RecordingUpstream:
             request.body, request.trailers = source.chunked()
         else:
             request.body = source.exactly(int(request.get("Content-Length") or 0))
-        request.complete.set()
         return request
 
     def _perform(self, connection, request, steps):
