@@ -17,7 +17,7 @@ TEXT
 
 case ${1-} in
     core) targets=(unit_core) tests=(-R '^unit_core:') part=src/core least=95 ;;
-    all) targets=(all) tests=(-E '^(bench|tidy): ') part=src least=85 ;;
+    all) targets=(all) tests=(-E '^(bench|tidy): ' -LE full) part=src least=85 ;;
     -h | --help) usage; exit 0 ;;
     *) usage >&2; exit 1 ;;
 esac

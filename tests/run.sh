@@ -18,7 +18,8 @@ Without options, the script tests every feature on the release build.
               Kubernetes tests, and long chaos runs.
   -R REGEX    Run only the tests whose names match.
   -E REGEX    Skip the tests whose names match.
-  -L LABEL    Run only the tests with this label: unit, store, net, proxy, system, deploy, tidy or fuzz.
+  -L LABEL    Run only the tests with this label: unit, store, net, proxy, system, deploy or tidy.
+              With --full, the label fuzz is also available.
 TEXT
 }
 
@@ -107,7 +108,7 @@ build() {
 scratch_root() {
     local free_mib
     free_mib=$(df -m --output=avail /dev/shm 2>/dev/null | tail -n 1) || free_mib=0
-    if [ "$free_mib" -ge $((2048 + 400 * jobs)) ] && ! findmnt -O noexec /dev/shm >/dev/null; then echo /dev/shm
+    if [ "$free_mib" -ge $((2048 + 400 * jobs)) ] && ! findmnt -O +noexec /dev/shm >/dev/null; then echo /dev/shm
     else echo /tmp
     fi
 }
@@ -130,7 +131,7 @@ esac
 install_dependencies
 for preset in "${presets[@]}"; do build "$preset" all; done
 if [ "$tier" = full ]; then
-    build debug oncegate headers_alone  # a unity build does not detect missing includes
+    build debug all headers_alone  # a unity build does not detect missing includes
 else
     selection+=(-LE full)
 fi
@@ -138,12 +139,13 @@ fi
 TMPDIR=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
 export TMPDIR
 trap 'rm -rf "$TMPDIR"' EXIT
-chmod 1777 "$TMPDIR"  # under root, the servers run as other users
+chmod 1777 "$TMPDIR"  # when run as root, the servers run as other users
 create_template_cluster
 
 # A single ctest run covers all builds, so the output ends with one summary.
 mkdir -p build/suite
 printf 'subdirs(../%s)\n' "${presets[@]}" >build/suite/CTestTestfile.cmake
+export UBSAN_OPTIONS=print_stacktrace=1
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
 say "Testing ${presets[*]}"
 ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null

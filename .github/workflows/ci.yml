@@ -25,7 +25,7 @@ jobs:
     container:
       image: debian:${{ matrix.debian }}
       # Some tests create namespaces and mount file systems. Others kill servers, whose children --init then reaps.
-      options: --privileged --init --shm-size=1g
+      options: --privileged --init --tmpfs /dev/shm:exec,size=8g
     steps:
       - name: Install Git
         run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates git

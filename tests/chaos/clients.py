@@ -11,7 +11,7 @@ from history import digest
 PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.01, 0.2  # doubled from try to try
 TRIES = 12  # longer than a lease; then the key is left for the end
 PATIENCE_SECONDS = 1.2  # then it asks again
-FINAL_PATIENCE_SECONDS = 5  # A timeout in the final requests violates a rule, so a busy machine must not cause one.
+FINAL_TIMEOUT_SECONDS = 5  # A timeout in the final requests violates a rule, so a busy machine must not cause one.
 INLINE_BYTES = 256 << 10  # the head of a larger answer goes out before it is known whether the record will hold it
 
 
@@ -106,8 +106,8 @@ class Clients:
     def settle(self, seconds):
         """Repeats each request until its response is definite, then sends it to every proxy for comparison.
 
-        The limit of `seconds` restarts after a failed upstream attempt, up to PATIENCE seconds in addition. The plan
-        can fail several attempts in a row, and the number that fit into a fixed time depends on the machine."""
+        The clients stop retrying after `seconds`. The plan can fail several upstream attempts in a row, so each
+        failure extends the deadline for its key, by at most PATIENCE seconds in total."""
         self._stopping.clear()
         left, every = iter(sorted(self._seen)), sorted(self._seen)
         until = self._history.now() + seconds
@@ -118,7 +118,7 @@ class Clients:
                 return next(jobs, None)
 
         def ask_until_definite(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_PATIENCE_SECONDS)
+            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_TIMEOUT_SECONDS)
             turns = itertools.cycle(range(len(self._proxies)))
             while (job := next_job(left)) is not None:
                 deadline = until
@@ -131,7 +131,7 @@ class Clients:
             client.leave()
 
         def ask_everywhere(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_PATIENCE_SECONDS)
+            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_TIMEOUT_SECONDS)
             while (job := next_job(again)) is not None:
                 for at in range(len(self._proxies)):
                     client.ask(job, at)

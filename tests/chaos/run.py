@@ -31,7 +31,7 @@ from stage import Stage
 MEMORY_MAX = 200 << 20  # and what a sanitizer needs
 DESCRIPTORS_MAX, DESCRIPTORS_OF_CLIENT_MAX = 100, 2  # with those of clients that went away
 SAMPLE_SECONDS = 0.5
-UNTIL_SECONDS = 120
+MAX_RUN_SECONDS = 120
 DELIVERY_SECONDS = 75  # a message whose taker was killed is nobody else's for a minute
 
 
@@ -73,7 +73,7 @@ def sample(stage, history):
 def play(plan, path, environment=None, until=None):
     """Runs the plan and writes its history to `path`. Returns the proxies' logs and the faults that were unavailable.
 
-    If `until` is given, the run continues until `until(events)` is true, for at most UNTIL_SECONDS."""
+    If `until` is given, the run continues until `until(events)` is true, for at most MAX_RUN_SECONDS."""
     history = histories.History(path)
     grace = 5.0 if plan.troubles() else 1.0  # the longest pause between two tries of what waits for the store, and the store's own time
     stage = Stage(plan, history, environment)
@@ -83,7 +83,7 @@ def play(plan, path, environment=None, until=None):
         clients = Clients(plan, history, stage.proxies)
         let_happen(plan, stage, history)
         seeds = itertools.count(plan.seed + 1)
-        while until and not until(history.events()) and history.now() < UNTIL_SECONDS:
+        while until and not until(history.events()) and history.now() < MAX_RUN_SECONDS:
             let_happen(plan._replace(seed=next(seeds)), stage, history)
         clients.stop()
         clients.settle(plans.LEASE_SECONDS + grace + 1 + (plans.NOT_DONE_SECONDS if "ask" in plans.MODES[plan.mode].routes else 0))

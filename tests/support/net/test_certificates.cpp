@@ -25,7 +25,7 @@ struct Free {
 template <class T>
 using Owned = std::unique_ptr<T, Free>;
 
-void check_openssl(bool fine, const char* what) {
+void require_success(bool fine, const char* what) {
     if (!fine) throw std::runtime_error(std::string("test certificates: ").append(what));
 }
 
@@ -39,7 +39,7 @@ void add_extension(X509* certificate, X509* issuer, int kind, const std::string&
     X509V3_CTX context;
     X509V3_set_ctx(&context, issuer, certificate, nullptr, nullptr, 0);
     const Owned<X509_EXTENSION> extension(X509V3_EXT_conf_nid(nullptr, &context, kind, value.c_str()));
-    check_openssl(extension && X509_add_ext(certificate, extension.get(), -1) == 1, "extension");
+    require_success(extension && X509_add_ext(certificate, extension.get(), -1) == 1, "extension");
 }
 
 void name_it(X509* certificate, const std::string& common_name) {
@@ -60,7 +60,7 @@ std::string joined(const std::vector<std::string>& names) {
 
 Owned<std::FILE> create(const std::string& path) {
     Owned<std::FILE> file(std::fopen(path.c_str(), "w"));
-    check_openssl(file != nullptr, "file");
+    require_success(file != nullptr, "file");
     return file;
 }
 
@@ -74,7 +74,7 @@ struct TestAuthority::Signer {
         : key(make_key(wish.key)), certificate(X509_new()) {
         static std::atomic<long> serial{1};
         X509* made = certificate.get();
-        check_openssl(key && made != nullptr, "memory");
+        require_success(key && made != nullptr, "memory");
         X509_set_version(made, X509_VERSION_3);
         ASN1_INTEGER_set(X509_get_serialNumber(made), ::getpid() * 1000L + serial++);
         X509_gmtime_adj(X509_getm_notBefore(made), std::chrono::seconds(wish.valid_from).count());
@@ -88,7 +88,7 @@ struct TestAuthority::Signer {
         if (!wish.names.empty()) add_extension(made, parent, NID_subject_alt_name, joined(wish.names));
         EVP_PKEY* signing = issuer != nullptr ? issuer->key.get() : key.get();
         const bool hashes_itself = EVP_PKEY_get_base_id(signing) == EVP_PKEY_ED25519;
-        check_openssl(X509_sign(made, signing, hashes_itself ? nullptr : EVP_sha256()) > 0, "signature");
+        require_success(X509_sign(made, signing, hashes_itself ? nullptr : EVP_sha256()) > 0, "signature");
     }
 
     Owned<EVP_PKEY> key;
@@ -97,7 +97,7 @@ struct TestAuthority::Signer {
 
 TestAuthority::TestAuthority(const std::string& common_name) {
     std::string name = (std::filesystem::temp_directory_path() / "oncegate-certificates-XXXXXX").string();
-    check_openssl(::mkdtemp(name.data()) != nullptr, "directory");
+    require_success(::mkdtemp(name.data()) != nullptr, "directory");
     directory_ = name;
     CertificateWish wish;
     wish.common_name = common_name;
@@ -140,7 +140,7 @@ CertificateFiles TestAuthority::issue_by_intermediate(const CertificateWish& wis
 std::string TestAuthority::encrypted_key(const CertificateFiles& files) const {
     const Owned<std::FILE> plain(std::fopen(files.private_key.c_str(), "r"));
     const Owned<EVP_PKEY> key(PEM_read_PrivateKey(plain.get(), nullptr, nullptr, nullptr));
-    check_openssl(key != nullptr, "key");
+    require_success(key != nullptr, "key");
     const std::string path = next_path(".key");
     std::string password = "secret";
     PEM_write_PKCS8PrivateKey(create(path).get(), key.get(), EVP_aes_256_cbc(), password.data(),
@@ -163,7 +163,7 @@ std::string content_of(const std::string& path) {
 std::string fingerprint_of(const std::string& path) {
     const Owned<std::FILE> file(std::fopen(path.c_str(), "r"));
     const Owned<X509> certificate(PEM_read_X509(file.get(), nullptr, nullptr, nullptr));
-    check_openssl(certificate != nullptr, "certificate");
+    require_success(certificate != nullptr, "certificate");
     unsigned char* der = nullptr;
     const int size = i2d_X509(certificate.get(), &der);
     unsigned char digest[32];
