@@ -21,7 +21,7 @@ bool is_printable(std::string_view text) {
 }
 
 Members::Members(std::string_view body) {
-    json::error_code error;
+    boost::system::error_code error;
     auto value = json::parse(json::string_view(body), error);
     if (!error && value.is_object()) {
         members_ = std::move(value.get_object());

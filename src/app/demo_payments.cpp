@@ -63,7 +63,7 @@ struct Order {
 };
 
 std::optional<Order> order_from_json(std::string_view body) {
-    json::error_code malformed;
+    boost::system::error_code malformed;
     const auto parsed = json::parse({body.data(), body.size()}, malformed);
     if (malformed || !parsed.is_object()) return std::nullopt;
     const auto* amount = parsed.get_object().if_contains("amount");

@@ -56,7 +56,7 @@ std::string in_query(std::string_view text) {
 
 /// The answer, unless the listener refuses.
 json::object object_of(const AdminReply& reply) {
-    json::error_code error;
+    boost::system::error_code error;
     auto value = json::parse(json::string_view(reply.body), error);
     if (error || !value.is_object()) throw AdminUnreachable("its answer is not understood: is it an admin listener?");
     auto answer = std::move(value.get_object());

@@ -94,7 +94,7 @@ std::string template_fault(const ErrorTemplate& written) {
         }
     }
     if (form_of(written.content_type) != Form::json) return {};
-    boost::json::error_code error;
+    boost::system::error_code error;
     boost::json::parse(filled(written, sample), error);
     if (!error) return {};
     return "is not JSON when its values are in ({code} and {detail} are the inside of a string), and content_type says "

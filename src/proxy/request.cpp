@@ -134,7 +134,7 @@ Outcome outcome_of(core::ProblemKind kind) {
     std::abort();
 }
 
-asio::awaitable<void> refuse(Request& request, core::ProblemKind kind) {
+boost::asio::awaitable<void> refuse(Request& request, core::ProblemKind kind) {
     core::Problem problem;
     problem.kind = kind;
     co_await request.refuse(std::move(problem), outcome_of(kind));

@@ -38,7 +38,7 @@ bool has_doubles(const json::value& value) {
 std::optional<json::value> opinion(std::string_view text, bool& is_json) {
     json::parse_options options;
     options.max_depth = 1024;
-    json::error_code error;
+    boost::system::error_code error;
     auto value = json::parse({text.data(), text.size()}, error, {}, options);
     is_json = !error || error == json::error::exponent_overflow;
     if (error || any_double(value, [](double number) { return !std::isfinite(number); })) return std::nullopt;
@@ -49,7 +49,7 @@ void find(std::string_view text, std::string_view pointer, const json::value& va
     const auto found = json_text_at(text, pointer);
     // Boost 1.81 takes an empty token before a slash for an array's first element; RFC 6901 §4 asks for a digit.
     if (found.kind == JsonText::Kind::absent && pointer.find("//") != std::string_view::npos) return;
-    json::error_code error;
+    boost::system::error_code error;
     const auto* second = value.find_pointer({pointer.data(), pointer.size()}, error);
     const bool is_string = second != nullptr && second->is_string();
     fuzz::expect((found.kind == JsonText::Kind::string) == is_string, "a pointer leads to the same text or to none");

@@ -73,7 +73,7 @@ void fuzz::run(std::string_view input) {
     }
     const auto claims = verify_token(signed_token(header, input), rules(), now);
     if (!claims) return check_refusal(claims.error());
-    json::error_code error;
+    boost::system::error_code error;
     const auto parsed = json::parse({header.data(), header.size()}, error);
     expect(!error && parsed.is_object() && parsed.as_object().at("alg") == "HS256",
            "the algorithm is the accepted one");

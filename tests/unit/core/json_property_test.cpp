@@ -222,7 +222,7 @@ std::string damaged(Random& random, std::string text) {
 std::optional<boost::json::value> second_opinion(const std::string& text) {
     boost::json::parse_options options;
     options.max_depth = 256;
-    boost::json::error_code error;
+    boost::system::error_code error;
     auto value = boost::json::parse(text, error, {}, options);
     if (error) return std::nullopt;
     return value;
