@@ -191,6 +191,7 @@ TEST_CASE("the pieces of an earlier life are not read in the next", "[R106]") {
     claimed(client.claim(first));
     REQUIRE(changed(client.put_chunk(hold_of(first), 0, "old")) == Change::applied);
     REQUIRE(changed(client.complete(completion_of(hold_of(first), ""))) == Change::applied);
+    const auto paused = sut->pause_rotation();
     sut->advance(1h);
     const auto second = claim_of(id_of(1));
     claimed(client.claim(second));
@@ -219,6 +220,7 @@ TEST_CASE("whoever reads the body of an earlier life is not given pieces of the 
     };
     const auto first = live("first");
     CHECK(piece(client.get_chunk(first, 0)) == std::optional<std::string>("first begins"));
+    const auto paused = sut->pause_rotation();
     sut->advance(1h);
     const auto second = live("second");
 

@@ -36,6 +36,7 @@ TEST_CASE("an expired key begins a new life", "[R106]") {
     Client client(sut->database());
     const auto old = completed_key(client, id_of(1), 1h, 0ms);
     const auto old_record = found(client.lookup(id_of(1)));
+    const auto paused = sut->pause_rotation();
     sut->advance(1h);
 
     auto next = claim_of(id_of(1), "another request");
@@ -122,6 +123,7 @@ TEST_CASE("an answer that came late is kept for a whole ttl from then", "[R104][
     const bool is_unknown = GENERATE(true, false);
     const auto after = GENERATE(30min, 59min, 100min);
     if (is_unknown) {
+        const auto paused = sut->pause_rotation();
         sut->advance(after - 10min);
         REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == Change::applied);
         sut->advance(10min);

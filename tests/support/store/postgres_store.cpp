@@ -54,6 +54,9 @@ class PostgresStoreUnderTest final : public StoreUnderTest {
         PostgresServer::shared().query("UPDATE " + schema_ + ".test_clock SET shift = shift + interval '" +
                                        std::to_string(by.count()) + " milliseconds'");
     }
+    std::unique_lock<std::mutex> pause_rotation() override {
+        return turning_ ? turning_->pause() : std::unique_lock<std::mutex>();
+    }
     std::string url() const override { return PostgresServer::shared().url(); }
     std::string schema() const override { return schema_; }
     std::size_t chunks() override {

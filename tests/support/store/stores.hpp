@@ -4,6 +4,7 @@
 #include <array>
 #include <boost/asio/io_context.hpp>
 #include <memory>
+#include <mutex>
 #include <stdexcept>
 #include <string>
 
@@ -21,6 +22,9 @@ class StoreUnderTest {
     virtual std::unique_ptr<store::Database> open() = 0;
     /// Moves the store's clock.
     virtual void advance(store::milliseconds by) = 0;
+    /// Suspends background partition rotation, if the store has any, while the caller holds the lock. Rotation deletes
+    /// expired records, so a test that needs an expired record to remain must suspend it.
+    [[nodiscard]] virtual std::unique_lock<std::mutex> pause_rotation() { return {}; }
     /// What another process opens with open_database(); empty when there is no such way.
     virtual std::string url() const = 0;
     virtual std::string schema() const { return "oncegate"; }

@@ -53,6 +53,7 @@ constexpr std::chrono::milliseconds pace{ONCEGATE_TURN_MS};
 
 void TurningThread::run() {
     while (!stops_) {
+        std::unique_lock lock(step_mutex_);
         const auto generations = look();
         if (generations.older.size() + 1 == generations.slots) {
             empty_oldest(generations);
@@ -60,6 +61,7 @@ void TurningThread::run() {
                        naming_.clock_sql + ")") == "t") {
             ++turns_;
         }
+        lock.unlock();
         std::this_thread::sleep_for(pace);
     }
 }

@@ -3,6 +3,7 @@
 // free: what happens once in hours, all the time.
 
 #include <atomic>
+#include <mutex>
 #include <string>
 #include <thread>
 
@@ -17,6 +18,9 @@ class TurningThread {
     ~TurningThread();
     TurningThread(const TurningThread&) = delete;
     TurningThread& operator=(const TurningThread&) = delete;
+
+    /// Waits for the current step to finish. No further step starts while the caller holds the lock.
+    std::unique_lock<std::mutex> pause() { return std::unique_lock(step_mutex_); }
 
     std::size_t turns() const { return turns_; }
     std::size_t emptied() const { return emptied_; }
@@ -33,6 +37,7 @@ class TurningThread {
     std::atomic<std::size_t> turns_ = 0;
     std::atomic<std::size_t> emptied_ = 0;
     std::atomic<bool> stops_ = false;
+    std::mutex step_mutex_;
     std::thread thread_;
 };
 
