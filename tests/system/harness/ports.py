@@ -6,6 +6,9 @@ import random
 import socket
 import tempfile
 
+# The path is fixed at import, because the user ID changes when a test enters a user namespace.
+RESERVATIONS_PATH = os.path.join(tempfile.gettempdir(), f"oncegate-test-ports-{os.getuid()}")
+
 _taken = set()
 _reservations = None
 
@@ -48,8 +51,7 @@ def _reserve(port):
     """Locks the byte at the port's number in a file of all test processes of this user; the lock ends with the process."""
     global _reservations
     if _reservations is None:
-        path = os.path.join(tempfile.gettempdir(), f"oncegate-test-ports-{os.getuid()}")
-        _reservations = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        _reservations = os.open(RESERVATIONS_PATH, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.lockf(_reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
     except OSError:
