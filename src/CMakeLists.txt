@@ -3,7 +3,7 @@
 
 # Asio is compiled once, here, instead of in every file that names them.
 add_library(oncegate_boost STATIC boost_impl.cpp)
-target_link_libraries(oncegate_boost PUBLIC oncegate_options Boost::headers Threads::Threads OpenSSL::SSL)
+target_link_libraries(oncegate_boost PUBLIC oncegate_options Boost::headers Threads::Threads OpenSSL::SSL fmt::fmt)
 
 # The precompiled header that every layer above core shares.
 add_library(oncegate_pch STATIC pch.cpp)
@@ -11,46 +11,54 @@ target_link_libraries(oncegate_pch PUBLIC oncegate_boost)
 target_precompile_headers(oncegate_pch PRIVATE
     <boost/asio/awaitable.hpp> <boost/asio/co_spawn.hpp> <boost/asio/io_context.hpp> <boost/asio/ip/tcp.hpp>
     <boost/asio/steady_timer.hpp> <boost/asio/use_awaitable.hpp> <boost/asio/as_tuple.hpp> <boost/asio/post.hpp>
-    <boost/asio/this_coro.hpp> <boost/system/result.hpp>
+    <boost/asio/this_coro.hpp> <boost/system/result.hpp> <fmt/format.h>
     <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string> <string_view> <unordered_map>
     <variant> <vector>)
 
 function(oncegate_layer name)
   cmake_parse_arguments(arg "PCH" "" "LINK" ${ARGN})
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${name}/*.cpp)
-  list(FILTER sources EXCLUDE REGEX "/app/main\\.cpp$")
+  list(FILTER sources EXCLUDE REGEX "/cli/main\\.cpp$")
   add_library(oncegate_${name} STATIC ${sources})
   target_include_directories(oncegate_${name} PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
   target_link_libraries(oncegate_${name} PUBLIC oncegate_options ${arg_LINK})
   set_target_properties(oncegate_${name} PROPERTIES UNITY_BUILD_MODE GROUP)
-  foreach(source ${sources})
-    cmake_path(GET source PARENT_PATH folder)
-    cmake_path(GET folder FILENAME group)
-    set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${group})
-  endforeach()
+  set_source_files_properties(${sources} PROPERTIES UNITY_GROUP ${name})
   if(arg_PCH)
     target_precompile_headers(oncegate_${name} REUSE_FROM oncegate_pch)
     target_link_libraries(oncegate_${name} PUBLIC oncegate_boost)
   endif()
 endfunction()
 
-oncegate_layer(core LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto)
+oncegate_layer(base LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto fmt::fmt)
+oncegate_layer(http LINK oncegate_base)
+oncegate_layer(core LINK oncegate_http)
 # RE2 is private because its compile flags would invalidate the precompiled header in the other layers.
 target_link_libraries(oncegate_core PRIVATE PkgConfig::re2)
 oncegate_layer(config LINK oncegate_core yaml-cpp::yaml-cpp)
-oncegate_layer(async PCH LINK oncegate_core)
-oncegate_layer(store PCH LINK oncegate_async PkgConfig::libpq PkgConfig::sqlite3)
+oncegate_layer(async PCH LINK oncegate_base)
 oncegate_layer(net PCH LINK oncegate_async)
-oncegate_layer(proxy PCH LINK oncegate_config oncegate_store oncegate_net spdlog::spdlog prometheus-cpp::core)
-oncegate_layer(admin PCH LINK oncegate_proxy)
-oncegate_layer(app PCH LINK oncegate_admin CLI11::CLI11)
-target_compile_definitions(oncegate_app PRIVATE ONCEGATE_VERSION="${PROJECT_VERSION}")
+oncegate_layer(codec PCH LINK oncegate_http oncegate_net)
+oncegate_layer(upstream PCH LINK oncegate_codec)
+oncegate_layer(store PCH LINK oncegate_async oncegate_core PkgConfig::libpq PkgConfig::sqlite3)
+oncegate_layer(telemetry PCH LINK oncegate_config oncegate_store oncegate_upstream spdlog::spdlog prometheus-cpp::core)
+oncegate_layer(proxy PCH LINK oncegate_telemetry oncegate_idempotency)
+oncegate_layer(idempotency PCH LINK oncegate_proxy)
+target_link_libraries(oncegate_telemetry PUBLIC oncegate_proxy)
+oncegate_layer(admin PCH LINK oncegate_idempotency)
+oncegate_layer(server PCH LINK oncegate_admin)
+oncegate_layer(cli PCH LINK oncegate_server CLI11::CLI11)
+target_compile_definitions(oncegate_server PRIVATE ONCEGATE_VERSION="${PROJECT_VERSION}")
+
+foreach(backend postgres sqlite)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS store/${backend}/*.cpp)
+  set_source_files_properties(${sources} PROPERTIES UNITY_GROUP ${backend})
+endforeach()
 
 # The chaos tests replace functions of these files with the linker's --wrap option (tests/chaos/faults.cpp), which only
 # affects calls from other translation units.
-file(GLOB sql_sources CONFIGURE_DEPENDS store/postgres/pg_sql*.cpp)
-set_source_files_properties(${sql_sources} PROPERTIES UNITY_GROUP sql)
-set_source_files_properties(proxy/lease_keeper.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(store/postgres/sql/claims.cpp store/postgres/sql/updates.cpp PROPERTIES UNITY_GROUP sql)
+set_source_files_properties(idempotency/lease_renewer.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # A unity build compiles each of these layers once, so a precompiled header would only add time.
 if(NOT CMAKE_UNITY_BUILD)
@@ -63,8 +71,8 @@ endif()
 include(${CMAKE_CURRENT_SOURCE_DIR}/store/schema/embed.cmake OPTIONAL)
 include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
-add_executable(oncegate app/main.cpp)
-target_link_libraries(oncegate PRIVATE oncegate_app)
+add_executable(oncegate cli/main.cpp)
+target_link_libraries(oncegate PRIVATE oncegate_cli)
 # A request makes some eighty allocations, many of them coroutine frames too large for glibc's per-thread caches: a tenth of its
 # time (tests/bench/README.md). Sanitizers bring an allocator of their own.
 if(ONCEGATE_JEMALLOC AND jemalloc_FOUND AND NOT ONCEGATE_SANITIZE)

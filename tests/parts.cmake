@@ -1,5 +1,5 @@
-# The C++ test programs. unit_* need no external resources, store_tests needs PostgreSQL, and net_tests and proxy_tests
-# need loopback sockets. Each test file has its own namespace, because a unity build compiles several files together.
+# The C++ test programs, one for each folder of src. store_tests needs PostgreSQL. Each test file has its own namespace,
+# because a unity build compiles several files together.
 find_package(Catch2 REQUIRED)
 include(Catch)
 
@@ -24,7 +24,7 @@ target_precompile_headers(test_pch PRIVATE ${shared_headers} support/catch.hpp)
 
 # Adds the sources in `folder` to `target` and links it with the remaining arguments.
 function(oncegate_test_sources target folder)
-  file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.cpp)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${folder}/*.cpp)
   target_sources(${target} PRIVATE ${sources})
   target_link_libraries(${target} PUBLIC ${ARGN} test_options)
   target_precompile_headers(${target} REUSE_FROM test_pch)
@@ -34,9 +34,11 @@ foreach(layer net store proxy)
   add_library(${layer}_support STATIC)
   oncegate_test_sources(${layer}_support support/${layer} oncegate_${layer})
 endforeach()
-target_link_libraries(proxy_support PUBLIC net_support store_support)
+target_link_libraries(proxy_support PUBLIC net_support store_support oncegate_server)
+target_link_libraries(net_support PUBLIC oncegate_upstream)
 
-function(oncegate_test name folder label)
+function(oncegate_test folder)
+  set(name ${folder}_tests)
   add_executable(${name})
   oncegate_test_sources(${name} ${folder} ${ARGN} Catch2::Catch2WithMain)
   # Catch2 2 reports success if a test name matches nothing. Catch2 3 reports a failure.
@@ -44,16 +46,21 @@ function(oncegate_test name folder label)
     set(arguments EXTRA_ARGS --warn NoTests)
   endif()
   catch_discover_tests(${name} TEST_PREFIX "${build_prefix}${name}: " ${arguments}
-      PROPERTIES TIMEOUT 300 LABELS ${label})
+      PROPERTIES TIMEOUT 300 LABELS ${folder})
 endfunction()
 
 if(NOT ONCEGATE_SANITIZE MATCHES "thread")
-  oncegate_test(unit_core unit/core unit oncegate_core)
-  oncegate_test(unit_config unit/config unit oncegate_config)
-  oncegate_test(unit_store unit/store unit store_support)
-  oncegate_test(unit_async unit/async unit oncegate_async)
-  oncegate_test(unit_admin unit/admin unit oncegate_admin store_support)
+  oncegate_test(base oncegate_core)
+  oncegate_test(http oncegate_core)
+  oncegate_test(core oncegate_core)
+  oncegate_test(config oncegate_config)
+  oncegate_test(codec net_support)
+  oncegate_test(admin oncegate_admin store_support)
 endif()
-oncegate_test(store_tests store store store_support)
-oncegate_test(net_tests net net net_support)
-oncegate_test(proxy_tests proxy proxy proxy_support)
+oncegate_test(async oncegate_async)
+oncegate_test(net net_support)
+oncegate_test(upstream net_support)
+oncegate_test(store store_support)
+oncegate_test(telemetry proxy_support)
+oncegate_test(proxy proxy_support)
+oncegate_test(idempotency proxy_support)

@@ -23,7 +23,7 @@ from source_tree import files, text_of  # noqa: E402
 
 LINE = re.compile(r"(?P<number>\d+)\s+(?P<source>[ND])\s+(?:later: (?P<later>[^|]+?) \| )?(?P<summary>\S.*)")
 LAST_NUMBER = 151
-COMPILED = ("tests/unit", "tests/store", "tests/net", "tests/proxy")
+COMPILED = ("tests",)
 CASES = {"TEST_CASE", "TEMPLATE_TEST_CASE", "SCENARIO"}
 NOT_RUN = re.compile(r"\[(\.|!mayfail|!shouldfail|!hide)")
 DECLARED = re.compile(r"(?:\[R\d+\](?:-\[R\d+\])?\s*)+")

@@ -5,12 +5,11 @@
 #include <boost/json/serialize.hpp>
 #include <string>
 
-#include "admin/named_record.hpp"
-#include "admin/record_view.hpp"
+#include "admin/records/json.hpp"
+#include "admin/records/lookup.hpp"
 
 namespace oncegate::admin {
 
-namespace asio = boost::asio;
 namespace json = boost::json;
 
 namespace {
@@ -31,7 +30,7 @@ Answer file(std::string_view type, std::string_view content) {
 
 }  // namespace
 
-asio::awaitable<Answer> lead_to_console(const Call&) {
+Task<Answer> lead_to_console(const Call&) {
     Answer answer;
     answer.status = 302;
     answer.body = "The console is at /console.\n";
@@ -39,20 +38,18 @@ asio::awaitable<Answer> lead_to_console(const Call&) {
     co_return answer;
 }
 
-asio::awaitable<Answer> show_console(const Call&) { co_return file("text/html; charset=utf-8", console_page); }
-asio::awaitable<Answer> show_console_style(const Call&) { co_return file("text/css; charset=utf-8", console_style); }
-asio::awaitable<Answer> show_console_script(const Call&) {
-    co_return file("text/javascript; charset=utf-8", console_script);
-}
+Task<Answer> show_console(const Call&) { co_return file("text/html; charset=utf-8", console_page); }
+Task<Answer> show_console_style(const Call&) { co_return file("text/css; charset=utf-8", console_style); }
+Task<Answer> show_console_script(const Call&) { co_return file("text/javascript; charset=utf-8", console_script); }
 
-asio::awaitable<Answer> show_events(const Call& call) {
+Task<Answer> show_events(const Call& call) {
     const auto id = co_await named_record(call);
     if (id.has_error()) co_return id.error();
     json::array events;
     for (const auto& event : call.services.recent.of(call.services.log_names.of_record(*id))) {
         const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
         events.push_back(json::object{{"time", time_text(at.count())},
-                                      {"outcome", proxy::name_of(event.outcome)},
+                                      {"outcome", telemetry::name_of(event.outcome)},
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});

@@ -1,27 +1,21 @@
 #include "async/task_set.hpp"
 
-#include <boost/asio/as_tuple.hpp>
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/this_coro.hpp>
-#include <boost/asio/use_awaitable.hpp>
 #include <iterator>
 #include <utility>
 
 namespace oncegate::async {
 
-namespace asio = boost::asio;
-
-TaskSet::TaskSet(asio::any_io_executor executor, std::function<void(std::exception_ptr)> on_escape)
-    : executor_(std::move(executor)),
-      on_escape_(std::move(on_escape)),
-      emptied_(executor_, asio::steady_timer::time_point::max()) {}
+TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_escape)
+    : executor_(std::move(executor)), on_escape_(std::move(on_escape)), emptied_(executor_, Timer::time_point::max()) {}
 
 TaskSet::~TaskSet() = default;
 
 /// Keeps two cancellations from Asio 1.81, whose own frame around a coroutine would throw them into the event loop: one
 /// that comes before the first step, and one that is seen by a task that never had to wait.
-asio::awaitable<void> TaskSet::attend(Entry& entry, asio::awaitable<void> task) {
+Task<void> TaskSet::attend(Entry& entry, Task<void> task) {
     entry.begun = true;
     if (entry.asked_to_stop) co_return;
     std::exception_ptr escaped;
@@ -34,7 +28,7 @@ asio::awaitable<void> TaskSet::attend(Entry& entry, asio::awaitable<void> task) 
     if (escaped) std::rethrow_exception(escaped);
 }
 
-void TaskSet::spawn(asio::awaitable<void> task) {
+void TaskSet::spawn(Task<void> task) {
     finished_.clear();
     const auto entry = running_.emplace(running_.end());
     entry->asked_to_stop = cancelled_;
@@ -61,8 +55,8 @@ void TaskSet::cancel_all() {
     }
 }
 
-asio::awaitable<void> TaskSet::wait_empty() {
-    while (!running_.empty()) co_await emptied_.async_wait(asio::as_tuple(asio::use_awaitable));
+Task<void> TaskSet::wait_empty() {
+    while (!running_.empty()) co_await emptied_.async_wait(as_result);
 }
 
 std::size_t TaskSet::size() const { return running_.size(); }

@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <array>
 
+#include "base/cidr.hpp"
+#include "base/text/ascii.hpp"
 #include "config/units.hpp"
-#include "core/ascii.hpp"
-#include "core/known_fields.hpp"
-#include "core/network.hpp"
+#include "http/known_fields.hpp"
 
 namespace oncegate::config {
 
@@ -26,8 +26,8 @@ bool is_ipv6(std::string_view text) {
 }
 
 bool is_wildcard(std::string_view host) {
-    const auto network = core::Network::parse(host);
-    return network && (network == core::Network::parse("0.0.0.0") || network == core::Network::parse("::"));
+    const auto network = base::Cidr::parse(host);
+    return network && (network == base::Cidr::parse("0.0.0.0") || network == base::Cidr::parse("::"));
 }
 
 bool is_dns_name(std::string_view text) {
@@ -39,7 +39,7 @@ bool is_dns_name(std::string_view text) {
             label = 0;
             continue;
         }
-        const bool allowed = core::is_alpha(c) || core::is_digit(c) || c == '-' || c == '_';
+        const bool allowed = base::is_alpha(c) || base::is_digit(c) || c == '-' || c == '_';
         if (!allowed || ++label > 63) return false;
     }
     return label > 0;
@@ -119,14 +119,14 @@ bool binds_overlap(std::string_view a, std::string_view b) {
         return is_wildcard(wide) && is_ipv6(wide) == is_ipv6(address);
     };
     return takes_in(one->host, other->host) || takes_in(other->host, one->host) ||
-           core::Network::parse(one->host) == core::Network::parse(other->host);
+           base::Cidr::parse(one->host) == base::Cidr::parse(other->host);
 }
 
 bool has_wrong_port(std::string_view address) {
     const auto colon = address.rfind(':');
     if (colon == std::string_view::npos || colon + 1 == address.size()) return false;
     const auto digits = address.substr(colon + 1);
-    if (!std::all_of(digits.begin(), digits.end(), core::is_digit)) return false;
+    if (!std::all_of(digits.begin(), digits.end(), base::is_digit)) return false;
     std::string why;
     const auto port = parse_integer(digits, why);
     return !port || *port == 0 || *port > 65'535;
@@ -200,13 +200,13 @@ bool is_json_pointer(std::string_view text) {
 }
 
 std::string no_identity_of(std::string_view name) {
-    const auto known = core::known_field(name);
-    using core::FieldTrait;
+    const auto known = http::known_field(name);
+    using http::FieldTrait;
     if (known.is(FieldTrait::hop_by_hop | FieldTrait::framing))
         return "is of one connection and says nothing of the request";
     if (known.is(FieldTrait::proxy_only)) return "is only for the proxy to send";
-    if (known.id == core::FieldId::idempotency_outcome) return "is a field of responses";
-    if (core::iequals(name, "Forwarded") || core::iequals(name, "X-Forwarded-For"))
+    if (known.id == http::FieldId::idempotency_outcome) return "is a field of responses";
+    if (base::iequals(name, "Forwarded") || base::iequals(name, "X-Forwarded-For"))
         return "is whatever a client writes there; client_ip in a scope believes server.trusted_proxies alone";
     return {};
 }

@@ -8,10 +8,10 @@
 #include <string>
 #include <vector>
 
-#include "core/header_edits.hpp"
-#include "core/network.hpp"
-#include "core/policy.hpp"
-#include "core/route_table.hpp"
+#include "base/cidr.hpp"
+#include "core/policy/policy.hpp"
+#include "http/routing/header_edits.hpp"
+#include "http/routing/route_table.hpp"
 
 namespace oncegate::config {
 
@@ -67,8 +67,8 @@ struct Timeouts {
 
 struct Server {
     std::vector<Listener> listeners;
-    std::size_t threads = 0;                     ///< 0: one per core
-    std::vector<core::Network> trusted_proxies;  ///< whose X-Forwarded-* and Forwarded is believed
+    std::size_t threads = 0;                  ///< 0: one per core
+    std::vector<base::Cidr> trusted_proxies;  ///< whose X-Forwarded-* and Forwarded is believed
     Limits limits;
     Timeouts timeouts;
 
@@ -215,11 +215,11 @@ struct Cors {
 
 struct Route {
     std::string name;
-    core::RouteMatch match;
+    http::RouteMatch match;
     std::size_t upstream = 0;  ///< index into Config::upstreams
     HostRule host;
-    core::HeaderEdits request_headers;   ///< after fingerprint, before forwarding
-    core::HeaderEdits response_headers;  ///< on what the upstream answered, first delivery and replay alike
+    http::HeaderEdits request_headers;   ///< after fingerprint, before forwarding
+    http::HeaderEdits response_headers;  ///< on what the upstream answered, first delivery and replay alike
     bool upgrade = false;                ///< passes Upgrade on and tunnels after a 101; only without a policy in force
     unsigned retries = 0;                ///< further tries of a safe request without content that got no answer
     std::optional<Authorize> authorize;

@@ -2,16 +2,15 @@
 
 #include <algorithm>
 
-#include "config/explain_parts.hpp"
+#include "config/format.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
-#include "config/yaml_text.hpp"
-#include "core/fingerprint.hpp"
-#include "core/form_content.hpp"
-#include "core/head_rules.hpp"
-#include "core/idempotency_key.hpp"
-#include "core/route_table.hpp"
-#include "core/scope.hpp"
+#include "core/key/fingerprint.hpp"
+#include "core/key/key.hpp"
+#include "core/record/scope.hpp"
+#include "http/form/form.hpp"
+#include "http/routing/route_table.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::config {
 
@@ -61,7 +60,7 @@ std::string keyless_text(const core::KeyRule& rule, const std::string& refusal) 
     return text;
 }
 
-std::string key_text(const core::Policy& policy, const core::RequestHead& head) {
+std::string key_text(const core::Policy& policy, const http::RequestHead& head) {
     const auto key = core::read_key(policy.key, head);
     if (key) {
         const auto parts = core::key_parts(*key);
@@ -69,13 +68,13 @@ std::string key_text(const core::Policy& policy, const core::RequestHead& head) 
         return "key: " + yaml_texts({parts.begin(), parts.end()}) + "\n";
     }
     const auto& fault = key.error();
-    if (fault.kind == core::KeyFault::Kind::invalid) return "key: refused (400 key-invalid): " + fault.detail + "\n";
+    if (fault.kind == core::KeyError::Kind::invalid) return "key: refused (400 key-invalid): " + fault.detail + "\n";
     std::string text =
         core::reads_content(policy.key) ? "key: not in the head; the body is looked into too; without one: " : "key: ";
     return text.append(keyless_text(policy.key, "refused (400 key-missing): " + fault.detail)).append("\n");
 }
 
-std::string scope_text(const Route& route, const core::RequestHead& head) {
+std::string scope_text(const Route& route, const http::RequestHead& head) {
     const ScopeStandIns unknown(route.policy->scope);
     const bool has_token = route.jwt && head.fields.contains(route.jwt->header);
     const core::ScopeSource source{
@@ -118,9 +117,9 @@ std::string body_text(const core::FingerprintRule& rule) {
 }
 
 std::string input_text(const core::FingerprintPart& part, const core::FingerprintRule& rule,
-                       const core::RequestHead& head) {
+                       const http::RequestHead& head) {
     using Kind = core::FingerprintPart::Kind;
-    const auto target = core::split_target(head.target);
+    const auto target = http::split_target(head.target);
     switch (part.kind) {
         case Kind::method: return yaml_text(head.method);
         case Kind::path: return yaml_text(target.path);
@@ -128,8 +127,8 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
         case Kind::header: {
             const auto value = head.fields.combined(part.name);
             if (!value) return "absent";
-            const bool of_form = rule.body == core::BodyComparison::form && core::iequals(part.name, "Content-Type");
-            return yaml_text(of_form ? core::without_boundary(*value) : *value);
+            const bool of_form = rule.body == core::BodyComparison::form && base::iequals(part.name, "Content-Type");
+            return yaml_text(of_form ? http::without_boundary(*value) : *value);
         }
         case Kind::body: return body_text(rule);
         case Kind::json:
@@ -139,7 +138,7 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
     return {};
 }
 
-std::string fingerprint_text(const core::FingerprintRule& rule, const core::RequestHead& head) {
+std::string fingerprint_text(const core::FingerprintRule& rule, const http::RequestHead& head) {
     if (rule.off) return "fingerprint: off; the key alone decides\n";
     std::size_t width = 0;
     for (const auto& part : rule.include) width = std::max(width, yaml_text(part).size());
@@ -161,7 +160,7 @@ std::string not_enforced(const Route& route, const std::string& method) {
 
 }  // namespace
 
-std::optional<core::RequestHead> explained_request(const std::string& method, const std::string& url,
+std::optional<http::RequestHead> explained_request(const std::string& method, const std::string& url,
                                                    const std::vector<std::string>& headers, std::string& why) {
     std::string target = url;
     std::string host = "localhost";
@@ -184,11 +183,11 @@ std::optional<core::RequestHead> explained_request(const std::string& method, co
             why = "a header may not hold a line break";
             return std::nullopt;
         }
-        has_host = has_host || core::iequals(header.substr(0, header.find(':')), "host");
+        has_host = has_host || base::iequals(header.substr(0, header.find(':')), "host");
         lines += header + "\r\n";
     }
     if (!has_host) lines = "Host: " + host + "\r\n" + lines;
-    auto head = core::parse_request_head(method + " " + target + " HTTP/1.1\r\n" + lines + "\r\n");
+    auto head = http::parse_request_head(method + " " + target + " HTTP/1.1\r\n" + lines + "\r\n");
     if (!head) {
         why = head.error().detail;
         return std::nullopt;
@@ -196,12 +195,12 @@ std::optional<core::RequestHead> explained_request(const std::string& method, co
     return std::move(*head);
 }
 
-std::string explain(const Config& config, const core::RequestHead& head) {
+std::string explain(const Config& config, const http::RequestHead& head) {
     std::string out = listeners_text(config.server) + "request: " + head.method + " " + head.target + "\n";
-    std::vector<core::RouteMatch> matches;
+    std::vector<http::RouteMatch> matches;
     for (const auto& route : config.routes) matches.push_back(route.match);
-    const core::RouteTable table(std::move(matches));
-    if (const auto meant = core::method_meant(head.method, table.methods()); !meant.empty()) {
+    const http::RouteTable table(std::move(matches));
+    if (const auto meant = http::find_miscased_method(head.method, table.methods()); !meant.empty()) {
         return out.append("refused (400 bad-request): methods are case-sensitive; send ").append(meant).append("\n");
     }
     if (const auto preflight = preflight_route(table, config, head)) {
@@ -210,7 +209,7 @@ std::string explain(const Config& config, const core::RequestHead& head) {
     }
     const auto found = table.find(head);
     if (!found) {
-        if (found.error() == core::RouteTable::Miss::none) return out + "route: none (404 no-route)\n";
+        if (found.error() == http::RouteTable::Miss::none) return out + "route: none (404 no-route)\n";
         return out + "route: refused (400 bad-request): an encoded separator in the path would select another route\n";
     }
     const Route& route = config.routes[*found];
@@ -222,6 +221,158 @@ std::string explain(const Config& config, const core::RequestHead& head) {
     if (!exempt.empty()) return out + exempt;
     return out + key_text(*route.policy, head) + scope_text(route, head) +
            fingerprint_text(route.policy->fingerprint, head);
+}
+
+namespace {
+
+constexpr std::size_t width = 10;
+
+std::string any_or(const std::vector<std::string>& texts, const std::string& any) {
+    return texts.empty() ? any : yaml_texts(texts);
+}
+
+std::string authorize_text(const Config& config, const Authorize& authorize) {
+    const Upstream& upstream = config.upstreams[authorize.upstream];
+    const std::string url = server_text(upstream.servers.front()).append(authorize.target);
+    const std::string by =
+        upstream.made_for_authorize ? "" : std::string(" (upstream ").append(upstream.name).append(")");
+    return std::string("authorize:\n") + row("url", yaml_text(url).append(by), width) +
+           row("headers", authorize.all_headers ? "all of the request" : yaml_texts(authorize.headers), width) +
+           row("forward", any_or(authorize.forward, "none"), width) +
+           row("timeout", duration_text(authorize.timeout), width);
+}
+
+std::string jwt_text(const Jwt& jwt) {
+    return std::string("jwt:\n") + row("keys", yaml_texts(jwt.keys), width) +
+           row("issuer", any_or(jwt.issuer, "any"), width) + row("audience", any_or(jwt.audience, "any"), width) +
+           row("algorithms", any_or(jwt.algorithms, "those that the keys are for"), width) +
+           row("header", jwt.header, width);
+}
+
+}  // namespace
+
+std::string access_text(const Config& config, const Route& route) {
+    std::string out;
+    if (route.authorize) out += authorize_text(config, *route.authorize);
+    if (route.jwt) out += jwt_text(*route.jwt);
+    return out;
+}
+
+ScopeStandIns::ScopeStandIns(const std::vector<core::ScopePart>& parts) {
+    for (const auto& part : parts) {
+        if (part.kind == core::ScopePart::Kind::jwt)
+            claims[part.name] = "the token's claim (the token is not verified here)";
+        if (part.kind == core::ScopePart::Kind::auth) answer.set(part.name, "the authorisation service's word");
+    }
+}
+
+namespace {
+
+std::string host_text(const HostRule& host) {
+    switch (host.kind) {
+        case HostRule::Kind::preserve: return "preserve";
+        case HostRule::Kind::upstream: return "upstream";
+        case HostRule::Kind::name: return yaml_text(host.name);
+    }
+    return {};
+}
+
+std::string edits_text(const http::HeaderEdits& edits) {
+    std::string set;
+    for (const auto& [name, value] : edits.set) {
+        set.append(set.empty() ? "" : ", ").append(name).append(": ").append(yaml_text(value));
+    }
+    std::string out;
+    if (!set.empty()) out.append("set: { ").append(set).append(" }");
+    if (!edits.remove.empty()) {
+        out.append(out.empty() ? "" : ", ").append("remove: ").append(yaml_texts(edits.remove));
+    }
+    return out.empty() ? "none" : "{ " + out + " }";
+}
+
+std::string cors_text(const Cors& cors) {
+    return "{ allow_origins: " + yaml_texts(cors.allow_origins) + ", allow_headers: " + yaml_texts(cors.allow_headers) +
+           ", expose_headers: " + yaml_texts(cors.expose_headers) +
+           ", allow_credentials: " + yaml_text(truth(cors.allow_credentials)) +
+           ", max_age: " + duration_text(cors.max_age) + " }";
+}
+
+std::string health_text(const Upstream& upstream) {
+    if (!upstream.health) return "none";
+    const Health& health = *upstream.health;
+    return "{ path: " + yaml_text(health.path) + ", interval: " + duration_text(health.interval) +
+           ", unhealthy_after: " + std::to_string(health.unhealthy_after) +
+           ", healthy_after: " + std::to_string(health.healthy_after) + " }";
+}
+
+std::string ejection_text(const Ejection& ejection) {
+    if (ejection.failures == 0) return "never";
+    return "{ failures: " + std::to_string(ejection.failures) + ", time: " + duration_text(ejection.time) + " }";
+}
+
+std::string tls_text(const UpstreamTls& tls) {
+    std::string out = tls.verify
+                          ? "verified against " + (tls.ca.empty() ? "the system's authorities" : yaml_text(tls.ca))
+                          : "not verified";
+    if (!tls.server_name.empty()) out += ", as " + tls.server_name;
+    if (!tls.certificate.empty()) out += ", with the client certificate " + yaml_text(tls.certificate);
+    return out;
+}
+
+bool is_https(const UpstreamServer& server) { return server.scheme == UpstreamServer::Scheme::https; }
+
+std::string listener_text(const Listener& listener) {
+    using ClientAuth = ListenerTls::ClientAuth;
+    std::string out = listener.bind;
+    if (!listener.tls && !listener.proxy_protocol) return out;
+    std::string how = listener.tls ? "tls" : "";
+    if (listener.tls && listener.tls->client_auth == ClientAuth::optional) how += ", client certificates optional";
+    if (listener.tls && listener.tls->client_auth == ClientAuth::required) how += ", client certificates required";
+    if (listener.proxy_protocol) how += how.empty() ? "PROXY protocol" : ", PROXY protocol";
+    return out.append(" (").append(how).append(")");
+}
+
+}  // namespace
+
+std::string row(const std::string& name, const std::string& value, std::size_t width) {
+    std::string line = "  " + name;
+    line.append(name.size() < width ? width - name.size() : 0, ' ');
+    return line + "  " + value + "\n";
+}
+
+std::string server_text(const UpstreamServer& server) {
+    if (!server.unix_path.empty()) return "unix:" + server.unix_path;
+    return (is_https(server) ? "https://" : "http://") + server.authority;
+}
+
+std::string listeners_text(const Server& server) {
+    std::string out = "listeners: ";
+    for (std::size_t i = 0; i < server.listeners.size(); ++i) {
+        out.append(i == 0 ? "" : ", ").append(listener_text(server.listeners[i]));
+    }
+    return out.append("\n");
+}
+
+std::string forwarding_text(const Route& route) {
+    constexpr std::size_t width = 16;
+    return "forwarding:\n" + row("host", host_text(route.host), width) +
+           row("headers.request", edits_text(route.request_headers), width) +
+           row("headers.response", edits_text(route.response_headers), width) +
+           row("upgrade", yaml_text(truth(route.upgrade)), width) +
+           row("retries", std::to_string(route.retries), width) +
+           (route.cors ? row("cors", cors_text(*route.cors), width) : "");
+}
+
+std::string upstream_text(const Upstream& upstream) {
+    constexpr std::size_t width = 8;
+    std::vector<std::string> servers;
+    for (const auto& server : upstream.servers) servers.push_back(server_text(server));
+    const bool secure = std::any_of(upstream.servers.begin(), upstream.servers.end(), is_https);
+    const bool least = upstream.balance == Balance::least_requests;
+    return "upstream: " + upstream.name + "\n" + row("servers", yaml_list(servers), width) +
+           row("balance", least ? "least_requests" : "round_robin", width) +
+           row("health", health_text(upstream), width) + row("ejection", ejection_text(upstream.ejection), width) +
+           (secure ? row("tls", tls_text(upstream.tls), width) : "");
 }
 
 }  // namespace oncegate::config

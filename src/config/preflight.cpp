@@ -1,14 +1,14 @@
 #include "config/preflight.hpp"
 
-#include "core/cors.hpp"
+#include "http/routing/cors.hpp"
 
 namespace oncegate::config {
 
-std::optional<std::size_t> preflight_route(const core::RouteTable& routes, const Config& config,
-                                           const core::RequestHead& head) {
-    const auto method = core::preflight_method(head);
+std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
+                                           const http::RequestHead& head) {
+    const auto method = http::preflight_method(head);
     if (!method) return std::nullopt;
-    core::RequestHead announced = head;
+    http::RequestHead announced = head;
     announced.method = *method;
     const auto found = routes.find(announced);
     if (found.has_error() || !config.routes[*found].cors) return std::nullopt;

@@ -5,7 +5,7 @@
 #include <charconv>
 #include <cstdio>
 
-#include "core/ascii.hpp"
+#include "base/text/ascii.hpp"
 
 namespace oncegate::config {
 
@@ -27,7 +27,7 @@ constexpr std::uint64_t longest_ms = 100ULL * 365 * 86'400'000;
 std::string quoted(std::string_view text) { return "'" + std::string(text) + "'"; }
 
 bool all_digits(std::string_view text) {
-    return !text.empty() && std::all_of(text.begin(), text.end(), core::is_digit);
+    return !text.empty() && std::all_of(text.begin(), text.end(), base::is_digit);
 }
 
 std::optional<std::uint64_t> to_number(std::string_view digits) {
@@ -42,7 +42,7 @@ template <std::size_t count>
 std::optional<std::uint64_t> with_unit(std::string_view text, const std::array<Unit, count>& units,
                                        std::uint64_t most) {
     const auto digits =
-        static_cast<std::size_t>(std::find_if_not(text.begin(), text.end(), core::is_digit) - text.begin());
+        static_cast<std::size_t>(std::find_if_not(text.begin(), text.end(), base::is_digit) - text.begin());
     const auto unit =
         std::find_if(units.begin(), units.end(), [&](const Unit& known) { return known.name == text.substr(digits); });
     const auto number = to_number(text.substr(0, digits));
@@ -105,7 +105,7 @@ bool add_statuses(core::StatusSet& set, std::string_view text, std::string& why)
     std::uint64_t first = 0;
     std::uint64_t last = 0;
     const auto dash = text.find('-');
-    if (text.size() == 3 && core::is_digit(text[0]) && text.substr(1) == "xx") {
+    if (text.size() == 3 && base::is_digit(text[0]) && text.substr(1) == "xx") {
         first = static_cast<std::uint64_t>(text[0] - '0') * 100;
         last = first + 99;
     } else if (dash != std::string_view::npos) {

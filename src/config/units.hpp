@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "core/policy.hpp"
+#include "core/policy/policy.hpp"
 
 namespace oncegate::config {
 

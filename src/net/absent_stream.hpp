@@ -4,10 +4,11 @@
 
 #include <memory>
 
+#include "async/task.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
 
-std::unique_ptr<Stream> make_absent_stream(asio::any_io_executor executor);
+std::unique_ptr<Stream> make_absent_stream(Executor executor);
 
 }  // namespace oncegate::net

@@ -1,8 +1,6 @@
 #include "net/deadline.hpp"
 
-#include <boost/asio/steady_timer.hpp>
-
-#include "net/coarse_clock.hpp"
+#include "async/coarse_clock.hpp"
 
 namespace oncegate::net {
 
@@ -16,12 +14,12 @@ constexpr auto long_ago = clock::time_point::min();
 }  // namespace
 
 struct Deadline::Clockwork {
-    Clockwork(Stream& owner, const asio::any_io_executor& executor, std::function<bool()> moving)
+    Clockwork(Stream& owner, const Executor& executor, std::function<bool()> moving)
         : stream(&owner), still_moving(std::move(moving)), timer(executor) {}
 
     Stream* stream;  ///< null once the stream is gone
     std::function<bool()> still_moving;
-    asio::steady_timer timer;
+    Timer timer;
     clock::time_point due = never;
     milliseconds limit{0};                ///< that `due` was made of
     clock::time_point armed_for = never;  ///< never: no wait that counts is under way
@@ -37,7 +35,7 @@ struct Deadline::Clockwork {
     }
 
     static void set(const std::shared_ptr<Clockwork>& self, milliseconds limit) {
-        const auto now = coarse_now();
+        const auto now = async::coarse_now();
         self->limit = limit;
         // A limit too large for the clock is none.
         self->due = limit < std::chrono::duration_cast<milliseconds>(never - now) ? now + limit : never;
@@ -55,7 +53,7 @@ struct Deadline::Clockwork {
     }
 };
 
-Deadline::Deadline(Stream& stream, const asio::any_io_executor& executor, std::function<bool()> still_moving)
+Deadline::Deadline(Stream& stream, const Executor& executor, std::function<bool()> still_moving)
     : clockwork_(std::make_shared<Clockwork>(stream, executor, std::move(still_moving))) {}
 
 Deadline::~Deadline() {
@@ -71,7 +69,7 @@ void Deadline::extend() {
 
 void Deadline::clear() { clockwork_->due = never; }
 
-bool Deadline::passed() const { return clockwork_->due != never && coarse_now() >= clockwork_->due; }
+bool Deadline::passed() const { return clockwork_->due != never && async::coarse_now() >= clockwork_->due; }
 
 std::uint64_t Deadline::expirations() const { return clockwork_->expirations; }
 

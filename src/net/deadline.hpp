@@ -7,6 +7,7 @@
 #include <functional>
 #include <memory>
 
+#include "async/task.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
@@ -16,7 +17,7 @@ class Deadline {
  public:
     /// `still_moving` is asked when it has passed: whether a write that waits has made progress since it was last asked
     /// or began to wait. The deadline is then extended instead, for both directions.
-    Deadline(Stream& stream, const asio::any_io_executor& executor, std::function<bool()> still_moving);
+    Deadline(Stream& stream, const Executor& executor, std::function<bool()> still_moving);
     /// Safe while the timer's handler is queued: the handler then finds nothing to do.
     ~Deadline();
     Deadline(const Deadline&) = delete;

@@ -4,10 +4,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <boost/asio/as_tuple.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/v6_only.hpp>
-#include <boost/asio/use_awaitable.hpp>
 #include <charconv>
 
 namespace oncegate::net {
@@ -54,7 +52,7 @@ tcp::endpoint endpoint_of(const BindAddress& address) {
 
 enum class Port : std::uint8_t { shared, exclusive };
 
-void open_and_bind(tcp::acceptor& acceptor, const BindAddress& address, Port port) {
+void open_and_bind(TcpAcceptor& acceptor, const BindAddress& address, Port port) {
     const auto endpoint = endpoint_of(address);
     acceptor.open(endpoint.protocol());
     acceptor.set_option(asio::socket_base::reuse_address(true));
@@ -92,7 +90,7 @@ std::optional<BindAddress> parse_bind(std::string_view text) {
 
 error_code probe_bind(const BindAddress& address) {
     asio::io_context nowhere;
-    tcp::acceptor probe(nowhere);
+    TcpAcceptor probe(nowhere);
     try {
         open_and_bind(probe, address, Port::exclusive);
         probe.listen();
@@ -102,29 +100,28 @@ error_code probe_bind(const BindAddress& address) {
     return {};
 }
 
-Listener::Listener(asio::any_io_executor executor, const BindAddress& address) : acceptor_(executor), pause_(executor) {
+Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_(executor) {
     open_and_bind(acceptor_, address, Port::shared);
     acceptor_.listen(backlog);
 }
 
 std::uint16_t Listener::port() const { return acceptor_.local_endpoint().port(); }
 
-asio::awaitable<void> Listener::pause(milliseconds time) {
+Task<void> Listener::pause(milliseconds time) {
     pause_.expires_after(time);
-    co_await pause_.async_wait(asio::as_tuple(asio::use_awaitable));
+    co_await pause_.async_wait(as_result);
 }
 
-asio::awaitable<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept,
-                                    std::function<bool()> is_full) {
+Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full) {
     on_accept_ = &on_accept;
     while (acceptor_.is_open()) {
         if (is_full && is_full()) {
             co_await pause(pause_while_full);
             continue;
         }
-        auto [error, socket] = co_await acceptor_.async_accept(asio::as_tuple(asio::use_awaitable));
+        auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
-            on_accept(make_plain_stream(std::move(socket)));
+            on_accept(make_socket_stream(std::move(socket)));
         } else if (may_pass(error)) {
             co_await pause(short_of_descriptors);
         } else if (error == asio::error::operation_aborted) {
@@ -139,7 +136,7 @@ void Listener::close() {
     if (on_accept_ != nullptr && acceptor_.is_open()) acceptor_.non_blocking(true, error);
     while (on_accept_ != nullptr && !error) {
         auto socket = acceptor_.accept(error);
-        if (!error) (*on_accept_)(make_plain_stream(std::move(socket)));
+        if (!error) (*on_accept_)(make_socket_stream(std::move(socket)));
     }
     on_accept_ = nullptr;
     acceptor_.close(error);

@@ -2,14 +2,14 @@
 // A listening socket of one io_context, shared between threads by SO_REUSEPORT.
 
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/steady_timer.hpp>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
-#include "core/result.hpp"
+#include "async/task.hpp"
+#include "base/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
@@ -30,25 +30,24 @@ class Listener {
  public:
     /// Throws boost::system::system_error when the address cannot be bound.
     /// Port 0 binds a free one: port() tells which, and further listeners bind that.
-    Listener(asio::any_io_executor executor, const BindAddress& address);
+    Listener(Executor executor, const BindAddress& address);
 
     std::uint16_t port() const;
 
     /// Accepts until close(); `on_accept` gets each stream. Short of descriptors it pauses and goes on, and likewise
     /// while `is_full` (none: never) says so: whoever comes then waits in the system's queue.
-    asio::awaitable<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept,
-                              std::function<bool()> is_full = {});
+    Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full = {});
 
     /// Takes what is waiting to be accepted, gives it to run()'s callback, and accepts no more: nobody who got through
     /// is closed without a word (R148).
     void close();
 
  private:
-    asio::awaitable<void> pause(milliseconds time);
+    Task<void> pause(milliseconds time);
 
-    asio::ip::tcp::acceptor acceptor_;
+    TcpAcceptor acceptor_;
     std::function<void(std::unique_ptr<Stream>)>* on_accept_ = nullptr;  ///< of run(), while it runs
-    asio::steady_timer pause_;
+    Timer pause_;
 };
 
 }  // namespace oncegate::net

@@ -22,7 +22,7 @@ namespace {
 
 using asio::ip::tcp;
 using clock = std::chrono::steady_clock;
-using Answer = boost::system::result<Resolver::Addresses, error_code>;
+using Answer = Result<Resolver::Addresses, error_code>;
 using Waiter = async::OneShot<error_code>;
 
 constexpr std::chrono::minutes last_answer_serves{10};  // while look-ups fail
@@ -96,7 +96,7 @@ struct Listening {
 /// program. There is at most one for each name.
 class SystemLookUp {
  public:
-    explicit SystemLookUp(asio::any_io_executor executor) : executor_(std::move(executor)) {}
+    explicit SystemLookUp(Executor executor) : executor_(std::move(executor)) {}
     ~SystemLookUp() {
         const std::lock_guard lock(listening_->mutex);
         listening_->yes = false;
@@ -118,11 +118,11 @@ class SystemLookUp {
     }
 
  private:
-    asio::any_io_executor executor_;
+    Executor executor_;
     std::shared_ptr<Listening> listening_ = std::make_shared<Listening>();
 };
 
-Resolver::LookUp ask_the_system(const asio::any_io_executor& executor) {
+Resolver::LookUp ask_the_system(const Executor& executor) {
     return [look_up = std::make_shared<SystemLookUp>(executor)](const std::string& host, Resolver::Answered answered) {
         (*look_up)(host, std::move(answered));
     };
@@ -174,7 +174,7 @@ struct Resolver::Name {
 
 /// The map's nodes stay where they are: names are never removed.
 struct Resolver::State {
-    State(const asio::any_io_executor& on, milliseconds keep_for, LookUp with)
+    State(const Executor& on, milliseconds keep_for, LookUp with)
         : executor(on), keep(keep_for), look_up(with ? std::move(with) : ask_the_system(on)) {}
 
     static void ask(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
@@ -196,13 +196,13 @@ struct Resolver::State {
         for (Waiter* waiter : name.waiters) waiter->set(error);
     }
 
-    asio::any_io_executor executor;
+    Executor executor;
     milliseconds keep;
     LookUp look_up;
     std::unordered_map<std::string, Name> names;
 };
 
-Resolver::Resolver(asio::any_io_executor executor, milliseconds keep, LookUp look_up)
+Resolver::Resolver(Executor executor, milliseconds keep, LookUp look_up)
     : state_(std::make_shared<State>(executor, keep, std::move(look_up))) {}
 
 Resolver::~Resolver() {
@@ -215,7 +215,7 @@ bool Resolver::Known::covers(const std::string& address) const {
     return parsed && contains(addresses_, plain(*parsed));
 }
 
-asio::awaitable<Answer> Resolver::resolve(std::string host, milliseconds limit) {
+Task<Answer> Resolver::resolve(std::string host, milliseconds limit) {
     if (const auto address = literal(host)) co_return Answer(Addresses{*address});
 
     const auto state = state_;

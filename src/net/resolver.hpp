@@ -11,7 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "core/result.hpp"
+#include "async/task.hpp"
+#include "base/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
@@ -44,7 +45,7 @@ class Resolver {
     };
 
     /// An empty `look_up` asks the system, each time on a thread of its own.
-    explicit Resolver(asio::any_io_executor executor, milliseconds keep = milliseconds(5'000), LookUp look_up = {});
+    explicit Resolver(Executor executor, milliseconds keep = milliseconds(5'000), LookUp look_up = {});
     ~Resolver();
     Resolver(const Resolver&) = delete;
     Resolver& operator=(const Resolver&) = delete;
@@ -53,7 +54,7 @@ class Resolver {
     /// addresses of a name share its load; those that were set aside come last. timed_out after `limit`: the look-up
     /// goes on and may serve the next. A look-up that fails, or takes more than half of `limit`, changes nothing while
     /// the last answer is younger than ten minutes.
-    asio::awaitable<boost::system::result<Addresses, error_code>> resolve(std::string host, milliseconds limit);
+    Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds limit);
 
     /// Nothing could be reached at `address`: the others come first for the next seconds.
     void set_aside(const std::string& host, const asio::ip::address& address);

@@ -2,8 +2,6 @@
 // A byte stream to a peer: TCP, a unix socket, or TLS over one of them. One deadline per stream covers whatever
 // operation is under way; it costs no timer per read. Errors are values.
 
-#include <boost/asio/any_io_executor.hpp>
-#include <boost/asio/awaitable.hpp>
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/error.hpp>
 #include <boost/asio/generic/stream_protocol.hpp>
@@ -17,11 +15,15 @@
 #include <string>
 #include <vector>
 
+#include "async/task.hpp"
+
 namespace oncegate::net {
 
-namespace asio = boost::asio;
-using boost::system::error_code;
 using std::chrono::milliseconds;
+
+using Socket = asio::basic_stream_socket<asio::generic::stream_protocol, Executor>;
+using TcpSocket = asio::basic_stream_socket<asio::ip::tcp, Executor>;
+using TcpAcceptor = asio::basic_socket_acceptor<asio::ip::tcp, Executor>;
 
 struct IoResult {
     error_code error;  ///< asio::error::eof at the end of input, asio::error::timed_out when the deadline passed
@@ -40,10 +42,10 @@ class Stream {
  public:
     virtual ~Stream() = default;
 
-    virtual asio::awaitable<IoResult> read_some(asio::mutable_buffer into) = 0;
+    virtual Task<IoResult> read_some(asio::mutable_buffer into) = 0;
 
     /// Writes all of `pieces` (one gather write where the system takes it) or fails; `bytes` is what the system took.
-    virtual asio::awaitable<IoResult> write(std::span<const asio::const_buffer> pieces) = 0;
+    virtual Task<IoResult> write(std::span<const asio::const_buffer> pieces) = 0;
 
     /// The operations under way and to come end with timed_out after `limit`. Replaces an earlier deadline. A write
     /// that makes progress moves it.
@@ -85,8 +87,8 @@ class Stream {
 
     /// Waits under the deadline until try_read() or try_write() may be able to do something. Several waits may be under
     /// way at once.
-    virtual asio::awaitable<error_code> wait_readable() = 0;
-    virtual asio::awaitable<error_code> wait_writable() = 0;
+    virtual Task<error_code> wait_readable() = 0;
+    virtual Task<error_code> wait_writable() = 0;
 
     /// Whether it is TLS.
     virtual bool encrypted() const { return false; }
@@ -94,11 +96,11 @@ class Stream {
     /// Who the peer proved to be in the TLS handshake; null: it showed no certificate, or this is not TLS.
     virtual const PeerCertificate* peer_certificate() const { return nullptr; }
 
-    virtual asio::any_io_executor executor() = 0;
+    virtual Executor executor() = 0;
 };
 
 /// A connected TCP or unix socket.
-std::unique_ptr<Stream> make_plain_stream(asio::generic::stream_protocol::socket socket);
+std::unique_ptr<Stream> make_socket_stream(Socket socket);
 
 /// Returns true if a non-blocking operation failed only because the socket was not ready.
 inline bool would_block(const error_code& error) {

@@ -1,10 +1,9 @@
 #include "proxy/attempt.hpp"
 
-#include "proxy/upstream_answer.hpp"
+#include "proxy/upstream_response.hpp"
 
 namespace oncegate::proxy {
 
-namespace asio = boost::asio;
 using core::Failure;
 
 namespace {
@@ -18,12 +17,12 @@ constexpr std::uint64_t inline_body_limit = 64U << 10;
 
 }  // namespace
 
-asio::awaitable<bool> Attempt::connect() {
+Task<bool> Attempt::connect() {
     connection_ = request_.pool().try_take();
     if (!connection_) {
         auto made = co_await request_.pool().take();
         if (made.has_error()) {
-            request_.note_upstream_failure(Metrics::Failure::connect, made.error().text);
+            request_.note_upstream_failure(telemetry::Metrics::Failure::connect, made.error().text);
             co_return false;
         }
         connection_.emplace(std::move(*made));
@@ -33,31 +32,31 @@ asio::awaitable<bool> Attempt::connect() {
 }
 
 /// A small body is sent when this returns, a large one from then on.
-asio::awaitable<net::error_code> Attempt::send(const core::RequestHead& head, const core::Framing& framing,
-                                               const net::BodySpill& body, core::Fields trailers) {
+Task<error_code> Attempt::send(const http::RequestHead& head, const http::Framing& framing, const net::Spool& body,
+                               http::Fields trailers) {
     auto& stream = connection_->stream();
     const SendLimits limits{request_.server().timeouts.write_idle, request_.upstream().timeouts.response,
                             answer_after_broken_write};
-    auto head_bytes = net::request_head_bytes(head, framing);
+    auto head_bytes = codec::request_head_bytes(head, framing);
     if (!body.in_memory() || body.size() > inline_body_limit || !trailers.empty()) {
         sender_.emplace(stream, body, std::move(trailers), limits);
         sender_->start(std::move(head_bytes), framing);
-        co_return net::error_code();
+        co_return error_code();
     }
-    net::BodyWriter writer(stream, framing, std::move(head_bytes));
+    codec::BodyWriter writer(stream, framing, std::move(head_bytes));
     stream.deadline(limits.write_idle);
     const auto written = co_await writer.write_last(body.memory());
     stream.deadline(written.error ? limits.after_failure : limits.response);
     co_return written.error;
 }
 
-asio::awaitable<Reached<core::ResponseHead>> Attempt::forward(core::RequestHead head, core::Framing framing,
-                                                              const net::BodySpill& body, core::Fields trailers) {
+Task<Reached<http::ResponseHead>> Attempt::forward(http::RequestHead head, http::Framing framing,
+                                                   const net::Spool& body, http::Fields trailers) {
     head = addressed_to(std::move(head), connection_->server());
 
     const auto broken = co_await send(head, framing, body, std::move(trailers));
     if (broken && bytes_sent() == 0) {
-        const net::NoHead why{net::NoHead::Kind::broken, false, {}};
+        const codec::NoHead why{codec::NoHead::Kind::broken, false, {}};
         note_no_answer(request_, *connection_, why);
         co_return failure(Failure::Cause::broken);
     }
@@ -68,18 +67,18 @@ asio::awaitable<Reached<core::ResponseHead>> Attempt::forward(core::RequestHead 
     }
     note_no_answer(request_, *connection_, response.error());
     co_await end();
-    const bool late = response.error().kind == net::NoHead::Kind::timed_out;
+    const bool late = response.error().kind == codec::NoHead::Kind::timed_out;
     co_return failure(late ? Failure::Cause::timeout : Failure::Cause::broken);
 }
 
-asio::awaitable<net::HeadOr<core::ResponseHead>> Attempt::read_head(std::string_view method) {
+Task<codec::HeadOr<http::ResponseHead>> Attempt::read_head(std::string_view method) {
     auto& connection = connection_->connection();
     auto head = co_await read_final_head(request_.client, connection);
     note_answer(head, request_.report.upstream.present());
     if (head.has_error()) co_return head;
-    const auto framing = core::response_framing(method, *head);
-    if (head->status == 101) co_return net::NoHead{net::NoHead::Kind::malformed, true, {}};  // never asked for
-    if (framing.has_error()) co_return net::NoHead{net::NoHead::Kind::malformed, true, framing.error()};
+    const auto framing = http::response_framing(method, *head);
+    if (head->status == 101) co_return codec::NoHead{codec::NoHead::Kind::malformed, true, {}};  // never asked for
+    if (framing.has_error()) co_return codec::NoHead{codec::NoHead::Kind::malformed, true, framing.error()};
     connection_->answered();
     if (sender_) sender_->answered();
     response_framing_ = *framing;
@@ -89,28 +88,28 @@ asio::awaitable<net::HeadOr<core::ResponseHead>> Attempt::read_head(std::string_
     co_return head;
 }
 
-asio::awaitable<Reached<std::string_view>> Attempt::next_piece() {
+Task<Reached<std::string_view>> Attempt::next_piece() {
     const auto piece = co_await body_->next();
     if (piece.has_value()) co_return *piece;
     note_cut_off(request_, connection_->server().authority, piece.error().kind);
-    const bool late = piece.error().kind == net::BodyFault::Kind::timed_out;
+    const bool late = piece.error().kind == codec::BodyFault::Kind::timed_out;
     co_return failure(late ? Failure::Cause::timeout : Failure::Cause::broken);
 }
 
-asio::awaitable<void> Attempt::finish() {
+Task<void> Attempt::finish() {
     co_await end();
     if (!reusable_ || !body_->finished()) co_return;
     std::move(*connection_).give_back(kept_);
     connection_.reset();
 }
 
-asio::awaitable<void> Attempt::end() {
+Task<void> Attempt::end() {
     if (!sender_) co_return;
     const auto end = co_await sender_->stop_and_join();
     if (end != BodySender::End::whole) reusable_ = false;
 }
 
-asio::awaitable<void> joined(Attempt& attempt, asio::awaitable<void> work) {
+Task<void> joined(Attempt& attempt, Task<void> work) {
     std::exception_ptr escaped;
     try {
         co_await std::move(work);

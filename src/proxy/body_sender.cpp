@@ -4,9 +4,7 @@
 
 namespace oncegate::proxy {
 
-namespace asio = boost::asio;
-
-void BodySender::start(std::string head, core::Framing framing) {
+void BodySender::start(std::string head, http::Framing framing) {
     upstream_.deadline(limits_.write_idle);
     // Not a task of the worker: a drain that cancels those must not end it before it has begun, and whoever started it
     // joins it.
@@ -14,15 +12,15 @@ void BodySender::start(std::string head, core::Framing framing) {
                    [this](std::exception_ptr) { ended_.set(true); });
 }
 
-asio::awaitable<void> BodySender::run(std::string head, core::Framing framing) {
-    net::BodyWriter writer(upstream_, framing, std::move(head));
+Task<void> BodySender::run(std::string head, http::Framing framing) {
+    codec::BodyWriter writer(upstream_, framing, std::move(head));
     const auto error = co_await send(writer);
     if (stopping_) co_return;
     end_ = error ? End::not_whole : End::whole;
     if (!answered_) upstream_.deadline(error ? limits_.after_failure : limits_.response);
 }
 
-asio::awaitable<net::error_code> BodySender::send(net::BodyWriter& writer) {
+Task<error_code> BodySender::send(codec::BodyWriter& writer) {
     if (stopping_) co_return asio::error::operation_aborted;
     if (body_.in_memory() && trailers_.empty()) {
         const auto written = co_await writer.write_last(body_.memory());
@@ -40,7 +38,7 @@ asio::awaitable<net::error_code> BodySender::send(net::BodyWriter& writer) {
     co_return finished.error;
 }
 
-asio::awaitable<BodySender::End> BodySender::stop_and_join() {
+Task<BodySender::End> BodySender::stop_and_join() {
     stopping_ = true;
     while (!ended_.is_set()) {
         upstream_.cancel();  // again until it is heard: there may be nothing to cancel just now

@@ -2,12 +2,12 @@
 // A kept request body on its way to the upstream, running beside the coroutine that waits for the response: an upstream
 // may answer without reading it (413, say), or while it reads it.
 
-#include <boost/asio/awaitable.hpp>
 #include <string>
 
 #include "async/one_shot.hpp"
-#include "net/body_spill.hpp"
-#include "net/message_writer.hpp"
+#include "async/task.hpp"
+#include "codec/http1/message_writer.hpp"
+#include "net/spool.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::proxy {
@@ -22,7 +22,7 @@ struct SendLimits {
 /// Not thread-safe; used once. What it is made of must outlive it. Must be joined before it is destroyed.
 class BodySender {
  public:
-    BodySender(net::Stream& upstream, const net::BodySpill& body, core::Fields trailers, SendLimits limits)
+    BodySender(net::Stream& upstream, const net::Spool& body, http::Fields trailers, SendLimits limits)
         : upstream_(upstream),
           body_(body),
           trailers_(std::move(trailers)),
@@ -30,22 +30,22 @@ class BodySender {
           ended_(upstream.executor()) {}
 
     /// Sends `head` and the body. Reads that are under way are given their limit when it ends.
-    void start(std::string head, core::Framing framing);
+    void start(std::string head, http::Framing framing);
 
     /// The response has begun: from now on the deadline is that of whoever reads it.
     void answered() { answered_ = true; }
 
     enum class End : std::uint8_t { whole, not_whole };
     /// Stops what is not sent yet, and waits for the end. May be called again.
-    boost::asio::awaitable<End> stop_and_join();
+    Task<End> stop_and_join();
 
  private:
-    boost::asio::awaitable<void> run(std::string head, core::Framing framing);
-    boost::asio::awaitable<net::error_code> send(net::BodyWriter& writer);
+    Task<void> run(std::string head, http::Framing framing);
+    Task<error_code> send(codec::BodyWriter& writer);
 
     net::Stream& upstream_;
-    const net::BodySpill& body_;
-    core::Fields trailers_;
+    const net::Spool& body_;
+    http::Fields trailers_;
     SendLimits limits_;
     async::OneShot<bool> ended_;
     End end_ = End::not_whole;

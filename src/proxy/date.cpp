@@ -3,7 +3,8 @@
 #include <ctime>
 #include <string>
 
-#include "core/forwarding.hpp"
+#include "http/date.hpp"
+#include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {
 
@@ -13,7 +14,7 @@ std::string_view http_date_now() {
     timespec now{};
     clock_gettime(CLOCK_REALTIME_COARSE, &now);  // a whole second is all that is asked for
     if (now.tv_sec != kept_second) {
-        kept_text = core::http_date(now.tv_sec);
+        kept_text = http::http_date(now.tv_sec);
         kept_second = now.tv_sec;
     }
     return kept_text;

@@ -3,17 +3,16 @@
 #include <algorithm>
 #include <array>
 
-#include "core/forwarding.hpp"
-#include "proxy/stream_down.hpp"
+#include "http/routing/rewrite.hpp"
+#include "proxy/response_pump.hpp"
 #include "proxy/tunnel.hpp"
-#include "proxy/upstream_answer.hpp"
+#include "proxy/upstream_response.hpp"
 
 namespace oncegate::proxy {
 
-namespace asio = boost::asio;
+using codec::NoHead;
 using core::problem_of;
 using core::ProblemKind;
-using net::NoHead;
 
 namespace {
 
@@ -46,43 +45,43 @@ std::optional<core::Problem> incomplete(Uploaded uploaded) {
 
 }  // namespace
 
-bool has_content(core::Framing framing) {
-    return framing.kind == core::Framing::Kind::chunked ||
-           (framing.kind == core::Framing::Kind::length && framing.bytes > 0);
+bool has_content(http::Framing framing) {
+    return framing.kind == http::Framing::Kind::chunked ||
+           (framing.kind == http::Framing::Kind::length && framing.bytes > 0);
 }
 
-asio::awaitable<bool> await_content(Request& request) {
+Task<bool> await_content(RequestContext& request) {
     if (request.client.awaits_continue()) co_await request.client.invite_body();
     const auto framing = request.client.request_framing();
     if (!has_content(framing)) co_return true;
-    const bool small = framing.kind == core::Framing::Kind::length && framing.bytes <= sent_at_once_max;
+    const bool small = framing.kind == http::Framing::Kind::length && framing.bytes <= sent_at_once_max;
     const auto fault = co_await request.client.body().arrival(small ? framing.bytes : 1);
     if (!fault) co_return true;
     request.client.close_after();
     auto problem = incomplete(ended_by(*fault));
-    co_await request.refuse(std::move(*problem), Outcome::rejected);
+    co_await request.refuse(std::move(*problem), telemetry::Outcome::rejected);
     co_return false;
 }
 
-asio::awaitable<Uploaded> Passage::join() {
+Task<Uploaded> Passage::join() {
     if (!upload_) co_return sent_;
     co_return co_await upload_->stop_and_join();
 }
 
 /// Whether all of the request lies in the client's buffer, or is a head alone, and fits into what the system buffers.
-bool Passage::is_at_hand(core::Framing framing) {
+bool Passage::is_at_hand(http::Framing framing) {
     if (!has_content(framing)) return true;
-    return framing.kind == core::Framing::Kind::length && framing.bytes <= sent_at_once_max &&
+    return framing.kind == http::Framing::Kind::length && framing.bytes <= sent_at_once_max &&
            request_.client.connection().buffered().size() >= framing.bytes;
 }
 
-asio::awaitable<net::HeadOr<core::ResponseHead>> Passage::ask(const core::RequestHead& head) {
+Task<codec::HeadOr<http::ResponseHead>> Passage::ask(const http::RequestHead& head) {
     auto& waits = request_.report.upstream;
-    const Stopwatch watch(waits, Stopwatch::Begun::already);
+    const telemetry::ScopedTimer watch(waits, telemetry::ScopedTimer::Begun::already);
     waits.present().server = &upstream_.server();
     const auto framing = request_.client.request_framing();
     const auto first_look = std::min(request_.upstream().timeouts.response, look_every);
-    auto bytes = net::request_head_bytes(head, framing);
+    auto bytes = codec::request_head_bytes(head, framing);
     if (is_at_hand(framing)) {
         std::string_view rest;
         if (has_content(framing)) {
@@ -104,7 +103,7 @@ asio::awaitable<net::HeadOr<core::ResponseHead>> Passage::ask(const core::Reques
     co_return answer;
 }
 
-asio::awaitable<net::HeadOr<core::ResponseHead>> Passage::await_head() {
+Task<codec::HeadOr<http::ResponseHead>> Passage::await_head() {
     // `timeouts.response` in short pieces, each the stream's deadline: no timer beside it, and no read of the client's
     // that would have to be ended when the answer comes.
     for (auto left = request_.upstream().timeouts.response;; left -= look_every) {
@@ -118,7 +117,7 @@ asio::awaitable<net::HeadOr<core::ResponseHead>> Passage::await_head() {
     }
 }
 
-asio::awaitable<Passage::End> Passage::run(Repeat repeat) {
+Task<Passage::End> Passage::run(Repeat repeat) {
     const auto head = addressed_to(request_.upstream_head(upgrade_), upstream_.server());
     const auto response = co_await ask(head);
     if (abandoned_) {
@@ -128,8 +127,8 @@ asio::awaitable<Passage::End> Passage::run(Repeat repeat) {
     }
     if (response.has_error()) co_return co_await without_head(response.error(), repeat);
     const bool switches = response->status == 101;
-    const bool as_asked = upgrade_ == core::Upgrade::keep && core::switches_as_asked(head, *response);
-    const auto framing = core::response_framing(head.method, *response);
+    const bool as_asked = upgrade_ == http::Upgrade::keep && http::switches_as_asked(head, *response);
+    const auto framing = http::response_framing(head.method, *response);
     if (framing.has_error() || (switches && !as_asked)) {
         NoHead why{NoHead::Kind::malformed, true, {}};
         if (framing.has_error()) why.fault = framing.error();
@@ -137,7 +136,7 @@ asio::awaitable<Passage::End> Passage::run(Repeat repeat) {
     }
     upstream_.answered();
     request_.note_upstream_answer();
-    request_.report.outcome = Outcome::passthrough;
+    request_.report.outcome = telemetry::Outcome::passthrough;
     if (switches) {
         co_await switch_protocols(*response);
     } else {
@@ -146,10 +145,10 @@ asio::awaitable<Passage::End> Passage::run(Repeat repeat) {
     co_return End::over;
 }
 
-asio::awaitable<void> Passage::pass_down(const core::ResponseHead& received, core::Framing framing) {
+Task<void> Passage::pass_down(const http::ResponseHead& received, http::Framing framing) {
     if (upload_) upload_->answered();
     close_if_unread();
-    net::BodyReader body(upstream_.connection(), framing, request_.server().timeouts.body_idle);
+    codec::BodyReader body(upstream_.connection(), framing, request_.server().timeouts.body_idle);
     auto down = down_of(request_, received, framing, upstream_.server().authority);
     const auto pending = pending_on(upstream_.connection());
     const bool whole = co_await stream_down(request_, body, std::move(down), received.fields, pending);
@@ -160,8 +159,8 @@ asio::awaitable<void> Passage::pass_down(const core::ResponseHead& received, cor
     }
 }
 
-asio::awaitable<void> Passage::switch_protocols(const core::ResponseHead& received) {
-    auto head = core::for_client(received, {}, core::Upgrade::keep);
+Task<void> Passage::switch_protocols(const http::ResponseHead& received) {
+    auto head = http::for_client(received, {}, http::Upgrade::keep);
     request_.edit(head);
     co_await request_.client.switch_protocols(head);
     if (request_.client.gone()) co_return;
@@ -174,11 +173,11 @@ void Passage::close_if_unread() {
     if (upload_ && (!upload_->done() || !request_.client.body().finished())) request_.client.close_after();
 }
 
-asio::awaitable<Passage::End> Passage::without_head(const NoHead& why, Repeat repeat) {
+Task<Passage::End> Passage::without_head(const NoHead& why, Repeat repeat) {
     const auto uploaded = co_await join();
     close_if_unread();
     if (auto problem = incomplete(uploaded)) {
-        co_await request_.refuse(std::move(*problem), Outcome::rejected);
+        co_await request_.refuse(std::move(*problem), telemetry::Outcome::rejected);
         co_return End::over;
     }
     note_no_answer(request_, upstream_, why);

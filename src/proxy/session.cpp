@@ -1,25 +1,23 @@
 #include "proxy/session.hpp"
 
 #include <boost/asio/post.hpp>
-#include <boost/asio/use_awaitable.hpp>
 
 #include "config/preflight.hpp"
-#include "core/forwarding.hpp"
-#include "core/head_rules.hpp"
-#include "net/proxy_header.hpp"
-#include "net/staged_close.hpp"
-#include "net/tls_fault.hpp"
-#include "proxy/authorization.hpp"
-#include "proxy/cors.hpp"
-#include "proxy/exchange.hpp"
-#include "proxy/final_recipient.hpp"
-#include "proxy/key_status.hpp"
-#include "proxy/relay.hpp"
-#include "proxy/request_notes.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
+#include "idempotency/discovery/key_status.hpp"
+#include "idempotency/handler.hpp"
+#include "net/lingering_close.hpp"
+#include "net/proxy_protocol.hpp"
+#include "net/tls/error.hpp"
+#include "proxy/filters/cors.hpp"
+#include "proxy/filters/forward_auth.hpp"
+#include "proxy/filters/max_forwards.hpp"
+#include "proxy/passthrough.hpp"
+#include "proxy/request_log.hpp"
 
 namespace oncegate::proxy {
 
-namespace asio = boost::asio;
 using core::problem_of;
 using core::ProblemKind;
 
@@ -58,13 +56,13 @@ class Counted {
 /// Counts a request of a route for as long as it is under way.
 class UnderWay {
  public:
-    explicit UnderWay(Metrics::Route& route) : route_(route) { Metrics::request_began(route_); }
-    ~UnderWay() { Metrics::request_ended(route_); }
+    explicit UnderWay(telemetry::Metrics::Route& route) : route_(route) { telemetry::Metrics::request_began(route_); }
+    ~UnderWay() { telemetry::Metrics::request_ended(route_); }
     UnderWay(const UnderWay&) = delete;
     UnderWay& operator=(const UnderWay&) = delete;
 
  private:
-    Metrics::Route& route_;
+    telemetry::Metrics::Route& route_;
 };
 
 core::Problem overloaded() {
@@ -97,7 +95,7 @@ Session::Session(Worker& worker, std::unique_ptr<net::Stream> stream, std::size_
       connection_(std::move(stream)),
       counts_(&worker.shared.metrics.unmatched()) {}
 
-bool Session::many_are_refused(const Shared& shared) { return shared.refusals >= refusals_max; }
+bool Session::many_are_refused(const ProcessContext& shared) { return shared.refusals >= refusals_max; }
 
 bool Session::idle() {
     const auto now = std::chrono::steady_clock::now();
@@ -115,7 +113,7 @@ void Session::close_idle() {
     stream.cancel();
 }
 
-asio::awaitable<void> Session::run() {
+Task<void> Session::run() {
     Counted admitted(worker_.shared.connections);
     if (admitted.number() > server().limits.connections) {
         admitted.end();  // who is turned away takes nobody's place
@@ -129,14 +127,14 @@ asio::awaitable<void> Session::run() {
     // A TLS stream's goodbye needs room in the socket, which a plain close would not wait for.
     if (answered_ || connection_.stream().encrypted()) {
         closing_since_ = std::chrono::steady_clock::now();
-        co_await net::staged_close(connection_, lingering);
+        co_await net::lingering_close(connection_, lingering);
     } else {
         connection_.stream().close();
     }
 }
 
 /// A slow handshake holds one connection for as long as a slow head may (contract: `timeouts.head`).
-asio::awaitable<Session::Entered> Session::enter() {
+Task<Session::Entered> Session::enter() {
     const auto& listener = server().listeners[listener_];
     const auto limit = server().timeouts.head;
     entering_ = &connection_.stream();
@@ -145,7 +143,7 @@ asio::awaitable<Session::Entered> Session::enter() {
         const auto fault = co_await net::read_proxy_header(connection_.stream());
         if (fault) {
             entering_ = nullptr;
-            note_no_entrance(Metrics::Entrance::proxy_header, fault);
+            note_no_entrance(telemetry::Metrics::Entrance::proxy_header, fault);
             connection_.stream().close();
             co_return Entered::no;
         }
@@ -154,7 +152,7 @@ asio::awaitable<Session::Entered> Session::enter() {
         auto stream = co_await tls->accept(connection_.release_stream(), limit);
         entering_ = nullptr;
         if (stream.has_error()) {
-            note_no_entrance(Metrics::Entrance::tls, stream.error());
+            note_no_entrance(telemetry::Metrics::Entrance::tls, stream.error());
             co_return Entered::no;
         }
         connection_.adopt_stream(std::move(*stream));
@@ -163,30 +161,31 @@ asio::awaitable<Session::Entered> Session::enter() {
     co_return Entered::yes;
 }
 
-void Session::note_no_entrance(Metrics::Entrance what, const net::error_code& why) {
+void Session::note_no_entrance(telemetry::Metrics::Entrance what, const error_code& why) {
     worker_.shared.metrics.entrance_failed(what);
     // Balancers look whether the port is open in this way, and go.
     if (why == asio::error::eof || why == asio::error::connection_reset || why == net::tls_truncated()) return;
     const std::string topic = std::string("listener ").append(server().listeners[listener_].bind);
-    const bool tls = what == Metrics::Entrance::tls;
+    const bool tls = what == telemetry::Metrics::Entrance::tls;
     worker_.shared.log.limited(topic,
                                std::string(tls ? "no TLS handshake: " : "no PROXY header: ").append(why.message()));
 }
 
-asio::awaitable<void> Session::serve_requests() {
+Task<void> Session::serve_requests() {
     auto wait = server().timeouts.head;
     for (unsigned requests = 1;; ++requests) {
-        if (requests % requests_in_a_row == 0) co_await asio::post(worker_.executor, asio::use_awaitable);
+        if (requests % requests_in_a_row == 0) co_await asio::post(worker_.executor, use_task);
         connection_.stream().deadline(wait);
         idle_ = connection_.buffered().empty();
-        auto head = co_await net::read_request_head(connection_, server().limits.request_head, server().timeouts.head);
+        auto head =
+            co_await codec::read_request_head(connection_, server().limits.request_head, server().timeouts.head);
         idle_ = false;
         renew_generation();
         if (head.has_error()) {
             co_await refuse_head(head.error());
             co_return;
         }
-        if (co_await serve(std::move(*head)) == net::Persistence::close) co_return;
+        if (co_await serve(std::move(*head)) == codec::Persistence::close) co_return;
         if (worker_.shared.draining) {
             answered_ = true;
             co_return;
@@ -195,42 +194,42 @@ asio::awaitable<void> Session::serve_requests() {
     }
 }
 
-asio::awaitable<void> Session::refuse_head(const net::NoHead& why) {
-    const bool late = why.kind == net::NoHead::Kind::timed_out && why.started;
-    if (why.kind != net::NoHead::Kind::malformed && !late) co_return;
+Task<void> Session::refuse_head(const codec::NoHead& why) {
+    const bool late = why.kind == codec::NoHead::Kind::timed_out && why.started;
+    if (why.kind != codec::NoHead::Kind::malformed && !late) co_return;
     auto problem = late ? problem_of(ProblemKind::bad_request, "The request head did not arrive in time.", 408)
                         : problem_of(ProblemKind::bad_request, why.fault.detail, why.fault.status);
     if (problem.status == 431) problem.kind = ProblemKind::head_too_large;
     co_await refuse_unread(std::move(problem));
 }
 
-asio::awaitable<void> Session::refuse_unread(core::Problem problem) {
+Task<void> Session::refuse_unread(core::Problem problem) {
     began_ = std::chrono::steady_clock::now();
-    const core::RequestHead none;
-    ClientSide client(connection_, none, core::Framing(), server(), worker_.shared.draining);
+    const http::RequestHead none;
+    Downstream client(connection_, none, http::Framing(), server(), worker_.shared.draining);
     client.close_after();
-    Report report;
+    telemetry::RequestInfo report;
     co_await client.refuse(render(problem, nullptr, client));
     counts_ = &worker_.shared.metrics.unmatched();
     write_report(report, client);
     answered_ = true;
 }
 
-asio::awaitable<void> Session::turn_away() {
+Task<void> Session::turn_away() {
     const Counted refused(worker_.shared.refusals);
     const auto entered = co_await enter();
     if (entered == Entered::no) co_return;
     co_await refuse_unread(overloaded());
-    co_await net::staged_close(connection_, lingering_briefly);
+    co_await net::lingering_close(connection_, lingering_briefly);
 }
 
-asio::awaitable<net::Persistence> Session::serve(core::RequestHead head) {
+Task<codec::Persistence> Session::serve(http::RequestHead head) {
     began_ = std::chrono::steady_clock::now();
-    const auto framing = core::request_framing(head);
+    const auto framing = http::request_framing(head);
     counts_ = &worker_.shared.metrics.unmatched();
-    Report report;
-    report.tracing = begin_trace(head.fields, generation_->config().tracing);
-    ClientSide client(connection_, head, framing.has_value() ? *framing : core::Framing(), server(),
+    telemetry::RequestInfo report;
+    report.tracing = telemetry::begin_trace(head.fields, generation_->config().tracing);
+    Downstream client(connection_, head, framing.has_value() ? *framing : http::Framing(), server(),
                       worker_.shared.draining);
     const Counted running(worker_.shared.requests);
     std::exception_ptr escaped;
@@ -250,16 +249,16 @@ asio::awaitable<net::Persistence> Session::serve(core::RequestHead head) {
     } catch (...) {
         escaped = std::current_exception();
         // Cut off by the end of a drain: just these are the ones that someone will ask about.
-        if (report.attempt > 0) report.outcome = Outcome::outcome_unknown;
+        if (report.attempt > 0) report.outcome = telemetry::Outcome::outcome_unknown;
     }
     write_report(report, client);
     if (escaped) std::rethrow_exception(escaped);
     const auto persistence = co_await client.settle();
-    answered_ = persistence == net::Persistence::close && !client.gone();
+    answered_ = persistence == codec::Persistence::close && !client.gone();
     co_return persistence;
 }
 
-asio::awaitable<void> Session::refuse(ClientSide& client, core::Problem problem) {
+Task<void> Session::refuse(Downstream& client, core::Problem problem) {
     // Looked up for the sake of the answer alone: its form, and the origins that may read it (R100).
     const auto index = generation_->shared().routes().find(client.request());
     const config::Route* route = index.has_value() ? &generation_->config().routes[*index] : nullptr;
@@ -267,12 +266,13 @@ asio::awaitable<void> Session::refuse(ClientSide& client, core::Problem problem)
     co_await client.refuse(render(problem, route, client));
 }
 
-std::optional<core::Problem> Session::objection_to(ClientSide& client) const {
+std::optional<core::Problem> Session::objection_to(Downstream& client) const {
     const auto& head = client.request();
-    if (const auto expect = head.fields.combined("Expect"); expect && !core::iequals(*expect, "100-continue")) {
+    if (const auto expect = head.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
         return problem_of(ProblemKind::bad_request, "The only expectation that is met is 100-continue.", 417);
     }
-    if (const auto meant = core::method_meant(head.method, generation_->shared().routes().methods()); !meant.empty()) {
+    if (const auto meant = http::find_miscased_method(head.method, generation_->shared().routes().methods());
+        !meant.empty()) {
         client.close_after();  // to `head` the answer has content, which its sender may not expect
         return problem_of(ProblemKind::bad_request,
                           std::string("Methods are case-sensitive: send ").append(meant).append("."));
@@ -281,39 +281,39 @@ std::optional<core::Problem> Session::objection_to(ClientSide& client) const {
         client.close_after();
         return problem_of(ProblemKind::bad_request, "CONNECT is not offered.", 501);
     }
-    if (core::loops(head.fields, worker_.shared.pseudonym)) {
+    if (http::has_via_loop(head.fields, worker_.shared.pseudonym)) {
         return problem_of(ProblemKind::bad_request, "The request runs in a circle: this proxy has forwarded it before.",
                           508);
     }
     return std::nullopt;
 }
 
-core::Problem Session::unrouted(ClientSide& client, core::RouteTable::Miss why) {
-    if (why == core::RouteTable::Miss::none) return problem_of(ProblemKind::no_route);
+core::Problem Session::unrouted(Downstream& client, http::RouteTable::Miss why) {
+    if (why == http::RouteTable::Miss::none) return problem_of(ProblemKind::no_route);
     client.close_after();
     return problem_of(ProblemKind::bad_request,
                       "The path can be read in two ways: it holds an encoded separator, a backslash or a NUL.");
 }
 
-boost::system::result<std::size_t, core::RouteTable::Miss> Session::asked_about(const core::RequestHead& head) const {
-    const auto route = route_of_question(generation_->config(), head);
+Result<std::size_t, http::RouteTable::Miss> Session::asked_about(const http::RequestHead& head) const {
+    const auto route = idempotency::route_of_question(generation_->config(), head);
     if (route) return *route;
-    return core::RouteTable::Miss::none;
+    return http::RouteTable::Miss::none;
 }
 
-asio::awaitable<void> Session::dispatch(ClientSide& client, Report& report) {
+Task<void> Session::dispatch(Downstream& client, telemetry::RequestInfo& report) {
     const auto& head = client.request();
     report.client = client.address();
     if (auto objection = objection_to(client)) co_return co_await refuse(client, std::move(*objection));
-    if (ends_here(head)) {
-        report.outcome = Outcome::passthrough;
+    if (max_forwards_exhausted(head)) {
+        report.outcome = telemetry::Outcome::passthrough;
         co_return co_await answer_as_recipient(client);
     }
-    if (asks_for_policy_page(head)) {
-        report.outcome = Outcome::passthrough;
-        co_return co_await send_policy_page(client, generation_->config());
+    if (idempotency::asks_for_policy_page(head)) {
+        report.outcome = telemetry::Outcome::passthrough;
+        co_return co_await idempotency::send_policy_page(client, generation_->config());
     }
-    const bool asks = asks_for_key_status(head);
+    const bool asks = idempotency::asks_for_key_status(head);
     const auto& routes = generation_->shared().routes();
     const auto preflight = config::preflight_route(routes, generation_->config(), head);
     const auto index = asks ? asked_about(head) : preflight ? *preflight : routes.find(head);
@@ -325,27 +325,27 @@ asio::awaitable<void> Session::dispatch(ClientSide& client, Report& report) {
     if (worker_.shared.log.watches(route.name)) note_begin(worker_.shared, head, report);
     const UnderWay under_way(*counts_);
     if (preflight) {
-        report.outcome = Outcome::passthrough;
+        report.outcome = telemetry::Outcome::passthrough;
         co_return co_await answer_preflight(client, route);
     }
     client.answer_with(cors_answer(route, head));
-    Request request{worker_, *generation_, client, report, *index, route};
+    RequestContext request{worker_, *generation_, client, report, *index, route};
     const bool allowed = co_await authorize(request);
     if (!allowed) co_return;
     if (asks) {
-        co_await answer_key_status(request);
+        co_await idempotency::answer_key_status(request);
     } else if (enforced(route, head.method)) {
-        Exchange exchange(request);
+        idempotency::Handler exchange(request);
         co_await exchange.run();
     } else {
-        report.outcome = Outcome::passthrough;
+        report.outcome = telemetry::Outcome::passthrough;
         co_await relay(request);
     }
 }
 
-void Session::write_report(Report& report, const ClientSide& client) {
+void Session::write_report(telemetry::RequestInfo& report, const Downstream& client) {
     report.method = client.request().method;
-    report.path = core::split_target(client.request().target).path;
+    report.path = http::split_target(client.request().target).path;
     report.status = client.status_sent();
     report.bytes_in = client.bytes_in();
     report.bytes_out = client.bytes_out();

@@ -2,14 +2,14 @@
 // One client connection: its requests in turn, each to the handler that its route asks for. Metrics and access log of
 // what clients ask are written here, once a request is over, and nowhere else.
 
-#include <boost/asio/awaitable.hpp>
 #include <memory>
 #include <optional>
 
-#include "net/connection.hpp"
-#include "net/head_reader.hpp"
-#include "proxy/policy_page.hpp"
-#include "proxy/request.hpp"
+#include "async/task.hpp"
+#include "codec/http1/head_reader.hpp"
+#include "idempotency/discovery/page.hpp"
+#include "net/buffered_stream.hpp"
+#include "proxy/request_context.hpp"
 #include "proxy/worker.hpp"
 
 namespace oncegate::proxy {
@@ -22,11 +22,11 @@ class Session {
 
     /// Takes what the listener asks for before HTTP (PROXY header, TLS), then serves requests until the connection
     /// ends. Never throws but on cancellation.
-    boost::asio::awaitable<void> run();
+    Task<void> run();
 
     /// Whether so many connections beyond `limits.connections` are being told so that no more should be accepted: who
     /// is accepted gets an answer (R148).
-    static bool many_are_refused(const Shared& shared);
+    static bool many_are_refused(const ProcessContext& shared);
 
     /// True while it waits for the first byte of a request, or for what comes before HTTP: nothing is lost by closing
     /// it. A connection that has just been made has a moment to say what it came for, and one that had its last answer
@@ -36,24 +36,24 @@ class Session {
 
  private:
     enum class Entered : std::uint8_t { yes, no };
-    boost::asio::awaitable<Entered> enter();
-    boost::asio::awaitable<void> serve_requests();
-    boost::asio::awaitable<net::Persistence> serve(core::RequestHead head);
+    Task<Entered> enter();
+    Task<void> serve_requests();
+    Task<codec::Persistence> serve(http::RequestHead head);
     /// What stands against a request before its route is known.
-    std::optional<core::Problem> objection_to(ClientSide& client) const;
+    std::optional<core::Problem> objection_to(Downstream& client) const;
     /// The route whose keys a question is about, instead of the one that its target matches.
-    boost::system::result<std::size_t, core::RouteTable::Miss> asked_about(const core::RequestHead& head) const;
-    static core::Problem unrouted(ClientSide& client, core::RouteTable::Miss why);
+    Result<std::size_t, http::RouteTable::Miss> asked_about(const http::RequestHead& head) const;
+    static core::Problem unrouted(Downstream& client, http::RouteTable::Miss why);
     /// Hands the request to its handler.
-    boost::asio::awaitable<void> dispatch(ClientSide& client, Report& report);
-    boost::asio::awaitable<void> refuse_head(const net::NoHead& why);
+    Task<void> dispatch(Downstream& client, telemetry::RequestInfo& report);
+    Task<void> refuse_head(const codec::NoHead& why);
     /// Answers a problem to a request that was not read.
-    boost::asio::awaitable<void> refuse_unread(core::Problem problem);
+    Task<void> refuse_unread(core::Problem problem);
     /// One connection too many: told so at once.
-    boost::asio::awaitable<void> turn_away();
-    void note_no_entrance(Metrics::Entrance what, const net::error_code& why);
-    boost::asio::awaitable<void> refuse(ClientSide& client, core::Problem problem);
-    void write_report(Report& report, const ClientSide& client);
+    Task<void> turn_away();
+    void note_no_entrance(telemetry::Metrics::Entrance what, const error_code& why);
+    Task<void> refuse(Downstream& client, core::Problem problem);
+    void write_report(telemetry::RequestInfo& report, const Downstream& client);
     const config::Server& server() const { return generation_->config().server; }
     void renew_generation() {
         if (generation_ != worker_.generation) generation_ = worker_.generation;
@@ -61,12 +61,12 @@ class Session {
 
     Worker& worker_;
     std::size_t listener_;
-    std::shared_ptr<LocalGeneration> generation_;  ///< of the present request
-    net::Connection connection_;
+    std::shared_ptr<WorkerConfig> generation_;  ///< of the present request
+    net::BufferedStream connection_;
     std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
     std::chrono::steady_clock::time_point began_{};
-    Metrics::Route* counts_;           ///< of the present request's route; never null
-    net::Stream* entering_ = nullptr;  ///< the transport, while it has not brought what comes before HTTP
+    telemetry::Metrics::Route* counts_;  ///< of the present request's route; never null
+    net::Stream* entering_ = nullptr;    ///< the transport, while it has not brought what comes before HTTP
     std::optional<std::chrono::steady_clock::time_point> closing_since_;  ///< it has had its last answer
     bool idle_ = false;
     /// The last answer is on its way. What the client still sends, be it a stray CRLF, must be read off: a plain close

@@ -4,17 +4,15 @@
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/error.hpp>
 
-#include "net/tls_fault.hpp"
+#include "net/tls/error.hpp"
 
 namespace oncegate::proxy {
-
-namespace asio = boost::asio;
 
 namespace {
 constexpr std::size_t piece_bytes_max = 64U << 10;
 }
 
-Tunnel::Tunnel(ClientSide& client, net::Connection& upstream, std::chrono::milliseconds idle)
+Tunnel::Tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle)
     : client_(client), upstream_(upstream), idle_(idle), down_ended_(client.connection().stream().executor()) {}
 
 /// A byte in one direction is a sign of life for both.
@@ -31,7 +29,7 @@ void Tunnel::break_off(State why) {
     upstream_.stream().cancel();
 }
 
-asio::awaitable<void> Tunnel::pass(Direction direction) {
+Task<void> Tunnel::pass(Direction direction) {
     auto& from = direction == Direction::up ? client_.connection() : upstream_;
     auto& to = direction == Direction::up ? upstream_ : client_.connection();
     net::IoResult step;
@@ -56,19 +54,19 @@ asio::awaitable<void> Tunnel::pass(Direction direction) {
 }
 
 /// A cancellation finds nothing when the other direction is between two operations just then: said again.
-asio::awaitable<void> Tunnel::insist() {
+Task<void> Tunnel::insist() {
     client_.connection().stream().cancel();
     upstream_.stream().cancel();
     co_await down_ended_.get_within(std::chrono::milliseconds(50));
 }
 
-asio::awaitable<void> Tunnel::both() {
+Task<void> Tunnel::both() {
     co_await pass(Direction::up);
     while (state_ != State::open && !down_ended_.is_set()) co_await insist();
     co_await down_ended_.wait();
 }
 
-asio::awaitable<void> Tunnel::run() {
+Task<void> Tunnel::run() {
     note_traffic();
     // Not a task of the worker: whoever started it joins it, also when the drain cancels.
     asio::co_spawn(client_.connection().stream().executor(), pass(Direction::down), [this](std::exception_ptr escaped) {

@@ -3,17 +3,15 @@
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
 
-#include "core/forwarding.hpp"
+#include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {
 
-namespace asio = boost::asio;
-
-Uploaded ended_by(const net::BodyFault& fault) {
-    return fault.kind == net::BodyFault::Kind::timed_out ? Uploaded::client_late : Uploaded::client_broke;
+Uploaded ended_by(const codec::BodyFault& fault) {
+    return fault.kind == codec::BodyFault::Kind::timed_out ? Uploaded::client_late : Uploaded::client_broke;
 }
 
-void Upload::start(std::string head, core::Framing framing, std::chrono::milliseconds response_limit) {
+void Upload::start(std::string head, http::Framing framing, std::chrono::milliseconds response_limit) {
     // Not a task of the worker: a drain that cancels those must not end it before it has begun, and whoever started it
     // joins it.
     asio::co_spawn(request_.worker.executor, run(std::move(head), framing, response_limit),
@@ -26,7 +24,7 @@ void Upload::start(std::string head, core::Framing framing, std::chrono::millise
                    });
 }
 
-asio::awaitable<void> Upload::run(std::string head, core::Framing framing, std::chrono::milliseconds response_limit) {
+Task<void> Upload::run(std::string head, http::Framing framing, std::chrono::milliseconds response_limit) {
     result_ = co_await send(std::move(head), framing);
     switch (result_) {
         case Uploaded::whole:
@@ -46,8 +44,8 @@ asio::awaitable<void> Upload::run(std::string head, core::Framing framing, std::
 }
 
 /// The last piece, the end of the body and trailers; in one write where there are none.
-asio::awaitable<net::IoResult> Upload::finish(net::BodyWriter& writer, std::string_view piece) {
-    auto trailers = core::forwarded_trailers(request_.client.body().trailers(), request_.head().fields);
+Task<net::IoResult> Upload::finish(codec::BodyWriter& writer, std::string_view piece) {
+    auto trailers = http::forwarded_trailers(request_.client.body().trailers(), request_.head().fields);
     request_.drop_overruled(trailers);
     if (trailers.empty()) co_return co_await writer.write_last(piece);
     if (!piece.empty()) {
@@ -69,9 +67,9 @@ void Upload::allow_pause() {
     upstream_.stream().no_deadline();
 }
 
-asio::awaitable<Uploaded> Upload::send(std::string head, core::Framing framing) {
+Task<Uploaded> Upload::send(std::string head, http::Framing framing) {
     const auto& server = request_.server();
-    net::BodyWriter writer(upstream_.stream(), framing, std::move(head));
+    codec::BodyWriter writer(upstream_.stream(), framing, std::move(head));
     std::uint64_t total = 0;
     // A small body that came with its head is in the connection's buffer already and travels with the head in one
     // write.
@@ -94,7 +92,7 @@ asio::awaitable<Uploaded> Upload::send(std::string head, core::Framing framing) 
     }
 }
 
-asio::awaitable<Uploaded> Upload::stop_and_join() {
+Task<Uploaded> Upload::stop_and_join() {
     stopping_ = true;
     while (!done()) {
         // Said again until it is heard: it may be between two operations just now, where a cancellation finds nothing.

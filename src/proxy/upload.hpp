@@ -1,14 +1,14 @@
 #pragma once
 // A request body on its way from the client to the upstream, running beside the coroutine that waits for the response.
 
-#include <boost/asio/awaitable.hpp>
 #include <cstdint>
 #include <string>
 
 #include "async/one_shot.hpp"
-#include "net/connection.hpp"
-#include "net/message_writer.hpp"
-#include "proxy/request.hpp"
+#include "async/task.hpp"
+#include "codec/http1/message_writer.hpp"
+#include "net/buffered_stream.hpp"
+#include "proxy/request_context.hpp"
 
 namespace oncegate::proxy {
 
@@ -23,17 +23,17 @@ enum class Uploaded : std::uint8_t {
 };
 
 /// How one ends whose client does not bring the body.
-Uploaded ended_by(const net::BodyFault& fault);
+Uploaded ended_by(const codec::BodyFault& fault);
 
 /// Not thread-safe. Must be joined (stop_and_join) before it is destroyed once started.
 class Upload {
  public:
-    Upload(Request& request, net::Connection& upstream)
+    Upload(RequestContext& request, net::BufferedStream& upstream)
         : request_(request), upstream_(upstream), ended_(request.worker.executor) {}
 
     /// Sends `head` and then the body as it comes. When the upload ends, reads of the upstream that are under way are
     /// given `response_limit` from then on, or, when the request will never be whole, are ended.
-    void start(std::string head, core::Framing framing, std::chrono::milliseconds response_limit);
+    void start(std::string head, http::Framing framing, std::chrono::milliseconds response_limit);
 
     bool done() const { return ended_.is_set(); }
 
@@ -44,17 +44,17 @@ class Upload {
     void answered() { answered_ = true; }
 
     /// Ends the upload if it still runs, and waits for its end. After start().
-    boost::asio::awaitable<Uploaded> stop_and_join();
+    Task<Uploaded> stop_and_join();
 
  private:
-    boost::asio::awaitable<void> run(std::string head, core::Framing framing, std::chrono::milliseconds response_limit);
-    boost::asio::awaitable<net::IoResult> finish(net::BodyWriter& writer, std::string_view piece);
-    boost::asio::awaitable<Uploaded> send(std::string head, core::Framing framing);
+    Task<void> run(std::string head, http::Framing framing, std::chrono::milliseconds response_limit);
+    Task<net::IoResult> finish(codec::BodyWriter& writer, std::string_view piece);
+    Task<Uploaded> send(std::string head, http::Framing framing);
     void allow_writing();
     void allow_pause();
 
-    Request& request_;
-    net::Connection& upstream_;
+    RequestContext& request_;
+    net::BufferedStream& upstream_;
     async::OneShot<bool> ended_;
     Uploaded result_ = Uploaded::whole;  ///< once it has ended
     bool stopping_ = false;

@@ -16,14 +16,14 @@ std::string what_escaped(const std::exception_ptr& escaped) {
 
 }  // namespace
 
-Worker::Worker(boost::asio::any_io_executor its_executor, Shared& all, std::shared_ptr<const Generation> first,
+Worker::Worker(Executor its_executor, ProcessContext& all, std::shared_ptr<const ConfigSnapshot> first,
                std::unique_ptr<store::Store> its_store, Place its_place)
     : executor(std::move(its_executor)),
       shared(all),
       place(its_place),
       store(std::move(its_store)),
-      generation(std::make_shared<LocalGeneration>(std::move(first), executor, place,
-                                                   shared.metrics.upstream_connections(), nullptr)),
+      generation(std::make_shared<WorkerConfig>(std::move(first), executor, place,
+                                                shared.metrics.upstream_connections(), nullptr)),
       tasks(executor,
             [this](std::exception_ptr escaped) {
                 // At the end of a drain tasks are cancelled on purpose; their requests are in the access log.
@@ -34,9 +34,9 @@ Worker::Worker(boost::asio::any_io_executor its_executor, Shared& all, std::shar
       settler(*store, tasks, shared.log, shared.log_names, shared.draining),
       deliverer(*this) {}
 
-void Worker::adopt(std::shared_ptr<const Generation> next) {
-    auto local = std::make_shared<LocalGeneration>(std::move(next), executor, place,
-                                                   shared.metrics.upstream_connections(), generation.get());
+void Worker::adopt(std::shared_ptr<const ConfigSnapshot> next) {
+    auto local = std::make_shared<WorkerConfig>(std::move(next), executor, place, shared.metrics.upstream_connections(),
+                                                generation.get());
     generation->retire(local.get());
     generation = std::move(local);
     deliverer.wake();

@@ -2,7 +2,6 @@
 // What a database has to offer below the batcher: one call. Group commit, queueing, limits, deadlines of waiting and
 // metrics are the batcher's and exist once.
 
-#include <boost/asio/awaitable.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -11,7 +10,8 @@
 #include <string_view>
 #include <vector>
 
-#include "core/result.hpp"
+#include "async/task.hpp"
+#include "base/result.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::store {
@@ -37,27 +37,27 @@ class Backend {
     virtual ~Backend() = default;
 
     /// Applies the batch durably and gives each operation its result, in the batch's order and of the batch's size.
-    /// Never throws; a broken connection becomes a StoreFault for each operation, and the next call reconnects.
+    /// Never throws; a broken connection becomes a StoreError for each operation, and the next call reconnects.
     /// A failure of one operation (a constraint, a row too large) fails that operation alone.
-    virtual boost::asio::awaitable<std::vector<Result>> apply(Batch batch) = 0;
+    virtual Task<std::vector<OperationResult>> apply(Batch batch) = 0;
 
     virtual BackendWork work() const { return {}; }
 
     /// Does one errand, durably, in a transaction of its own; the answer is of the errand's type.
-    virtual boost::asio::awaitable<Outcome<ErrandAnswer>> run(Errand errand) = 0;
+    virtual Task<StoreResult<CommandResult>> run(Command errand) = 0;
 
     /// Connects when it must; an empty string, or what keeps it from being used.
-    virtual boost::asio::awaitable<std::string> probe() = 0;
+    virtual Task<std::string> probe() = 0;
 
     /// Removes at most `limit` records that are past their expiry (completed ones become tombstones first where a
     /// tombstone time is set, and count as gone), within the bounds above: a record goes only when its pieces have
     /// gone, in this step or in earlier ones. Never touches a record in flight, nor an unknown one within its ttl
     /// (R107).
-    virtual boost::asio::awaitable<Outcome<Reaped>> reap(std::size_t limit) = 0;
+    virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
 
     /// Every note of a withdrawal within the last withdrawal_window that was committed before the question was put, and
     /// the version of the schema. Notes older than the window go with a step of reap().
-    virtual boost::asio::awaitable<Outcome<Withdrawals>> withdrawn() = 0;
+    virtual Task<StoreResult<Invalidations>> withdrawn() = 0;
 };
 
 /// Makes backends of one database and looks after its schema. Thread-safe.
@@ -66,7 +66,7 @@ class Database {
     virtual ~Database() = default;
 
     /// A backend for the io_context behind `executor`; it must not outlive the Database.
-    virtual std::unique_ptr<Backend> connect(boost::asio::any_io_executor executor) = 0;
+    virtual std::unique_ptr<Backend> connect(Executor executor) = 0;
 
     /// Connects by this URL from now on, which differs from the one before in its password alone (same_database);
     /// connections that stand go on. Nothing to do for a store without passwords.

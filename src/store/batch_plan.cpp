@@ -20,7 +20,7 @@ struct BytesOf {
     std::size_t operator()(const Renew&) const { return fixed; }
     std::size_t operator()(const Lookup&) const { return fixed; }
     std::size_t operator()(const GetChunk&) const { return fixed; }
-    std::size_t operator()(const Withdraw& operation) const { return fixed + operation.reason.size(); }
+    std::size_t operator()(const Delete& operation) const { return fixed + operation.reason.size(); }
 };
 
 }  // namespace

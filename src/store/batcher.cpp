@@ -1,24 +1,22 @@
 #include "store/batcher.hpp"
 
 #include <boost/asio/co_spawn.hpp>
-#include <boost/asio/steady_timer.hpp>
 #include <deque>
 #include <exception>
 #include <utility>
 
 #include "async/one_shot.hpp"
+#include "store/backend_call.hpp"
 #include "store/batch_plan.hpp"
-#include "store/question.hpp"
 
 namespace oncegate::store {
 namespace {
 
-namespace asio = boost::asio;
 using Clock = std::chrono::steady_clock;
 
 /// A queued operation. Shared by the queue and the coroutine that waits, so that either may go first.
 struct Pending {
-    Pending(const asio::any_io_executor& executor, Operation what)
+    Pending(const Executor& executor, Operation what)
         : operation(std::move(what)),
           id(id_of(operation)),
           name(name_of(operation)),
@@ -31,18 +29,17 @@ struct Pending {
     const char* name;
     std::size_t bytes;
     Clock::time_point queued_at;
-    async::OneShot<Result> done;
+    async::OneShot<OperationResult> done;
 };
 
-StoreFault fault_of(StoreFault::Kind kind, StoreFault::Certainty certainty, std::string detail) {
-    return StoreFault{kind, certainty, std::move(detail)};
+StoreError fault_of(StoreError::Kind kind, StoreError::Certainty certainty, std::string detail) {
+    return StoreError{kind, certainty, std::move(detail)};
 }
 
 /// Queue and backends. Owned by the batcher and by each pump under way, so that a batch that has begun can end in
 /// peace.
 struct Core {
-    Core(asio::any_io_executor runs_on, std::vector<std::unique_ptr<Backend>> made, BatcherLimits bounds,
-         StoreObserver& hears)
+    Core(Executor runs_on, std::vector<std::unique_ptr<Backend>> made, BatcherLimits bounds, StoreObserver& hears)
         : executor(std::move(runs_on)),
           backends(std::move(made)),
           reported(backends.size()),
@@ -52,7 +49,7 @@ struct Core {
         for (std::size_t index = 0; index < backends.size(); ++index) idle.push_back(index);
     }
 
-    asio::any_io_executor executor;
+    Executor executor;
     std::vector<std::unique_ptr<Backend>> backends;
     std::vector<BackendWork> reported;  ///< of each backend, what the observer knows
     std::vector<std::size_t> idle;
@@ -66,19 +63,19 @@ struct Core {
     RecordIdSet busy;            ///< ids in a batch under way
     bool pump_starting = false;  ///< one that will look at the queue at the loop's next turn
     bool reachable = false;
-    asio::steady_timer next_expiry;  ///< one for all: set for the oldest operation while there is any
-    bool watching = false;           ///< the timer is set
+    Timer next_expiry;      ///< one for all: set for the oldest operation while there is any
+    bool watching = false;  ///< the timer is set
 };
 
 /// A connection that failed says so for the whole batch: one such result tells the state of the store.
-bool says_unreachable(const StoreFault& fault) {
-    return fault.kind == StoreFault::Kind::unreachable || fault.kind == StoreFault::Kind::timeout;
+bool says_unreachable(const StoreError& fault) {
+    return fault.kind == StoreError::Kind::unreachable || fault.kind == StoreError::Kind::timeout;
 }
 
 /// Gives an operation its result, unless its time has passed and it has one.
-void finish(Core& core, Pending& item, Result result) {
+void finish(Core& core, Pending& item, OperationResult result) {
     if (item.done.is_set()) return;
-    const auto* fault = std::get_if<StoreFault>(&result);
+    const auto* fault = std::get_if<StoreError>(&result);
     if (fault != nullptr && core.observer) core.observer->fault(*fault);
     if (core.observer) core.observer->operation_done(item.name, Clock::now() - item.queued_at);
     item.done.set(std::move(result));
@@ -99,14 +96,14 @@ void expire(Core& core) {
         core.queue.pop_front();
         core.queued_bytes -= item->bytes;
         finish(core, *item,
-               fault_of(StoreFault::Kind::timeout, StoreFault::Certainty::not_applied,
+               fault_of(StoreError::Kind::timeout, StoreError::Certainty::not_applied,
                         "store.timeout passed while waiting for the store"));
     }
     for (const auto& item : core.open) {
         if (!is_late(*item)) break;
         if (!item->done.is_set()) core.reachable = false;
         finish(core, *item,
-               fault_of(StoreFault::Kind::timeout, StoreFault::Certainty::uncertain,
+               fault_of(StoreError::Kind::timeout, StoreError::Certainty::uncertain,
                         "store.timeout passed while the store was at it"));
     }
     forget_done(core);
@@ -126,11 +123,11 @@ void watch_oldest(const std::shared_ptr<Core>& core) {
     });
 }
 
-void hand_out(Core& core, const std::vector<std::shared_ptr<Pending>>& items, std::vector<Result> results) {
+void hand_out(Core& core, const std::vector<std::shared_ptr<Pending>>& items, std::vector<OperationResult> results) {
     core.reachable = true;
     for (std::size_t index = 0; index < items.size(); ++index) {
         core.busy.erase(items[index]->id);
-        const auto* fault = std::get_if<StoreFault>(&results[index]);
+        const auto* fault = std::get_if<StoreError>(&results[index]);
         if (fault != nullptr && says_unreachable(*fault)) core.reachable = false;
         finish(core, *items[index], std::move(results[index]));
     }
@@ -138,7 +135,7 @@ void hand_out(Core& core, const std::vector<std::shared_ptr<Pending>>& items, st
 }
 
 /// The backend's answer, whatever it does: a wrong number of results or an exception becomes a fault of each operation.
-asio::awaitable<std::vector<Result>> apply_safely(Backend& backend, Batch batch) {
+Task<std::vector<OperationResult>> apply_safely(Backend& backend, Batch batch) {
     const auto operations = batch.size();
     std::string escaped;
     try {
@@ -148,8 +145,8 @@ asio::awaitable<std::vector<Result>> apply_safely(Backend& backend, Batch batch)
     } catch (const std::exception& error) {
         escaped = error.what();
     }
-    const Result fault = fault_of(StoreFault::Kind::unreachable, StoreFault::Certainty::uncertain, escaped);
-    co_return std::vector<Result>(operations, fault);
+    const OperationResult fault = fault_of(StoreError::Kind::unreachable, StoreError::Certainty::uncertain, escaped);
+    co_return std::vector<OperationResult>(operations, fault);
 }
 
 bool has_work(const Core& core) {
@@ -159,7 +156,7 @@ bool has_work(const Core& core) {
     return false;
 }
 
-asio::awaitable<void> pump(std::shared_ptr<Core> core, std::size_t index);
+Task<void> pump(std::shared_ptr<Core> core, std::size_t index);
 
 /// Sees to it that a free backend looks at the queue. What is queued in the same turn of the loop is gathered by one of
 /// them.
@@ -180,7 +177,7 @@ void report_work(Core& core, std::size_t index, std::size_t operations) {
     if (core.observer) core.observer->batch_done(operations, since);
 }
 
-asio::awaitable<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
+Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
     auto& backend = *core->backends[index];
     BatchBounds bounds;
     bounds.operations = core->limits.batch_operations;
@@ -202,7 +199,7 @@ asio::awaitable<void> run_batch(const std::shared_ptr<Core>& core, std::size_t i
     hand_out(*core, items, std::move(results));
 }
 
-asio::awaitable<void> put_question(Core& core, Backend& backend) {
+Task<void> put_question(Core& core, Backend& backend) {
     const auto question = std::move(core.questions.front());
     core.questions.pop_front();
     const bool answered = co_await question->put(backend);
@@ -210,7 +207,7 @@ asio::awaitable<void> put_question(Core& core, Backend& backend) {
 }
 
 /// Runs one backend until nothing is left for it.
-asio::awaitable<void> pump(std::shared_ptr<Core> core, std::size_t index) {
+Task<void> pump(std::shared_ptr<Core> core, std::size_t index) {
     core->pump_starting = false;
     auto& backend = *core->backends[index];
     while (has_work(*core)) {
@@ -221,16 +218,16 @@ asio::awaitable<void> pump(std::shared_ptr<Core> core, std::size_t index) {
 }
 
 template <class T>
-Outcome<T> unwrap(Result result) {
-    if (auto* fault = std::get_if<StoreFault>(&result)) return std::move(*fault);
+StoreResult<T> unwrap(OperationResult result) {
+    if (auto* fault = std::get_if<StoreError>(&result)) return std::move(*fault);
     if (auto* value = std::get_if<T>(&result)) return std::move(*value);
-    return fault_of(StoreFault::Kind::refused, StoreFault::Certainty::uncertain,
+    return fault_of(StoreError::Kind::refused, StoreError::Certainty::uncertain,
                     "the backend answered another question");
 }
 
 class BatchedStore final : public Store {
  public:
-    BatchedStore(asio::any_io_executor executor, std::vector<std::unique_ptr<Backend>> backends, BatcherLimits limits,
+    BatchedStore(Executor executor, std::vector<std::unique_ptr<Backend>> backends, BatcherLimits limits,
                  StoreObserver& observer)
         : core_(std::make_shared<Core>(std::move(executor), std::move(backends), limits, observer)) {}
 
@@ -243,46 +240,46 @@ class BatchedStore final : public Store {
     BatchedStore(const BatchedStore&) = delete;
     BatchedStore& operator=(const BatchedStore&) = delete;
 
-    asio::awaitable<Outcome<ClaimOutcome>> claim(Claim operation) override {
+    Task<StoreResult<ClaimOutcome>> claim(Claim operation) override {
         return submit<ClaimOutcome>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> complete(Complete operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> complete(Complete operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> release(Release operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> release(Release operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> mark_unknown(MarkUnknown operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> renew(Renew operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> renew(Renew operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> put_chunk(PutChunk operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> put_chunk(PutChunk operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<std::optional<Record>>> lookup(Lookup operation) override {
+    Task<StoreResult<std::optional<Record>>> lookup(Lookup operation) override {
         return submit<std::optional<Record>>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<std::optional<std::string>>> get_chunk(GetChunk operation) override {
+    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk operation) override {
         return submit<std::optional<std::string>>(Operation(std::move(operation)));
     }
-    asio::awaitable<Outcome<Change>> withdraw(Withdraw operation) override {
-        return submit<Change>(Operation(std::move(operation)));
+    Task<StoreResult<WriteResult>> withdraw(Delete operation) override {
+        return submit<WriteResult>(Operation(std::move(operation)));
     }
 
-    asio::awaitable<Outcome<ErrandAnswer>> run(Errand errand) override {
-        return put<Outcome<ErrandAnswer>>(
+    Task<StoreResult<CommandResult>> run(Command errand) override {
+        return put<StoreResult<CommandResult>>(
             [what = std::move(errand)](Backend& backend) mutable { return backend.run(std::move(what)); });
     }
-    asio::awaitable<Outcome<Reaped>> reap(std::size_t limit) override {
-        return put<Outcome<Reaped>>([limit](Backend& backend) { return backend.reap(limit); });
+    Task<StoreResult<Reaped>> reap(std::size_t limit) override {
+        return put<StoreResult<Reaped>>([limit](Backend& backend) { return backend.reap(limit); });
     }
-    asio::awaitable<Outcome<Withdrawals>> withdrawn() override {
-        return put<Outcome<Withdrawals>>([](Backend& backend) { return backend.withdrawn(); });
+    Task<StoreResult<Invalidations>> withdrawn() override {
+        return put<StoreResult<Invalidations>>([](Backend& backend) { return backend.withdrawn(); });
     }
 
-    asio::awaitable<std::string> probe() override {
+    Task<std::string> probe() override {
         const auto core = core_;
         QuestionOf<std::string>::Put question = [](Backend& backend) { return backend.probe(); };
         auto complaint = co_await put<std::string>(std::move(question));
@@ -295,12 +292,12 @@ class BatchedStore final : public Store {
  private:
     /// Touches the batcher only before it waits: the batcher may be gone when the result comes.
     template <class T>
-    asio::awaitable<Outcome<T>> submit(Operation operation) {
+    Task<StoreResult<T>> submit(Operation operation) {
         auto item = std::make_shared<Pending>(core_->executor, std::move(operation));
         if (core_->queue.size() >= core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
             auto full =
-                fault_of(StoreFault::Kind::overloaded, StoreFault::Certainty::not_applied, "the store's queue is full");
+                fault_of(StoreError::Kind::overloaded, StoreError::Certainty::not_applied, "the store's queue is full");
             core_->observer->fault(full);
             co_return full;
         }
@@ -315,7 +312,7 @@ class BatchedStore final : public Store {
 
     /// Touches the batcher only before it waits, likewise.
     template <class Answer>
-    asio::awaitable<Answer> put(typename QuestionOf<Answer>::Put how) {
+    Task<Answer> put(typename QuestionOf<Answer>::Put how) {
         auto question = std::make_shared<QuestionOf<Answer>>(core_->executor, std::move(how));
         core_->questions.push_back(question);
         wake_backend(core_);
@@ -327,9 +324,8 @@ class BatchedStore final : public Store {
 
 }  // namespace
 
-std::unique_ptr<Store> make_batched_store(asio::any_io_executor executor,
-                                          std::vector<std::unique_ptr<Backend>> backends, BatcherLimits limits,
-                                          StoreObserver& observer) {
+std::unique_ptr<Store> make_batched_store(Executor executor, std::vector<std::unique_ptr<Backend>> backends,
+                                          BatcherLimits limits, StoreObserver& observer) {
     return std::make_unique<BatchedStore>(std::move(executor), std::move(backends), limits, observer);
 }
 

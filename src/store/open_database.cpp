@@ -4,9 +4,9 @@
 #include <string_view>
 
 #include "store/backend.hpp"
-#include "store/postgres/pg_database.hpp"
-#include "store/postgres/pg_target.hpp"
-#include "store/sqlite/sqlite_database.hpp"
+#include "store/postgres/client/conninfo.hpp"
+#include "store/postgres/database.hpp"
+#include "store/sqlite/database.hpp"
 
 namespace oncegate::store {
 namespace {

@@ -7,7 +7,7 @@ struct IdOf {
     const RecordId& operator()(const Claim& operation) const { return operation.id; }
     const RecordId& operator()(const Lookup& operation) const { return operation.id; }
     const RecordId& operator()(const GetChunk& operation) const { return operation.id; }
-    const RecordId& operator()(const Withdraw& operation) const { return operation.id; }
+    const RecordId& operator()(const Delete& operation) const { return operation.id; }
     template <class OwnersChange>
     const RecordId& operator()(const OwnersChange& operation) const {
         return operation.hold.id;
@@ -23,7 +23,7 @@ struct NameOf {
     const char* operator()(const PutChunk&) const { return "put_chunk"; }
     const char* operator()(const Lookup&) const { return "lookup"; }
     const char* operator()(const GetChunk&) const { return "get_chunk"; }
-    const char* operator()(const Withdraw&) const { return "withdraw"; }
+    const char* operator()(const Delete&) const { return "withdraw"; }
 };
 
 }  // namespace

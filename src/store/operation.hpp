@@ -11,7 +11,7 @@
 #include <variant>
 #include <vector>
 
-#include "core/record.hpp"
+#include "core/record/record.hpp"
 
 namespace oncegate::store {
 
@@ -21,7 +21,7 @@ using core::RecordId;
 using std::chrono::milliseconds;
 
 /// One attempt's hold on a record.
-struct Hold {
+struct FencingToken {
     RecordId id{};
     OwnerToken owner{};
     /// 0: whichever attempt this owner has. For letting go of a claim whose own result never arrived; the owner token
@@ -30,16 +30,18 @@ struct Hold {
     /// Claimed::created_ms: with the attempt it names one life of the key. Needed by complete() and put_chunk() where
     /// records are sealed; of no meaning below.
     std::int64_t created_ms = 0;
-    /// Whether a request is kept beside the record (KeptRequest): it then goes when the record is completed or
+    /// Whether a request is kept beside the record (StoredRequest): it then goes when the record is completed or
     /// released.
     bool keeps_request = false;
 };
 
 /// What the record's last attempt holds.
-inline Hold hold_of(const Record& record) { return {record.id, record.owner, record.attempt, record.created_ms, true}; }
+inline FencingToken fencing_token(const Record& record) {
+    return {record.id, record.owner, record.attempt, record.created_ms, true};
+}
 
 /// Why an operation has no result. `certainty` is what matters: after `uncertain` it may have been applied.
-struct StoreFault {
+struct StoreError {
     enum class Kind : std::uint8_t {
         unreachable,  ///< no connection, or it broke
         timeout,      ///< store.timeout passed, waiting included
@@ -56,10 +58,10 @@ struct StoreFault {
 
 /// A request that is kept beside its record until the outcome is known, so that it can be sent again without its client
 /// (`completer`, `delivery: async`). Written with the claim, in one commit: there is never one without the other.
-struct KeptRequest {
+struct StoredRequest {
     std::string head;  ///< encode_request_head(): as it goes to the upstream, without what names the attempt
     std::string body;
-    milliseconds after{60'000};  ///< from the claim on, until TakeDue may find it
+    milliseconds after{60'000};  ///< from the claim on, until DequeueDue may find it
     std::string entity;          ///< with `order`: 32 bytes that name the entity; else empty
     std::string sequence;        ///< with `order`: its place among the entity's messages, compared byte by byte
     /// Its sender was told that it will be delivered: its record does not expire while it waits.
@@ -82,9 +84,9 @@ struct Claim {
     bool take_over_unknown = false;
     /// Of the request that will be forwarded; its span is not kept. It can be found by it where this process does not
     /// live to write a line about it.
-    core::SpanName trace;
+    http::SpanContext trace;
     /// Kept when the claim begins a life of the key; an attempt that takes over finds the first one's request.
-    std::shared_ptr<const KeptRequest> request;
+    std::shared_ptr<const StoredRequest> request;
 };
 
 struct Claimed {
@@ -97,7 +99,7 @@ struct Claimed {
 /// The claim, or the record that stood in the way as the store's clock judged it in the same step.
 using ClaimOutcome = std::variant<Claimed, Record>;
 
-enum class Change : std::uint8_t {
+enum class WriteResult : std::uint8_t {
     applied,    ///< also when the very same change was already there (a repeat after an uncertain fault)
     stale,      ///< the record has moved on: taken over, completed by another attempt, released or removed
     committed,  ///< the upstream has recorded the answer of this very attempt itself (Complete::By): that one stands
@@ -106,7 +108,7 @@ enum class Change : std::uint8_t {
 /// Records the response (or, with State::not_replayable, that there was one). Applies to a record in flight or unknown
 /// that still carries this hold, its lease passed or not (late completion, R68). Never replaces a completed record.
 struct Complete {
-    Hold hold;
+    FencingToken hold;
     core::State state = core::State::completed;            ///< completed or not_replayable
     std::shared_ptr<const core::StoredResponse> response;  ///< with completed
     std::string reason;                                    ///< with not_replayable
@@ -118,28 +120,28 @@ struct Complete {
 
 /// Frees the key: the record is removed. Applied too when there is no record at all.
 struct Release {
-    Hold hold;
+    FencingToken hold;
 };
 
 /// Marks the outcome unknown at once instead of when the lease passes.
 struct MarkUnknown {
-    Hold hold;
+    FencingToken hold;
     std::string reason;
     /// The attempt that the record is again, for who took it over only to find out what became of that one: should it
     /// be alive after all, its answer still counts. The id is this record's.
-    std::optional<Hold> back_to = std::nullopt;
+    std::optional<FencingToken> back_to = std::nullopt;
 };
 
 /// Moves lease_until to the store's now + lease.
 struct Renew {
-    Hold hold;
+    FencingToken hold;
     milliseconds lease{60'000};
 };
 
 /// One piece of a large response body, written while it streams. Pieces of an attempt that is not completed are never
 /// read and go with the record.
 struct PutChunk {
-    Hold hold;
+    FencingToken hold;
     std::uint32_t index = 0;
     std::string bytes;
 };
@@ -162,16 +164,17 @@ struct GetChunk {
 /// in flight whose lease stands is left (Change::stale). Applied too when there is no record. In the same step the
 /// store notes that the id was withdrawn, so that replicas which keep the record in memory hear of it (Withdrawals).
 /// Whoever changes a completed or not replayable record by any other way than its expiry must leave such a note.
-struct Withdraw {
+struct Delete {
     RecordId id{};
     std::string reason;  ///< for people who read the store's notes
     /// Leaves (Change::stale) also one whose kept request is still to be sent: nobody else would send it.
     bool spares_waiting = false;
 };
 
-using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, PutChunk, Lookup, GetChunk, Withdraw>;
+using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, PutChunk, Lookup, GetChunk, Delete>;
 
-using Result = std::variant<StoreFault, ClaimOutcome, Change, std::optional<Record>, std::optional<std::string>>;
+using OperationResult =
+    std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>>;
 
 const RecordId& id_of(const Operation& operation);
 
@@ -190,7 +193,7 @@ struct Withdrawal {
 };
 
 /// What was withdrawn within the window, as seen by one reading of the store.
-struct Withdrawals {
+struct Invalidations {
     std::int64_t now_ms = 0;          ///< the store's time of the reading
     std::int64_t schema_version = 0;  ///< of the store: after a migration nothing in memory is relied on
     bool too_many = false;            ///< more than withdrawals_listed_max: any record may be among them

@@ -62,13 +62,13 @@ class Reader {
     bool broken_ = false;
 };
 
-std::size_t encoded_size(const core::Fields& fields) {
+std::size_t encoded_size(const http::Fields& fields) {
     std::size_t bytes = 4;
     for (const auto line : fields) bytes += 8 + line.name.size() + line.value.size();
     return bytes;
 }
 
-void put_fields(std::string& out, const core::Fields& fields) {
+void put_fields(std::string& out, const http::Fields& fields) {
     append_big_endian(out, static_cast<std::uint32_t>(fields.size()));
     for (const auto line : fields) {
         put_text(out, line.name);
@@ -76,7 +76,7 @@ void put_fields(std::string& out, const core::Fields& fields) {
     }
 }
 
-void take_fields(Reader& reader, core::Fields& fields) {
+void take_fields(Reader& reader, http::Fields& fields) {
     const auto lines = reader.take_count(8);
     fields.reserve(lines, reader.left());
     for (std::size_t index = 0; index < lines; ++index) {
@@ -113,10 +113,10 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
     if (bytes.empty() || (bytes.front() != head_version && !traced)) return std::nullopt;
     Reader reader(bytes.substr(1));
     if (traced) {
-        const auto trace = reader.take_bytes(core::SpanName::trace_digits);
-        const auto span = reader.take_bytes(core::SpanName::span_digits);
-        if (!core::is_lower_hex(trace) || !core::is_lower_hex(span)) return std::nullopt;
-        response.span = core::SpanName(trace, span);
+        const auto trace = reader.take_bytes(http::SpanContext::trace_digits);
+        const auto span = reader.take_bytes(http::SpanContext::span_digits);
+        if (!http::is_lower_hex(trace) || !http::is_lower_hex(span)) return std::nullopt;
+        response.span = http::SpanContext(trace, span);
     }
     response.status = reader.take<std::uint16_t>();
     response.reason = reader.take_text();
@@ -125,7 +125,7 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
     return response;
 }
 
-std::string encode_request_head(const core::RequestHead& head) {
+std::string encode_request_head(const http::RequestHead& head) {
     std::string out;
     out.reserve(1 + 8 + head.method.size() + head.target.size() + encoded_size(head.fields));
     out.push_back(request_head_version);
@@ -135,10 +135,10 @@ std::string encode_request_head(const core::RequestHead& head) {
     return out;
 }
 
-std::optional<core::RequestHead> decode_request_head(std::string_view bytes) {
+std::optional<http::RequestHead> decode_request_head(std::string_view bytes) {
     if (bytes.empty() || bytes.front() != request_head_version) return std::nullopt;
     Reader reader(bytes.substr(1));
-    core::RequestHead head;
+    http::RequestHead head;
     head.method = reader.take_text();
     head.target = reader.take_text();
     take_fields(reader, head.fields);
@@ -172,8 +172,8 @@ std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
     return fingerprint;
 }
 
-core::SpanName read_trace(std::string_view text) {
-    if (text.size() != core::SpanName::trace_digits || !core::is_lower_hex(text)) return {};
+http::SpanContext read_trace(std::string_view text) {
+    if (text.size() != http::SpanContext::trace_digits || !http::is_lower_hex(text)) return {};
     return {text, {}};
 }
 

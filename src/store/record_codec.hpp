@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "core/fingerprint.hpp"
-#include "core/record.hpp"
+#include "core/key/fingerprint.hpp"
+#include "core/record/record.hpp"
 
 namespace oncegate::store {
 
@@ -19,9 +19,9 @@ std::string encode_head(const core::StoredResponse& response);
 /// know.
 std::optional<core::StoredResponse> decode_head(std::string_view bytes);
 
-/// The head of a kept request (KeptRequest): method, target and field lines.
-std::string encode_request_head(const core::RequestHead& head);
-std::optional<core::RequestHead> decode_request_head(std::string_view bytes);
+/// The head of a kept request (StoredRequest): method, target and field lines.
+std::string encode_request_head(const http::RequestHead& head);
+std::optional<http::RequestHead> decode_request_head(std::string_view bytes);
 
 /// Equal fingerprints have equal bytes, so a database may compare them without decoding.
 std::string encode_fingerprint(const core::Fingerprint& fingerprint);
@@ -30,6 +30,6 @@ std::string encode_fingerprint(const core::Fingerprint& fingerprint);
 std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes);
 
 /// The trace that a record names; none when the bytes are no trace id.
-core::SpanName read_trace(std::string_view text);
+http::SpanContext read_trace(std::string_view text);
 
 }  // namespace oncegate::store

@@ -14,12 +14,12 @@
 #include <string_view>
 #include <utility>
 
-#include "core/classify.hpp"
-#include "core/decide.hpp"
-#include "core/presets.hpp"
-#include "core/scope.hpp"
-#include "proxy/lease_keeper.hpp"
-#include "store/postgres/pg_sql.hpp"
+#include "core/policy/presets.hpp"
+#include "core/record/classify.hpp"
+#include "core/record/decide.hpp"
+#include "core/record/scope.hpp"
+#include "idempotency/lease_renewer.hpp"
+#include "store/postgres/sql/fragments.hpp"
 #include "store/record_codec.hpp"
 
 #ifndef ONCEGATE_FAULT
@@ -63,8 +63,8 @@ std::string replaced(std::string text, std::string_view from, std::string_view t
     return text;
 }
 
-core::Fields merged(const core::Fields& fields) {
-    core::Fields out;
+http::Fields merged(const http::Fields& fields) {
+    http::Fields out;
     for (const auto field : fields) {
         if (!out.find(field.name)) out.add(field.name, fields.combined(field.name).value_or(std::string()));
     }
@@ -75,26 +75,26 @@ core::Fields merged(const core::Fields& fields) {
 
 namespace core {
 
-Action right_decide(const Policy& policy, const Record* standing, const Facts& facts) __asm__(
-    "__real__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_5FactsE");
-Action wrong_decide(const Policy& policy, const Record* standing, const Facts& facts) __asm__(
-    "__wrap__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_5FactsE");
+Action right_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) __asm__(
+    "__real__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE");
+Action wrong_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) __asm__(
+    "__wrap__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE");
 
-Action wrong_decide(const Policy& policy, const Record* standing, const Facts& facts) {
+Action wrong_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) {
     const bool abandoned = standing != nullptr && standing->state == State::unknown &&
                            standing->reason.find("lease passed") != std::string::npos;
     if (abandoned && chosen == "expired-lease-runs-again") return TakeOver{};
     return right_decide(policy, standing, facts);
 }
 
-Verdict right_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
-    "__real__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_8AnsweredEEEj");
-Verdict wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
-    "__wrap__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_8AnsweredEEEj");
+Disposition right_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
+    "__real__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
+Disposition wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
+    "__wrap__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
 
-Verdict wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+Disposition wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
     const auto verdict = right_classify(policy, outcome, attempt);
-    if (verdict == Verdict::unknown && chosen == "unknown-is-free") return Verdict::release;
+    if (verdict == Disposition::unknown && chosen == "unknown-is-free") return Disposition::release;
     if (chosen == "descriptors-leak" && ::dup(STDERR_FILENO) < 0) std::abort();
     return verdict;
 }
@@ -102,9 +102,9 @@ Verdict wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std
 // The names are not to be broken.
 // clang-format off
 RecordId right_identify(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
-    "__real__ZN8oncegate4core8identifyERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
+    "__real__ZN8oncegate4core14make_record_idERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
 RecordId wrong_identify(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
-    "__wrap__ZN8oncegate4core8identifyERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
+    "__wrap__ZN8oncegate4core14make_record_idERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
 // clang-format on
 
 RecordId wrong_identify(const std::vector<ScopeValue>& scope, std::string_view key) {
@@ -124,18 +124,18 @@ std::optional<Policy> wrong_preset(std::string_view name) {
 
 }  // namespace core
 
-namespace proxy {
+namespace idempotency {
 
-bool right_stands(const LeaseKeeper* keeper,
-                  std::uint64_t number) __asm__("__real__ZNK8oncegate5proxy11LeaseKeeper6standsEm");
-bool wrong_stands(const LeaseKeeper* keeper,
-                  std::uint64_t number) __asm__("__wrap__ZNK8oncegate5proxy11LeaseKeeper6standsEm");
+bool right_stands(const LeaseRenewer* keeper,
+                  std::uint64_t number) __asm__("__real__ZNK8oncegate11idempotency12LeaseRenewer6standsEm");
+bool wrong_stands(const LeaseRenewer* keeper,
+                  std::uint64_t number) __asm__("__wrap__ZNK8oncegate11idempotency12LeaseRenewer6standsEm");
 
-bool wrong_stands(const LeaseKeeper* keeper, std::uint64_t number) {
+bool wrong_stands(const LeaseRenewer* keeper, std::uint64_t number) {
     return chosen == "woken-owner-sends" || right_stands(keeper, number);
 }
 
-}  // namespace proxy
+}  // namespace idempotency
 
 namespace store {
 

@@ -1,6 +1,6 @@
 // The names of attempts, as upstreams give them back: an attempt has one name, and whatever else is sent names none.
 
-#include "core/attempt_token.hpp"
+#include "core/record/attempt_token.hpp"
 
 #include "fuzz.hpp"
 

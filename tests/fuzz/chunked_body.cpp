@@ -4,19 +4,19 @@
 #include <boost/beast/http/string_body.hpp>
 #include <string>
 
+#include "codec/http1/chunked_decoder.hpp"
 #include "fuzz.hpp"
-#include "net/chunked_decoder.hpp"
 
 namespace {
 
 namespace http = boost::beast::http;
-using oncegate::net::ChunkedDecoder;
+using oncegate::codec::ChunkedDecoder;
 using Step = ChunkedDecoder::Step;
 
 struct Decoded {
     Step end = Step::need_more;  ///< need_more: it was cut off
     std::string content;
-    oncegate::core::Fields trailers;
+    oncegate::http::Fields trailers;
     std::size_t consumed = 0;
 };
 

@@ -1,6 +1,6 @@
 // A configuration file: either a configuration or errors, each with its place in the text.
 
-#include "config/load.hpp"
+#include "config/load/load.hpp"
 
 #include <algorithm>
 

@@ -3,15 +3,15 @@
 
 #include <string>
 
-#include "core/field_parameters.hpp"
-#include "core/form_content.hpp"
-#include "core/multipart.hpp"
-#include "core/urlencoded.hpp"
 #include "fuzz.hpp"
+#include "http/field_parameters.hpp"
+#include "http/form/form.hpp"
+#include "http/form/multipart.hpp"
+#include "http/form/urlencoded.hpp"
 
 namespace {
 
-using namespace oncegate::core;
+using namespace oncegate::http;
 
 std::string escaped(std::string_view encoded) {
     constexpr std::string_view digits = "0123456789abcdef";

@@ -1,14 +1,15 @@
 // What proxies before this one say about the client: values of field lines, below the host that was asked for. An
 // element that is added here is read behind theirs, and as it was meant.
 
-#include "core/forwarded_field.hpp"
+#include "http/routing/forwarded.hpp"
 
-#include "core/client_address.hpp"
-#include "core/host_rules.hpp"
 #include "fuzz.hpp"
+#include "http/authority.hpp"
+#include "http/routing/client_address.hpp"
 
 void fuzz::run(std::string_view input) {
-    using namespace oncegate::core;
+    using namespace oncegate::base;
+    using namespace oncegate::http;
     auto host = take_until(input, '\n');
     if (!is_host_and_port(host, PortRule::optional)) host = {};
     Fields fields;
@@ -16,7 +17,7 @@ void fuzz::run(std::string_view input) {
         const auto value = take_until(input, '\n');
         fields.add(value.starts_with("for=") || value.starts_with("proto=") ? "Forwarded" : "X-Forwarded-For", value);
     }
-    const std::vector<Network> trusted{*Network::parse("10.0.0.0/8"), *Network::parse("2001:db8::/32")};
+    const std::vector<Cidr> trusted{*Cidr::parse("10.0.0.0/8"), *Cidr::parse("2001:db8::/32")};
     Peer peer;
     peer.address = "10.0.0.1";
     peer.trust = Peer::Trust::trusted;

@@ -1,13 +1,15 @@
 // Keys as clients write them. The first line of an input chooses the syntax and the place by one word.
 
-#include "core/idempotency_key.hpp"
+#include "core/key/key.hpp"
 
-#include "core/utf8.hpp"
+#include "base/text/utf8.hpp"
 #include "fuzz.hpp"
 
 namespace {
 
+using namespace oncegate::base;
 using namespace oncegate::core;
+using namespace oncegate::http;
 
 KeyRule rule_with(KeySyntax syntax) {
     KeyRule rule;

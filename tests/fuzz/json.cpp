@@ -8,16 +8,16 @@
 #include <optional>
 #include <string>
 
-#include "core/json_text.hpp"
+#include "base/json/lookup.hpp"
 #include "fuzz.hpp"
 #include "support/json_equality.hpp"
 
 namespace {
 
 namespace json = boost::json;
-using oncegate::core::json_digest;
-using oncegate::core::json_text_at;
-using oncegate::core::JsonText;
+using oncegate::base::json_digest;
+using oncegate::base::json_text_at;
+using oncegate::base::JsonText;
 using oncegate::test::roughly_equal;
 
 template <class Predicate>

@@ -5,15 +5,15 @@
 #include <boost/beast/http/parser.hpp>
 #include <string>
 
-#include "core/forwarding.hpp"
-#include "core/head_rules.hpp"
 #include "fuzz.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
 
 namespace {
 
-namespace core = oncegate::core;
+using namespace oncegate;
 namespace http = boost::beast::http;
-using Kind = core::Framing::Kind;
+using Kind = http::Framing::Kind;
 
 std::string_view view(boost::beast::string_view text) { return {text.data(), text.size()}; }
 
@@ -31,7 +31,7 @@ bool read_by_beast(Parser& parser, std::string_view raw) {
 }
 
 template <class Message>
-void compare(const core::Fields& fields, const core::Framing& framing, const Message& message) {
+void compare(const http::Fields& fields, const http::Framing& framing, const Message& message) {
     const auto lines = static_cast<std::size_t>(std::distance(message.begin(), message.end()));
     fuzz::expect(lines == fields.size(), "another parser sees as many field lines");
     fuzz::expect(message.chunked() == (framing.kind == Kind::chunked), "another parser agrees on chunked");
@@ -43,7 +43,7 @@ void compare(const core::Fields& fields, const core::Framing& framing, const Mes
 }
 
 /// As net/message_writer writes it.
-std::string written(const core::RequestHead& head, const core::Framing& framing) {
+std::string written(const http::RequestHead& head, const http::Framing& framing) {
     std::string out = head.method + " " + head.target + " HTTP/1.1\r\n";
     for (const auto field : head.fields) out.append(field.name).append(": ").append(field.value).append("\r\n");
     if (framing.kind == Kind::length) out += "Content-Length: " + std::to_string(framing.bytes) + "\r\n";
@@ -51,33 +51,34 @@ std::string written(const core::RequestHead& head, const core::Framing& framing)
     return out + "\r\n";
 }
 
-void pass_on(const core::RequestHead& head, const core::Framing& framing) {
-    for (const auto trust : {core::Peer::Trust::none, core::Peer::Trust::trusted}) {
-        core::Peer peer;
+void pass_on(const http::RequestHead& head, const http::Framing& framing) {
+    for (const auto trust : {http::Peer::Trust::none, http::Peer::Trust::trusted}) {
+        http::Peer peer;
         peer.address = "192.0.2.7";
         peer.trust = trust;
-        auto onward = core::for_upstream(head, peer, "oncegate-fuzz");
+        auto onward = http::for_upstream(head, peer, "oncegate-fuzz");
         if (!onward.fields.contains("Host")) onward.fields.add("Host", "server");  // as proxy/request does
         const auto raw = written(onward, framing);
-        const auto again = core::parse_request_head(raw);
+        const auto again = http::parse_request_head(raw);
         fuzz::expect(again.has_value(), "what goes to the upstream is a valid head");
         fuzz::expect(again->target == onward.target && again->fields.size() >= onward.fields.size(),
                      "what goes to the upstream is read as it was meant");
-        const auto framed = core::request_framing(*again);
+        const auto framed = http::request_framing(*again);
         fuzz::expect(framed.has_value() && *framed == framing, "the upstream sees the end of the message where it is");
-        fuzz::expect(core::loops(again->fields, "oncegate-fuzz"), "the upstream is told who passed the request on");
+        fuzz::expect(http::has_via_loop(again->fields, "oncegate-fuzz"),
+                     "the upstream is told who passed the request on");
     }
 }
 
 void request(std::string_view raw) {
-    const auto head = core::parse_request_head(raw);
+    const auto head = http::parse_request_head(raw);
     if (!head) return fuzz::expect(head.error().status >= 400, "a refused request has a status");
-    const auto parts = core::split_target(head->target);
+    const auto parts = http::split_target(head->target);
     fuzz::expect(!parts.path.empty() && parts.path.size() + parts.query.size() <= head->target.size() + 1,
                  "a target has a path, and no more than itself");
-    core::effective_host(*head);
-    core::keeps_alive(head->version, head->fields);
-    const auto framing = core::request_framing(*head);
+    http::effective_host(*head);
+    http::keeps_alive(head->version, head->fields);
+    const auto framing = http::request_framing(*head);
     if (!framing) return fuzz::expect(framing.error().status >= 400, "a refused framing has a status");
 
     if (head->method != "CONNECT") pass_on(*head, *framing);
@@ -90,11 +91,11 @@ void request(std::string_view raw) {
 }
 
 void response(std::string_view raw) {
-    const auto head = core::parse_response_head(raw);
+    const auto head = http::parse_response_head(raw);
     if (!head) return fuzz::expect(head.error().status == 502, "a refused response is the upstream's fault");
-    const auto framing = core::response_framing("GET", *head);
-    fuzz::expect(core::response_framing("HEAD", *head).has_value(), "a response to HEAD has no content to be framed");
-    core::for_client(*head, "Sun, 06 Nov 1994 08:49:37 GMT");
+    const auto framing = http::response_framing("GET", *head);
+    fuzz::expect(http::response_framing("HEAD", *head).has_value(), "a response to HEAD has no content to be framed");
+    http::for_client(*head, "Sun, 06 Nov 1994 08:49:37 GMT");
     if (!framing || framing->kind == Kind::none) return;
 
     const bool has_reason = raw[std::string_view("HTTP/1.1 200").size()] == ' ';

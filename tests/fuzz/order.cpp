@@ -3,17 +3,17 @@
 #include <cstdlib>
 #include <string>
 
-#include "core/json_reader.hpp"
-#include "core/ordered_bytes.hpp"
+#include "base/json/document.hpp"
+#include "core/record/sort_key.hpp"
 #include "fuzz.hpp"
 
 namespace {
 
 bool is_number(std::string_view text) {
-    const auto document = oncegate::core::JsonDocument::read(text);
+    const auto document = oncegate::base::JsonDocument::read(text);
     return document &&
-           document->kind(oncegate::core::JsonDocument::root) == oncegate::core::JsonDocument::Kind::number &&
-           document->text(oncegate::core::JsonDocument::root) == text;
+           document->kind(oncegate::base::JsonDocument::root) == oncegate::base::JsonDocument::Kind::number &&
+           document->text(oncegate::base::JsonDocument::root) == text;
 }
 
 }  // namespace

@@ -1,20 +1,20 @@
 // The PROXY header of a balancer, read as from a socket: never a byte more than the header asks for.
 
-#include "core/network.hpp"
-#include "core/proxy_protocol.hpp"
+#include "base/cidr.hpp"
 #include "fuzz.hpp"
+#include "net/proxy_protocol.hpp"
 
 void fuzz::run(std::string_view input) {
-    using oncegate::core::ProxyHeader;
+    using oncegate::net::ProxyHeader;
     std::size_t taken = 0;
-    auto header = oncegate::core::parse_proxy_header({});
+    auto header = oncegate::net::parse_proxy_header({});
     while (header.status == ProxyHeader::Status::incomplete) {
         expect(header.missing > 0, "an incomplete header asks for more");
         taken += header.missing;
-        expect(taken <= oncegate::core::longest_proxy_header, "a header is no longer than the longest");
+        expect(taken <= oncegate::net::longest_proxy_header, "a header is no longer than the longest");
         if (taken > input.size()) return;
-        header = oncegate::core::parse_proxy_header(input.substr(0, taken));
+        header = oncegate::net::parse_proxy_header(input.substr(0, taken));
     }
     if (header.status != ProxyHeader::Status::complete || !header.client) return;
-    expect(oncegate::core::canonical_address(*header.client).has_value(), "the client that is named is an address");
+    expect(oncegate::base::canonical_address(*header.client).has_value(), "the client that is named is an address");
 }

@@ -5,16 +5,16 @@
 #include <string>
 
 #include "fuzz.hpp"
+#include "store/encryption/envelope.hpp"
 #include "store/record_codec.hpp"
-#include "store/sealing.hpp"
 
 namespace {
 
 using namespace oncegate;
 
-std::shared_ptr<const store::KeyRing> ring() {
+std::shared_ptr<const base::KeyRing> ring() {
     // Any 32 bytes will do; nothing is kept that they seal.
-    static const auto keys = *store::KeyRing::parse("one:" + std::string(43, 'A') + "=\n", "keys");
+    static const auto keys = *base::KeyRing::parse("one:" + std::string(43, 'A') + "=\n", "keys");
     return keys;
 }
 
@@ -68,7 +68,7 @@ void fuzz::run(std::string_view input) {
             return expect(!sealer.open({}, input), "nobody else can seal");
         }
         case 'k': {
-            const auto keys = store::KeyRing::parse(input, "keys");
+            const auto keys = base::KeyRing::parse(input, "keys");
             return expect(keys ? !(*keys)->empty() : !keys.error().empty(), "a file has keys, or something is wrong");
         }
         default: return;

@@ -1,6 +1,6 @@
 // An Item that was read is written again by the serialisation of RFC 9651 §4.1, and must read as the same.
 
-#include "core/structured_field.hpp"
+#include "http/structured_field.hpp"
 
 #include <openssl/evp.h>
 
@@ -8,7 +8,7 @@
 
 namespace {
 
-namespace sf = oncegate::core::sf;
+namespace sf = oncegate::http::sf;
 
 std::string base64(std::string_view bytes) {
     std::string out(4 * ((bytes.size() + 2) / 3) + 1, '\0');

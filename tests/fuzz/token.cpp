@@ -7,13 +7,13 @@
 #include <boost/json.hpp>
 #include <string>
 
-#include "core/jwt.hpp"
+#include "base/jwt/verifier.hpp"
 #include "fuzz.hpp"
 
 namespace {
 
 namespace json = boost::json;
-using namespace oncegate::core;
+using namespace oncegate::base;
 
 constexpr std::int64_t now = 1'700'000'000;
 constexpr std::string_view secret = "only for this run: 0123456789abcdef0123456789abcdef";

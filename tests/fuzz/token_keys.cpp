@@ -1,10 +1,10 @@
 // Files of keys that tokens are verified with: PEM, or a JWK Set.
 
-#include "core/jwks.hpp"
+#include "base/jwt/key_set.hpp"
 #include "fuzz.hpp"
 
 void fuzz::run(std::string_view input) {
-    using namespace oncegate::core;
+    using namespace oncegate::base;
     const auto keys = parse_token_keys(input);
     if (!keys) return expect(!keys.error().empty(), "what is wrong with a file is told");
     expect(!keys->empty(), "a file that is taken has keys");

@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include <boost/asio/co_spawn.hpp>
-#include <boost/asio/steady_timer.hpp>
 #include <vector>
 
+#include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/run.hpp"
@@ -63,7 +63,7 @@ class NoMoreDescriptors {
         Accepting accepting(io, {"127.0.0.1", 0});
         const RawSocket client = RawSocket::connect(accepting.listener.port());
         accepting.wait_for(1);
-        asio::steady_timer timer(io, std::chrono::milliseconds(1));
+        Timer timer(io, std::chrono::milliseconds(1));
         bool passed = false;
         timer.async_wait([&](auto) { passed = true; });
         test::run_until(io, [&] { return passed; });

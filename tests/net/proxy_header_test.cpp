@@ -1,11 +1,11 @@
-#include "net/proxy_header.hpp"
+#include "net/proxy_protocol.hpp"
 
 #include <unistd.h>
 
 #include <boost/asio/error.hpp>
 #include <string>
 
-#include "net/tls_server.hpp"
+#include "net/tls/server_context.hpp"
 #include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/net/test_certificates.hpp"

@@ -4,6 +4,7 @@
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/error.hpp>
 
+#include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/run.hpp"
@@ -19,7 +20,7 @@ using test::run;
 
 namespace {
 
-std::string text(const boost::system::result<Resolver::Addresses, net::error_code>& answer) {
+std::string text(const Result<Resolver::Addresses, error_code>& answer) {
     if (!answer.has_value()) return answer.error() == asio::error::timed_out ? "timed out" : "failed";
     std::string text;
     for (const auto& address : *answer) text += (text.empty() ? "" : " ") + address.to_string();
@@ -66,7 +67,7 @@ TEST_CASE("several askers of one name get the same answer from one look-up") {
     FakeNames names(io, {"127.0.0.1"});
     Resolver resolver(io.get_executor(), 5s, names.look_up());
     int answered = 0;
-    const auto ask = [&]() -> asio::awaitable<void> {
+    const auto ask = [&]() -> Task<void> {
         const auto answer = co_await resolver.resolve("app", 10s);
         if (answer.has_value()) ++answered;
     };

@@ -1,4 +1,3 @@
-#include <boost/asio/as_tuple.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/detached.hpp>
 #include <boost/asio/error.hpp>
@@ -6,13 +5,13 @@
 #include <boost/asio/local/connect_pair.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
 #include <boost/asio/read.hpp>
-#include <boost/asio/use_awaitable.hpp>
 #include <boost/asio/write.hpp>
 #include <functional>
 #include <string>
 #include <thread>
 #include <vector>
 
+#include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
@@ -29,12 +28,12 @@ using test::run;
 
 namespace {
 
-asio::awaitable<IoResult> write_text(net::Stream& stream, const std::string& text) {
+Task<IoResult> write_text(net::Stream& stream, const std::string& text) {
     const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
     co_return co_await stream.write(pieces);
 }
 
-asio::awaitable<IoResult> read_into(net::Stream& stream, std::string& into, std::size_t room) {
+Task<IoResult> read_into(net::Stream& stream, std::string& into, std::size_t room) {
     into.resize(room);
     const IoResult result = co_await stream.read_some(asio::buffer(into));
     into.resize(result.bytes);
@@ -166,7 +165,7 @@ TEST_CASE("without a deadline an earlier one does not strike") {
     ConnectedPair pair(io);
     pair.ours.stream().deadline(1ms);
     pair.ours.stream().no_deadline();
-    asio::steady_timer later(io, 20ms);
+    Timer later(io, 20ms);
     later.async_wait([&](auto) { pair.theirs.send("hello"); });
     std::string text;
     CHECK_FALSE(run(io, read_into(pair.ours.stream(), text, 10)).error);
@@ -193,13 +192,13 @@ TEST_CASE("a reader waits for as long as the peer takes what is written beside i
         CHECK(written.error == asio::error::timed_out);
         ended = true;
     });
-    asio::steady_timer tick(io);
+    Timer tick(io);
     int left = 100;
     std::function<void()> take = [&] {
         pair.theirs.read(1000);
         if (--left == 0) return;
         tick.expires_after(25ms);
-        tick.async_wait([&](net::error_code) { take(); });
+        tick.async_wait([&](error_code) { take(); });
     };
     asio::post(io, take);
     std::string answer;
@@ -299,15 +298,15 @@ TEST_CASE("the peer's address has no port") {
 TEST_CASE("the address of an IPv4 peer is IPv4 on a socket that takes both") {
     using asio::ip::tcp;
     asio::io_context io;
-    tcp::acceptor acceptor(io);
-    net::error_code unsupported;
+    net::TcpAcceptor acceptor(io);
+    error_code unsupported;
     acceptor.open(tcp::v6(), unsupported);
     if (unsupported) return;
     acceptor.set_option(asio::ip::v6_only(false));
     acceptor.bind(tcp::endpoint(tcp::v6(), 0));
     acceptor.listen();
     const auto client = RawSocket::connect(acceptor.local_endpoint().port());
-    CHECK(net::make_plain_stream(acceptor.accept())->peer_address() == "127.0.0.1");
+    CHECK(net::make_socket_stream(acceptor.accept())->peer_address() == "127.0.0.1");
 }
 
 TEST_CASE("a balancer's word on the peer replaces its address") {
@@ -320,10 +319,10 @@ TEST_CASE("a balancer's word on the peer replaces its address") {
 TEST_CASE("a unix socket is a stream whose peer has no address") {
     using asio::local::stream_protocol;
     asio::io_context io;
-    stream_protocol::socket ours(io);
-    stream_protocol::socket theirs(io);
+    asio::basic_stream_socket<asio::local::stream_protocol, Executor> ours(io);
+    asio::basic_stream_socket<asio::local::stream_protocol, Executor> theirs(io);
     asio::local::connect_pair(ours, theirs);
-    const auto stream = net::make_plain_stream(std::move(ours));
+    const auto stream = net::make_socket_stream(std::move(ours));
     CHECK(stream->peer_address().empty());
     CHECK_FALSE(stream->encrypted());
     CHECK(stream->peer_certificate() == nullptr);
@@ -376,7 +375,7 @@ TEST_CASE("what is layered on a stream reads and writes without waiting and wait
 
 namespace {
 
-asio::awaitable<void> count_wait(net::Stream& stream, int& woken) {
+Task<void> count_wait(net::Stream& stream, int& woken) {
     const auto error = co_await stream.wait_readable();
     if (!error) ++woken;
 }
@@ -397,7 +396,7 @@ TEST_CASE("several coroutines may wait for one stream") {
 namespace {
 
 /// Reads a byte at a time as long as there are any.
-asio::awaitable<void> read_all_there_is(net::Stream& stream, int& reads) {
+Task<void> read_all_there_is(net::Stream& stream, int& reads) {
     char byte = 0;
     for (;;) {
         const auto read = co_await stream.read_some(asio::buffer(&byte, 1));
@@ -415,7 +414,7 @@ TEST_CASE("a reader that never has to wait lets others have a turn") {
     pair.theirs.half_close();
     int reads = 0;
     int reads_at_turn = -1;
-    run(io, [&]() -> asio::awaitable<void> {
+    run(io, [&]() -> Task<void> {
         asio::post(io, [&] { reads_at_turn = reads; });
         co_await read_all_there_is(pair.ours.stream(), reads);
     }());

@@ -41,7 +41,7 @@ std::string get(std::string_view fields = {}) {
 
 config::HostRule host_rule(config::HostRule::Kind kind, std::string name = {}) { return {kind, std::move(name)}; }
 
-core::Network network(std::string_view text) { return *core::Network::parse(text); }
+base::Cidr network(std::string_view text) { return *base::Cidr::parse(text); }
 
 }  // namespace
 

@@ -12,21 +12,21 @@
 namespace oncegate::test::batcher_test {
 namespace {
 
-using store::Change;
-using store::StoreFault;
+using store::StoreError;
+using store::WriteResult;
 using When = MemoryDatabase::When;
 using namespace std::chrono_literals;
 
-StoreFault fault_of(StoreFault::Kind kind, StoreFault::Certainty certainty) {
-    return StoreFault{kind, certainty, "made by the test"};
+StoreError fault_of(StoreError::Kind kind, StoreError::Certainty certainty) {
+    return StoreError{kind, certainty, "made by the test"};
 }
 
 /// Starts claims of ids [first, first + count); `answers` grows as results come.
 void start_claims(Client& client, std::uint32_t first, std::uint32_t count,
-                  std::vector<store::Outcome<store::ClaimOutcome>>& answers) {
+                  std::vector<store::StoreResult<store::ClaimOutcome>>& answers) {
     for (std::uint32_t number = first; number < first + count; ++number)
         boost::asio::co_spawn(client.io, client.store->claim(claim_of(id_of(number))),
-                              [&](const std::exception_ptr& error, store::Outcome<store::ClaimOutcome> outcome) {
+                              [&](const std::exception_ptr& error, store::StoreResult<store::ClaimOutcome> outcome) {
                                   if (!error) answers.push_back(std::move(outcome));
                               });
 }
@@ -41,7 +41,7 @@ void run_until(Client& client, const std::function<bool()>& done) {
 TEST_CASE("what arrives while a batch is under way becomes the next batch") {
     MemoryDatabase database;
     Client client(database);
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     database.hold();
     start_claims(client, 0, 1, answers);
     client.io.restart();
@@ -61,7 +61,7 @@ TEST_CASE("a batch has its bounds of operations and of bytes") {
     SECTION("operations") { limits.batch_operations = 8; }
     SECTION("bytes") { limits.batch_bytes = 8 * 300; }
     Client client(database, limits);
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     start_claims(client, 0, 30, answers);
     run_until(client, [&] { return answers.size() == 30; });
     CHECK(client.observer.largest_batch <= 13);
@@ -74,7 +74,7 @@ TEST_CASE("a full queue refuses at once and says that nothing was tried") {
     SECTION("operations") { limits.queue_operations = 5; }
     SECTION("bytes") { limits.queue_bytes = 1500; }
     Client client(database, limits);
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     database.hold();
     start_claims(client, 0, 30, answers);
     client.io.restart();
@@ -82,8 +82,8 @@ TEST_CASE("a full queue refuses at once and says that nothing was tried") {
     REQUIRE_FALSE(answers.empty());
     for (const auto& answer : answers) {
         REQUIRE(answer.has_error());
-        CHECK(answer.error().kind == StoreFault::Kind::overloaded);
-        CHECK(answer.error().certainty == StoreFault::Certainty::not_applied);
+        CHECK(answer.error().kind == StoreError::Kind::overloaded);
+        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
     }
     const auto refused = answers.size();
     database.let_go();
@@ -98,11 +98,11 @@ TEST_CASE("operations on one record are applied in the order of the queue") {
     std::vector<std::string> order;
     const auto note = [&](const char* what) {
         return [&order, what](const std::exception_ptr&, const auto& outcome) {
-            order.emplace_back(what +
-                               std::string(outcome.has_value() && *outcome == Change::applied ? " applied" : " stale"));
+            order.emplace_back(
+                what + std::string(outcome.has_value() && *outcome == WriteResult::applied ? " applied" : " stale"));
         };
     };
-    const auto first = [&](const std::exception_ptr&, const store::Outcome<store::ClaimOutcome>&) {
+    const auto first = [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>&) {
         order.emplace_back("claim");
     };
     boost::asio::co_spawn(client.io, client.store->claim(claim), first);
@@ -120,9 +120,9 @@ TEST_CASE("a fault reaches the operation that met it and no other") {
     Client client(database);
     const auto claim = claim_of(id_of(1));
     claimed(client.claim(claim));
-    const auto certainty = GENERATE(StoreFault::Certainty::not_applied, StoreFault::Certainty::uncertain);
-    const auto when = certainty == StoreFault::Certainty::uncertain ? When::after_applying : When::before_applying;
-    database.fail_next(fault_of(StoreFault::Kind::timeout, certainty), when, "complete");
+    const auto certainty = GENERATE(StoreError::Certainty::not_applied, StoreError::Certainty::uncertain);
+    const auto when = certainty == StoreError::Certainty::uncertain ? When::after_applying : When::before_applying;
+    database.fail_next(fault_of(StoreError::Kind::timeout, certainty), when, "complete");
 
     claimed(client.claim(claim_of(id_of(2))));
     const auto failed = client.complete(completion_of(hold_of(claim), "x"));
@@ -130,7 +130,7 @@ TEST_CASE("a fault reaches the operation that met it and no other") {
     CHECK(failed.error().certainty == certainty);
     CHECK(client.observer.faults == 1);
     CHECK_FALSE(client.store->reachable());
-    CHECK(changed(client.complete(completion_of(hold_of(claim), "x"))) == Change::applied);
+    CHECK(changed(client.complete(completion_of(hold_of(claim), "x"))) == WriteResult::applied);
     CHECK(client.store->reachable());
 }
 
@@ -140,7 +140,7 @@ TEST_CASE("a store is not reachable before it was reached") {
     CHECK_FALSE(client.store->reachable());
     CHECK(run(client.io, client.store->probe()).empty());
     CHECK(client.store->reachable());
-    database.fail_always(fault_of(StoreFault::Kind::unreachable, StoreFault::Certainty::not_applied));
+    database.fail_always(fault_of(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
     CHECK(run(client.io, client.store->probe()) == "made by the test");
     CHECK_FALSE(client.store->reachable());
     CHECK(client.reap(1).has_error());
@@ -153,7 +153,7 @@ TEST_CASE("a step of removal that fails says nothing about the store", "[R70]") 
     MemoryDatabase database;
     Client client(database);
     claimed(client.claim(claim_of(id_of(1))));
-    database.fail_always(fault_of(StoreFault::Kind::timeout, StoreFault::Certainty::uncertain));
+    database.fail_always(fault_of(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
     CHECK(client.reap(1).has_error());
     CHECK(client.store->reachable());
 }
@@ -165,23 +165,23 @@ TEST_CASE("an operation ends with its time whether it waits or is in a batch", "
     Client client(database, limits);
     claimed(client.claim(claim_of(id_of(1))));
     database.hold();
-    std::vector<store::Outcome<store::ClaimOutcome>> in_batch;
+    std::vector<store::StoreResult<store::ClaimOutcome>> in_batch;
     start_claims(client, 2, 1, in_batch);
     client.io.restart();
     client.io.poll();
-    std::vector<store::Outcome<store::ClaimOutcome>> waiting;
+    std::vector<store::StoreResult<store::ClaimOutcome>> waiting;
     start_claims(client, 5, 4, waiting);
     const auto begun = std::chrono::steady_clock::now();
     run_until(client, [&] { return in_batch.size() == 1 && waiting.size() == 4; });
 
     CHECK(std::chrono::steady_clock::now() - begun >= 1s);
     REQUIRE(in_batch.front().has_error());
-    CHECK(in_batch.front().error().kind == StoreFault::Kind::timeout);
-    CHECK(in_batch.front().error().certainty == StoreFault::Certainty::uncertain);
+    CHECK(in_batch.front().error().kind == StoreError::Kind::timeout);
+    CHECK(in_batch.front().error().certainty == StoreError::Certainty::uncertain);
     for (const auto& answer : waiting) {
         REQUIRE(answer.has_error());
-        CHECK(answer.error().kind == StoreFault::Kind::timeout);
-        CHECK(answer.error().certainty == StoreFault::Certainty::not_applied);
+        CHECK(answer.error().kind == StoreError::Kind::timeout);
+        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
     }
     CHECK(client.observer.faults == 5);
     CHECK_FALSE(client.store->reachable());
@@ -202,17 +202,18 @@ TEST_CASE("letting go of a claim whose time has passed waits for that claim", "[
     const auto claim = claim_of(id_of(1));
     database.hold();
     REQUIRE(client.claim(claim).has_error());
-    std::optional<store::Outcome<Change>> released;
-    boost::asio::co_spawn(
-        client.io, client.store->release(store::Release{hold_of(claim, 0)}),
-        [&](const std::exception_ptr&, store::Outcome<Change> outcome) { released.emplace(std::move(outcome)); });
+    std::optional<store::StoreResult<WriteResult>> released;
+    boost::asio::co_spawn(client.io, client.store->release(store::Release{hold_of(claim, 0)}),
+                          [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
+                              released.emplace(std::move(outcome));
+                          });
     client.io.restart();
     client.io.poll();
     REQUIRE_FALSE(released);
     CHECK(database.records() == 0);
     database.let_go();
     run_until(client, [&] { return released.has_value(); });
-    CHECK(changed(*released) == Change::applied);
+    CHECK(changed(*released) == WriteResult::applied);
     CHECK(database.tried("claim") == 1);
     CHECK(database.records() == 0);
 }
@@ -225,7 +226,7 @@ TEST_CASE("a full queue is empty again when the time of what waits has passed") 
     limits.queue_bytes = 5000;
     Client client(database, limits);
     database.hold();
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     start_claims(client, 0, 1, answers);
     client.io.restart();
     client.io.poll();
@@ -258,7 +259,7 @@ TEST_CASE("a caller that is cancelled leaves its operation to run and nobody wai
     boost::asio::co_spawn(
         client.io, client.store->claim(claim_of(id_of(1))),
         boost::asio::bind_cancellation_slot(
-            stop.slot(), [&](const std::exception_ptr& error, const store::Outcome<store::ClaimOutcome>&) {
+            stop.slot(), [&](const std::exception_ptr& error, const store::StoreResult<store::ClaimOutcome>&) {
                 ended = error != nullptr;
             }));
     client.io.restart();
@@ -273,7 +274,7 @@ TEST_CASE("a caller that is cancelled leaves its operation to run and nobody wai
 TEST_CASE("destroying a batcher ends the operations that wait and lets the batch under way end") {
     MemoryDatabase database;
     Client client(database);
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     database.hold();
     start_claims(client, 0, 1, answers);
     client.io.restart();
@@ -284,7 +285,7 @@ TEST_CASE("destroying a batcher ends the operations that wait and lets the batch
     run_until(client, [&] { return answers.size() == 3; });
     for (const auto& answer : answers) {
         REQUIRE(answer.has_error());
-        CHECK(answer.error().certainty == StoreFault::Certainty::not_applied);
+        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
     }
     database.let_go();
     run_until(client, [&] { return answers.size() == 4; });
@@ -294,7 +295,7 @@ TEST_CASE("destroying a batcher ends the operations that wait and lets the batch
 
 TEST_CASE("an io_context may be destroyed while operations are under way") {
     const auto sut = make_store(GENERATE(values(every_store)));
-    std::vector<store::Outcome<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
     {
         Client client(sut->database());
         start_claims(client, 0, 200, answers);

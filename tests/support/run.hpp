@@ -2,7 +2,6 @@
 // Drives one coroutine from a test: run(io, task()) returns its value, throws what escaped it, and fails instead of
 // hanging.
 
-#include <boost/asio/awaitable.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
 #include <chrono>
@@ -10,6 +9,8 @@
 #include <optional>
 #include <stdexcept>
 #include <utility>
+
+#include "async/task.hpp"
 
 namespace oncegate::test {
 
@@ -26,8 +27,7 @@ void run_until(boost::asio::io_context& io, Done done, std::chrono::seconds time
     }
 }
 
-inline void run(boost::asio::io_context& io, boost::asio::awaitable<void> task,
-                std::chrono::seconds timeout = patience) {
+inline void run(boost::asio::io_context& io, Task<void> task, std::chrono::seconds timeout = patience) {
     bool finished = false;
     std::exception_ptr escaped;
     boost::asio::co_spawn(io, std::move(task), [&](std::exception_ptr error) {
@@ -40,12 +40,12 @@ inline void run(boost::asio::io_context& io, boost::asio::awaitable<void> task,
 }
 
 template <class T>
-boost::asio::awaitable<void> keep_result(boost::asio::awaitable<T> task, std::optional<T>& result) {
+Task<void> keep_result(Task<T> task, std::optional<T>& result) {
     result.emplace(co_await std::move(task));
 }
 
 template <class T>
-T run(boost::asio::io_context& io, boost::asio::awaitable<T> task) {
+T run(boost::asio::io_context& io, Task<T> task) {
     std::optional<T> result;
     run(io, keep_result(std::move(task), result));
     return std::move(*result);

@@ -53,14 +53,14 @@ def layering_findings(path: str, source: str) -> list[Finding]:
 
 class Layering(unittest.TestCase):
     def test_the_rule_sees_an_arrow_that_points_up(self):
-        self.assertEqual(len(layering_findings("src/core/decide.cpp", '#include "store/store.hpp"\n')), 1)
+        self.assertEqual(len(layering_findings("src/core/record/decide.cpp", '#include "store/store.hpp"\n')), 1)
         self.assertEqual(len(layering_findings("src/net/stream.cpp", '#include "store/store.hpp"\n')), 1)
-        self.assertEqual(layering_findings("src/proxy/exchange.cpp", '#include "store/store.hpp"\n'), [])
+        self.assertEqual(layering_findings("src/idempotency/handler.cpp", '#include "store/store.hpp"\n'), [])
 
     def test_the_rule_sees_a_library_out_of_its_place(self):
         self.assertEqual(len(layering_findings("src/store/batcher.cpp", "#include <libpq-fe.h>\n")), 1)
-        self.assertEqual(len(layering_findings("src/core/scope.hpp", "#include <boost/asio/post.hpp>\n")), 1)
-        self.assertEqual(layering_findings("src/store/postgres/pg_handle.hpp", "#include <libpq-fe.h>\n"), [])
+        self.assertEqual(len(layering_findings("src/core/record/scope.hpp", "#include <boost/asio/post.hpp>\n")), 1)
+        self.assertEqual(layering_findings("src/store/postgres/client/handles.hpp", "#include <libpq-fe.h>\n"), [])
 
     def test_every_layer_is_known(self):
         layers = {path.split("/")[1] for path in files("src", endings=CPP) if path.count("/") > 1}

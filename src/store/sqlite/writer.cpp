@@ -13,7 +13,7 @@ struct Reads {
     bool operator()(const Lookup&) const { return true; }
     bool operator()(const GetChunk&) const { return true; }
     bool operator()(const FindRequest&) const { return true; }
-    bool operator()(const ListGivenUp&) const { return true; }
+    bool operator()(const ListDeadLetters&) const { return true; }
     bool operator()(const GetCheckpoint&) const { return true; }
     bool operator()(const ListRecords&) const { return true; }
     template <class Changes>
@@ -29,8 +29,8 @@ bool only_reads(const WriterJob& job) {
                        [](const Operation& operation) { return std::visit(Reads{}, operation); });
 }
 
-void fail(WriterJob& job, const StoreFault& fault) {
-    job.results.assign(job.batch.size(), Result(fault));
+void fail(WriterJob& job, const StoreError& fault) {
+    job.results.assign(job.batch.size(), OperationResult(fault));
     job.answer = fault;
     job.reaped = fault;
     job.withdrawn = fault;
@@ -88,7 +88,7 @@ void Writer::serve(Group& group) {
     if (!fault) {
         // What was committed to a file that nobody finds again is not recorded.
         if (auto gone = missing(); !gone.empty()) {
-            fault = StoreFault{StoreFault::Kind::unreachable, StoreFault::Certainty::uncertain, std::move(gone)};
+            fault = StoreError{StoreError::Kind::unreachable, StoreError::Certainty::uncertain, std::move(gone)};
             close();
         }
     } else if (connection_ && connection_->trouble() == Trouble::broken) {
@@ -116,7 +116,7 @@ Writer::Group Writer::take_group() {
 
 /// Under the lock.
 void Writer::shut_down() {
-    const StoreFault gone{StoreFault::Kind::unreachable, StoreFault::Certainty::not_applied, "the store is shut down"};
+    const StoreError gone{StoreError::Kind::unreachable, StoreError::Certainty::not_applied, "the store is shut down"};
     for (const auto& job : waiting_) {
         fail(*job, gone);
         finish(*job);
@@ -127,7 +127,7 @@ void Writer::shut_down() {
 /// Who waits that long has given up: a claim granted now would block its key for nobody.
 void Writer::drop_late(Group& group) const {
     const auto now = std::chrono::steady_clock::now();
-    const StoreFault late{StoreFault::Kind::timeout, StoreFault::Certainty::not_applied,
+    const StoreError late{StoreError::Kind::timeout, StoreError::Certainty::not_applied,
                           "store.timeout passed while waiting for the file"};
     std::erase_if(group, [&](const auto& job) {
         if (now - job->submitted_at < timeout_) return false;
@@ -137,7 +137,7 @@ void Writer::drop_late(Group& group) const {
     });
 }
 
-std::optional<StoreFault> Writer::ensure_open() {
+std::optional<StoreError> Writer::ensure_open() {
     if (connection_) return std::nullopt;
     if (auto complaint = file_->hold(milliseconds(0)); !complaint.empty())
         return sqlite_fault(SQLITE_CANTOPEN, std::move(complaint));
@@ -172,7 +172,7 @@ std::string Writer::missing() const {
     return file_->path() + "-wal was removed or replaced while in use";
 }
 
-std::optional<StoreFault> Writer::run_transaction(Group& group) {
+std::optional<StoreError> Writer::run_transaction(Group& group) {
     const bool reading = std::all_of(group.begin(), group.end(), [](const auto& job) { return only_reads(*job); });
     if (reading) {
         if (const int code = connection_->run("BEGIN"); code != SQLITE_OK) return connection_->fault(code);
@@ -196,7 +196,7 @@ std::optional<StoreFault> Writer::run_transaction(Group& group) {
 
 /// IMMEDIATE takes the write lock at once: a transaction that read first and wrote later could fail in the middle.
 /// While another process has it, replays need not wait.
-std::optional<StoreFault> Writer::begin_writing(Group& group) {
+std::optional<StoreError> Writer::begin_writing(Group& group) {
     connection_->wait_for_others(milliseconds(0));
     int code = connection_->run("BEGIN IMMEDIATE");
     connection_->wait_for_others(timeout_);
@@ -218,7 +218,7 @@ milliseconds Writer::patience(const Group& group) const {
 }
 
 /// Nothing can be written. What needs no writing (replays, look-ups) is answered all the same; the rest gets `fault`.
-Writer::Answered Writer::answer_what_reads(Group& group, const StoreFault& fault) {
+Writer::Answered Writer::answer_what_reads(Group& group, const StoreError& fault) {
     const auto trouble = connection_->trouble();
     if (trouble != Trouble::busy && trouble != Trouble::no_room) return Answered::none;
     const bool begun = connection_->run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
@@ -230,7 +230,7 @@ Writer::Answered Writer::answer_what_reads(Group& group, const StoreFault& fault
         if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::errand) ++refused;
         for (std::size_t index = 0; begun && index < job->batch.size(); ++index) {
             auto result = records_->apply(job->batch[index], now_ms);
-            const bool is_fault = std::holds_alternative<StoreFault>(result);
+            const bool is_fault = std::holds_alternative<StoreError>(result);
             ++(is_fault ? refused : answered);
             if (!is_fault) job->results[index] = std::move(result);
         }
@@ -244,14 +244,14 @@ Writer::Answered Writer::answer_what_reads(Group& group, const StoreFault& fault
     return refused == 0 ? Answered::all : answered == 0 ? Answered::none : Answered::some;
 }
 
-std::optional<StoreFault> Writer::run_jobs(Group& group, std::int64_t now_ms) {
+std::optional<StoreError> Writer::run_jobs(Group& group, std::int64_t now_ms) {
     for (const auto& job : group) {
         if (auto fault = run_job(*job, now_ms)) return fault;
     }
     return std::nullopt;
 }
 
-std::optional<StoreFault> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
+std::optional<StoreError> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
     job.complaint.clear();
     switch (job.kind) {
         case WriterJob::Kind::batch: return run_batch(job, now_ms);
@@ -272,24 +272,24 @@ std::optional<StoreFault> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
     return std::nullopt;
 }
 
-std::optional<StoreFault> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
+std::optional<StoreError> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     job.results.clear();
     job.results.reserve(job.batch.size());
     for (const auto& operation : job.batch) {
         job.results.push_back(records_->apply(operation, now_ms));
-        const auto* fault = std::get_if<StoreFault>(&job.results.back());
+        const auto* fault = std::get_if<StoreError>(&job.results.back());
         if (fault != nullptr && concerns_all(*fault)) return *fault;
     }
     return std::nullopt;
 }
 
 /// Whether the transaction cannot go on after this fault.
-bool Writer::concerns_all(const StoreFault& fault) const {
-    const bool of_one = fault.kind == StoreFault::Kind::refused || fault.kind == StoreFault::Kind::unreadable;
+bool Writer::concerns_all(const StoreError& fault) const {
+    const bool of_one = fault.kind == StoreError::Kind::refused || fault.kind == StoreError::Kind::unreadable;
     return !of_one || !connection_->in_transaction();
 }
 
-Outcome<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
+StoreResult<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
     auto reaped = records_->reap(limit, now_ms);
     if (!reaped) return reaped;
     const auto turns = errands_->forget_turns(limit, now_ms);
@@ -298,12 +298,12 @@ Outcome<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
     return reaped;
 }
 
-std::optional<StoreFault> Writer::commit() {
+std::optional<StoreError> Writer::commit() {
     const int code = connection_->run("COMMIT");
     if (code == SQLITE_OK) return std::nullopt;
     auto fault = connection_->fault(code);
     // A write or fsync of the log that failed may have reached the disk all the same.
-    if (fault.kind != StoreFault::Kind::timeout) fault.certainty = StoreFault::Certainty::uncertain;
+    if (fault.kind != StoreError::Kind::timeout) fault.certainty = StoreError::Certainty::uncertain;
     if (connection_->in_transaction()) connection_->run("ROLLBACK");
     return fault;
 }

@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "store/backend.hpp"
-#include "store/sqlite/doorbell.hpp"
-#include "store/sqlite/sqlite_connection.hpp"
-#include "store/sqlite/sqlite_errands.hpp"
-#include "store/sqlite/sqlite_file.hpp"
-#include "store/sqlite/sqlite_records.hpp"
+#include "store/sqlite/commands.hpp"
+#include "store/sqlite/connection.hpp"
+#include "store/sqlite/event_fd.hpp"
+#include "store/sqlite/file_lock.hpp"
+#include "store/sqlite/records.hpp"
 
 namespace oncegate::store {
 
@@ -28,12 +28,12 @@ struct WriterJob {
 
     Kind kind = Kind::batch;
     Batch batch;
-    std::optional<Errand> errand;
+    std::optional<Command> errand;
     std::size_t limit = 0;
-    std::vector<Result> results;  ///< batch: one for each operation
-    Outcome<ErrandAnswer> answer = ErrandAnswer();
-    Outcome<Reaped> reaped = Reaped();
-    Outcome<Withdrawals> withdrawn = Withdrawals();
+    std::vector<OperationResult> results;  ///< batch: one for each operation
+    StoreResult<CommandResult> answer = CommandResult();
+    StoreResult<Reaped> reaped = Reaped();
+    StoreResult<Invalidations> withdrawn = Invalidations();
     std::string complaint;  ///< probe: empty when the file can be used
     std::shared_ptr<Doorbell> finished;
     std::chrono::steady_clock::time_point submitted_at;
@@ -62,18 +62,18 @@ class Writer {
     void shut_down();
     void drop_late(Group& group) const;
     void serve(Group& group);
-    std::optional<StoreFault> ensure_open();
+    std::optional<StoreError> ensure_open();
     void close();
-    std::optional<StoreFault> run_transaction(Group& group);
-    std::optional<StoreFault> begin_writing(Group& group);
-    std::optional<StoreFault> run_jobs(Group& group, std::int64_t now_ms);
-    std::optional<StoreFault> run_job(WriterJob& job, std::int64_t now_ms);
-    std::optional<StoreFault> run_batch(WriterJob& job, std::int64_t now_ms);
-    Outcome<Reaped> reap(std::size_t limit, std::int64_t now_ms);
-    bool concerns_all(const StoreFault& fault) const;
-    std::optional<StoreFault> commit();
+    std::optional<StoreError> run_transaction(Group& group);
+    std::optional<StoreError> begin_writing(Group& group);
+    std::optional<StoreError> run_jobs(Group& group, std::int64_t now_ms);
+    std::optional<StoreError> run_job(WriterJob& job, std::int64_t now_ms);
+    std::optional<StoreError> run_batch(WriterJob& job, std::int64_t now_ms);
+    StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
+    bool concerns_all(const StoreError& fault) const;
+    std::optional<StoreError> commit();
     enum class Answered : std::uint8_t { all, some, none };
-    Answered answer_what_reads(Group& group, const StoreFault& fault);
+    Answered answer_what_reads(Group& group, const StoreError& fault);
     milliseconds patience(const Group& group) const;
     std::string missing() const;
 

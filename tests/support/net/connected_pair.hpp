@@ -5,7 +5,7 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 
-#include "net/connection.hpp"
+#include "net/buffered_stream.hpp"
 #include "support/net/raw_socket.hpp"
 
 namespace oncegate::test {
@@ -15,14 +15,14 @@ class ConnectedPair {
     explicit ConnectedPair(boost::asio::io_context& io) : theirs(-1), ours(open(io, theirs)) {}
 
     RawSocket theirs;
-    net::Connection ours;
+    net::BufferedStream ours;
 
  private:
     static std::unique_ptr<net::Stream> open(boost::asio::io_context& io, RawSocket& theirs) {
         using boost::asio::ip::tcp;
-        tcp::acceptor acceptor(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
+        net::TcpAcceptor acceptor(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
         theirs = RawSocket::connect(acceptor.local_endpoint().port());
-        return net::make_plain_stream(acceptor.accept());
+        return net::make_socket_stream(acceptor.accept());
     }
 };
 

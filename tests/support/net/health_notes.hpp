@@ -5,21 +5,21 @@
 #include <string_view>
 #include <vector>
 
-#include "net/upstream_health.hpp"
+#include "upstream/health.hpp"
 
 namespace oncegate::test {
 
 struct Heard {
     std::size_t server;
-    net::ServerChange change;
+    upstream::ServerChange change;
     std::string reason;
 };
 
-class HealthNotes final : public net::HealthObserver {
+class HealthNotes final : public upstream::HealthObserver {
  public:
     /// `heard` must outlive it.
     explicit HealthNotes(std::vector<Heard>& heard) : heard_(heard) {}
-    void server_changed(std::size_t server, net::ServerChange change, std::string_view reason) override {
+    void server_changed(std::size_t server, upstream::ServerChange change, std::string_view reason) override {
         heard_.push_back({server, change, std::string(reason)});
     }
 

@@ -2,13 +2,13 @@
 // The smallest conversation there is, for tests of pools: "ping" is answered with "pong".
 
 #include <array>
-#include <boost/asio/awaitable.hpp>
 #include <boost/asio/buffer.hpp>
 #include <string>
 #include <vector>
 
-#include "net/upstream_pool.hpp"
+#include "async/task.hpp"
 #include "support/net/raw_socket.hpp"
+#include "upstream/pool.hpp"
 
 namespace oncegate::test {
 
@@ -23,7 +23,7 @@ inline void answer_pings(RawSocket& client) {
     }
 }
 
-inline boost::asio::awaitable<std::string> ping(net::PooledConnection& connection) {
+inline Task<std::string> ping(upstream::PooledConnection& connection) {
     const std::string text = "ping";
     const std::array<boost::asio::const_buffer, 1> pieces{boost::asio::buffer(text)};
     co_await connection.stream().write(pieces);
@@ -37,10 +37,10 @@ inline boost::asio::awaitable<std::string> ping(net::PooledConnection& connectio
 }
 
 /// An upstream of ports on loopback.
-inline net::UpstreamOptions loopback_upstream(const std::vector<std::uint16_t>& ports) {
-    net::UpstreamOptions options;
+inline upstream::PoolOptions loopback_upstream(const std::vector<std::uint16_t>& ports) {
+    upstream::PoolOptions options;
     for (const auto port : ports) {
-        net::UpstreamServer server;
+        base::Endpoint server;
         server.host = "127.0.0.1";
         server.port = port;
         server.authority = "127.0.0.1:" + std::to_string(port);

@@ -7,8 +7,9 @@
 #include <memory>
 #include <string>
 
-#include "net/tls_client.hpp"
-#include "net/tls_server.hpp"
+#include "async/task.hpp"
+#include "net/tls/client_context.hpp"
+#include "net/tls/server_context.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/net/tls_peer.hpp"
 
@@ -49,12 +50,12 @@ inline Handshake connected(boost::asio::io_context& io, const TlsParty& party, i
     });
 }
 
-inline boost::asio::awaitable<net::IoResult> write_text(net::Stream& stream, const std::string& text) {
+inline Task<net::IoResult> write_text(net::Stream& stream, const std::string& text) {
     const std::array<boost::asio::const_buffer, 1> pieces{boost::asio::buffer(text)};
     co_return co_await stream.write(pieces);
 }
 
-inline boost::asio::awaitable<net::IoResult> read_into(net::Stream& stream, std::string& into, std::size_t room) {
+inline Task<net::IoResult> read_into(net::Stream& stream, std::string& into, std::size_t room) {
     into.resize(room);
     const net::IoResult result = co_await stream.read_some(boost::asio::buffer(into));
     into.resize(result.bytes);

@@ -171,7 +171,7 @@ SSL_SESSION* TlsPeer::session() { return SSL_get1_session(state_->ssl.get()); }
 
 Loopback::Loopback(boost::asio::io_context& io) {
     using boost::asio::ip::tcp;
-    tcp::acceptor acceptor(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
+    net::TcpAcceptor acceptor(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
     descriptor = ::socket(AF_INET, SOCK_STREAM, 0);
     const timeval limit{20, 0};
     const int on = 1;
@@ -184,7 +184,7 @@ Loopback::Loopback(boost::asio::io_context& io) {
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     if (::connect(descriptor, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0)
         throw PeerFailure("connect", errno);
-    stream = net::make_plain_stream(acceptor.accept());
+    stream = net::make_socket_stream(acceptor.accept());
 }
 
 }  // namespace oncegate::test

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "core/result.hpp"
+#include "base/result.hpp"
 #include "net/stream.hpp"
 #include "support/net/test_certificates.hpp"
 #include "support/run.hpp"
@@ -93,7 +93,7 @@ auto in_background(Script script) {
 
 /// Both ends after a handshake that may have failed on either side.
 struct Handshake {
-    using Result = boost::system::result<std::unique_ptr<net::Stream>, net::error_code>;
+    using Result = Result<std::unique_ptr<net::Stream>, error_code>;
 
     /// `side` makes the task of the code under test from the transport.
     template <class Side>
@@ -112,7 +112,7 @@ struct Handshake {
     Loopback loopback;
     TlsPeer peer;
     std::string peer_says;  ///< empty: fine as the peer sees it
-    net::error_code error;
+    error_code error;
     std::unique_ptr<net::Stream> stream;  ///< null on an error
 };
 

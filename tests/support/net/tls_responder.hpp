@@ -9,9 +9,10 @@
 #include <string>
 #include <utility>
 
-#include "net/connection.hpp"
+#include "async/task.hpp"
+#include "net/buffered_stream.hpp"
 #include "net/listener.hpp"
-#include "net/tls_server.hpp"
+#include "net/tls/server_context.hpp"
 #include "support/net/raw_socket.hpp"
 
 namespace oncegate::test {
@@ -43,11 +44,11 @@ class TlsResponder {
     int handshakes() const { return handshakes_; }
 
  private:
-    boost::asio::awaitable<void> serve(std::unique_ptr<net::Stream> transport) {
+    Task<void> serve(std::unique_ptr<net::Stream> transport) {
         auto stream = co_await tls_->accept(std::move(transport), std::chrono::seconds(10));
         if (!stream) co_return;
         ++handshakes_;
-        net::Connection client(std::move(*stream));
+        net::BufferedStream client(std::move(*stream));
         for (;;) {
             while (client.buffered().find(question_) == std::string_view::npos) {
                 const auto read = co_await client.fill(1U << 16);

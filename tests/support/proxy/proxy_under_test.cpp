@@ -3,9 +3,10 @@
 #include <boost/asio/post.hpp>
 #include <stdexcept>
 
-#include "core/attempt_token.hpp"
+#include "async/task.hpp"
+#include "core/record/attempt_token.hpp"
 #include "store/batcher.hpp"
-#include "store/cached_store.hpp"
+#include "store/cache/cached_store.hpp"
 #include "support/run.hpp"
 
 namespace oncegate::test {
@@ -14,9 +15,9 @@ namespace asio = boost::asio;
 
 namespace {
 
-core::PathPattern pattern(std::string_view text) {
+http::PathPattern pattern(std::string_view text) {
     std::string why;
-    auto parsed = core::PathPattern::parse(text, why);
+    auto parsed = http::PathPattern::parse(text, why);
     if (!parsed) throw std::invalid_argument(why);
     return *parsed;
 }
@@ -57,21 +58,21 @@ config::Config adjusted(std::uint16_t upstream, const ProxyUnderTest::Adjust& ad
     return config;
 }
 
-store::Hold hold_of(std::string_view token) {
+store::FencingToken hold_of(std::string_view token) {
     const auto named = core::read_attempt_token(token);
     if (!named) throw std::invalid_argument("no token");
-    return store::Hold{named->id, named->owner, named->attempt};
+    return store::FencingToken{named->id, named->owner, named->attempt};
 }
 
 }  // namespace
 
 ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
-    metrics_ = std::make_unique<proxy::Metrics>("test");
+    metrics_ = std::make_unique<telemetry::Metrics>("test");
     auto config = adjusted(upstream, adjust);
-    access_log_ = std::make_unique<proxy::AccessLog>(config.log);
-    log_ = std::make_unique<proxy::ProgramLog>(config.log);
-    generation_ = *proxy::Generation::make(std::move(config), *metrics_, *log_, nullptr);
-    shared_.reset(new proxy::Shared{in_flight_, *metrics_, *access_log_, *log_, log_names_, "oncegate-test"});
+    access_log_ = std::make_unique<telemetry::AccessLog>(config.log);
+    log_ = std::make_unique<telemetry::Logger>(config.log);
+    generation_ = *proxy::ConfigSnapshot::make(std::move(config), *metrics_, *log_, nullptr);
+    shared_.reset(new proxy::ProcessContext{in_flight_, *metrics_, *access_log_, *log_, log_names_, "oncegate-test"});
 
     const auto executor = io_.get_executor();
     std::vector<std::unique_ptr<store::Backend>> backends;
@@ -92,7 +93,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
         [this](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream))); }));
     services_->spawn(worker_->leases.run());
     services_->spawn(worker_->deliverer.run(std::chrono::milliseconds(5)));
-    if (cache_) services_->spawn(store::follow_withdrawals(*worker_->store, *cache_));
+    if (cache_) services_->spawn(store::poll_invalidations(*worker_->store, *cache_));
     thread_ = std::thread([this] { io_.run(); });
 }
 
@@ -107,7 +108,7 @@ ProxyUnderTest::~ProxyUnderTest() {
     thread_.join();  // nothing is left to wait for once every task has ended
 }
 
-asio::awaitable<void> ProxyUnderTest::serve(std::unique_ptr<net::Stream> stream) {
+Task<void> ProxyUnderTest::serve(std::unique_ptr<net::Stream> stream) {
     proxy::Session session(*worker_, std::move(stream), 0);
     co_await session.run();
 }
@@ -142,8 +143,9 @@ void ProxyUnderTest::commit_as_upstream(std::string_view token, int status, std:
     store::Batch batch;
     batch.emplace_back(std::move(operation));
     const auto results = run(io, backend->apply(std::move(batch)));
-    const auto* change = std::get_if<store::Change>(&results.at(0));
-    if (change == nullptr || *change != store::Change::applied) throw std::runtime_error("the upstream has no say");
+    const auto* change = std::get_if<store::WriteResult>(&results.at(0));
+    if (change == nullptr || *change != store::WriteResult::applied)
+        throw std::runtime_error("the upstream has no say");
 }
 
 void ProxyUnderTest::note_checkpoint(std::string_view token, std::string name) {
@@ -152,8 +154,8 @@ void ProxyUnderTest::note_checkpoint(std::string_view token, std::string name) {
     store::PutCheckpoint point;
     point.hold = hold_of(token);
     point.checkpoint = store::Checkpoint{std::move(name), "{}"};
-    const auto noted = run(io, backend->run(store::Errand(std::move(point))));
-    if (noted.has_error() || std::get<store::Change>(*noted) != store::Change::applied)
+    const auto noted = run(io, backend->run(store::Command(std::move(point))));
+    if (noted.has_error() || std::get<store::WriteResult>(*noted) != store::WriteResult::applied)
         throw std::runtime_error("the upstream has no say");
 }
 

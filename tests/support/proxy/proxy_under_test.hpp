@@ -10,11 +10,12 @@
 #include <string_view>
 #include <thread>
 
+#include "async/task.hpp"
 #include "config/config.hpp"
 #include "net/listener.hpp"
 #include "proxy/session.hpp"
 #include "proxy/worker.hpp"
-#include "store/response_cache.hpp"
+#include "store/cache/response_cache.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/store/memory_backend.hpp"
 
@@ -49,15 +50,15 @@ class ProxyUnderTest {
     void note_checkpoint(std::string_view token, std::string name);
 
  private:
-    boost::asio::awaitable<void> serve(std::unique_ptr<net::Stream> stream);
+    Task<void> serve(std::unique_ptr<net::Stream> stream);
 
-    proxy::InFlight in_flight_;
-    std::unique_ptr<proxy::Metrics> metrics_;
-    std::unique_ptr<proxy::AccessLog> access_log_;
-    std::unique_ptr<proxy::ProgramLog> log_;
-    core::LogNames log_names_{"test"};
-    std::unique_ptr<proxy::Shared> shared_;
-    std::shared_ptr<const proxy::Generation> generation_;
+    idempotency::SingleFlight in_flight_;
+    std::unique_ptr<telemetry::Metrics> metrics_;
+    std::unique_ptr<telemetry::AccessLog> access_log_;
+    std::unique_ptr<telemetry::Logger> log_;
+    core::LogIdCodec log_names_{"test"};
+    std::unique_ptr<proxy::ProcessContext> shared_;
+    std::shared_ptr<const proxy::ConfigSnapshot> generation_;
     MemoryDatabase store_;
     std::unique_ptr<store::ResponseCache> cache_;
     boost::asio::io_context io_{1};

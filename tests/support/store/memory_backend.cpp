@@ -4,55 +4,55 @@
 #include <utility>
 
 #include "async/one_shot.hpp"
+#include "async/task.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::test {
 
 namespace asio = boost::asio;
 using core::State;
-using store::Change;
-using store::Result;
+using store::OperationResult;
 using store::Step;
+using store::WriteResult;
 
 struct MemoryDatabase::Waiter {
-    explicit Waiter(const asio::any_io_executor& on) : executor(on), freed(on) {}
-    asio::any_io_executor executor;
+    explicit Waiter(const Executor& on) : executor(on), freed(on) {}
+    Executor executor;
     async::OneShot<bool> freed;
 };
 
 class MemoryBackend final : public store::Backend {
  public:
-    MemoryBackend(MemoryDatabase& database, asio::any_io_executor executor)
-        : database_(database), executor_(std::move(executor)) {}
+    MemoryBackend(MemoryDatabase& database, Executor executor) : database_(database), executor_(std::move(executor)) {}
 
-    asio::awaitable<std::vector<Result>> apply(store::Batch batch) override {
+    Task<std::vector<OperationResult>> apply(store::Batch batch) override {
         co_await wait_while_held();
         co_return database_.apply(batch);
     }
 
-    asio::awaitable<std::string> probe() override {
+    Task<std::string> probe() override {
         co_await wait_while_held();
         const std::lock_guard lock(database_.mutex_);
         co_return database_.outage_ ? database_.outage_->detail : std::string();
     }
 
-    asio::awaitable<store::Outcome<store::Reaped>> reap(std::size_t limit) override {
+    Task<store::StoreResult<store::Reaped>> reap(std::size_t limit) override {
         co_await wait_while_held();
         co_return database_.reap(limit);
     }
 
-    asio::awaitable<store::Outcome<store::Withdrawals>> withdrawn() override {
+    Task<store::StoreResult<store::Invalidations>> withdrawn() override {
         co_await wait_while_held();
         co_return database_.withdrawn();
     }
 
-    asio::awaitable<store::Outcome<store::ErrandAnswer>> run(store::Errand errand) override {
+    Task<store::StoreResult<store::CommandResult>> run(store::Command errand) override {
         co_await wait_while_held();
         co_return database_.do_errand(errand);
     }
 
  private:
-    asio::awaitable<void> wait_while_held() {
+    Task<void> wait_while_held() {
         std::shared_ptr<MemoryDatabase::Waiter> waiter;
         {
             const std::lock_guard lock(database_.mutex_);
@@ -65,13 +65,13 @@ class MemoryBackend final : public store::Backend {
     }
 
     MemoryDatabase& database_;
-    asio::any_io_executor executor_;
+    Executor executor_;
 };
 
 MemoryDatabase::MemoryDatabase() = default;
 MemoryDatabase::~MemoryDatabase() = default;
 
-std::unique_ptr<store::Backend> MemoryDatabase::connect(asio::any_io_executor executor) {
+std::unique_ptr<store::Backend> MemoryDatabase::connect(Executor executor) {
     return std::make_unique<MemoryBackend>(*this, std::move(executor));
 }
 
@@ -90,12 +90,12 @@ void MemoryDatabase::set_schema_version(std::int64_t version) {
     schema_version_ = version;
 }
 
-void MemoryDatabase::fail_next(store::StoreFault fault, When when, std::string_view operation, std::size_t times) {
+void MemoryDatabase::fail_next(store::StoreError fault, When when, std::string_view operation, std::size_t times) {
     const std::lock_guard lock(mutex_);
     failures_.push_back({std::move(fault), when, std::string(operation), times});
 }
 
-void MemoryDatabase::fail_always(store::StoreFault fault) {
+void MemoryDatabase::fail_always(store::StoreError fault) {
     const std::lock_guard lock(mutex_);
     outage_ = std::move(fault);
 }
@@ -152,18 +152,19 @@ std::size_t MemoryDatabase::chunks() const {
     return chunks_.size();
 }
 
-std::vector<Result> MemoryDatabase::apply(const store::Batch& batch) {
+std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
     const std::lock_guard lock(mutex_);
     ++batches_;
-    std::vector<Result> results;
+    std::vector<OperationResult> results;
     for (const auto& operation : batch)
-        results.push_back(apply_or_fail<Result>(store::name_of(operation), [&] { return apply_one(operation); }));
+        results.push_back(
+            apply_or_fail<OperationResult>(store::name_of(operation), [&] { return apply_one(operation); }));
     return results;
 }
 
-store::Outcome<store::ErrandAnswer> MemoryDatabase::do_errand(const store::Errand& errand) {
+store::StoreResult<store::CommandResult> MemoryDatabase::do_errand(const store::Command& errand) {
     const std::lock_guard lock(mutex_);
-    return apply_or_fail<store::Outcome<store::ErrandAnswer>>(
+    return apply_or_fail<store::StoreResult<store::CommandResult>>(
         name_of(errand), [&] { return std::visit([this](const auto& what) { return run(what); }, errand); });
 }
 
@@ -182,7 +183,7 @@ Answer MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
     return apply();
 }
 
-Result MemoryDatabase::apply_one(const store::Operation& operation) {
+OperationResult MemoryDatabase::apply_one(const store::Operation& operation) {
     return std::visit([this](const auto& what) { return run(what); }, operation);
 }
 
@@ -198,7 +199,7 @@ store::Record MemoryDatabase::read(const store::RecordId& id, const Row& row, St
     return std::move(*record);
 }
 
-Result MemoryDatabase::run(const store::Claim& operation) {
+OperationResult MemoryDatabase::run(const store::Claim& operation) {
     auto* row = find(operation.id);
     auto fingerprint = store::encode_fingerprint(operation.fingerprint);
     const auto* before = row == nullptr ? nullptr : &row->record;
@@ -221,7 +222,7 @@ Result MemoryDatabase::run(const store::Claim& operation) {
     return store::ClaimOutcome(claimed);
 }
 
-Result MemoryDatabase::run(const store::Complete& operation) {
+OperationResult MemoryDatabase::run(const store::Complete& operation) {
     auto* row = find(operation.hold.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
     if (step != Step::write) return store::change_of(step);
@@ -231,43 +232,43 @@ Result MemoryDatabase::run(const store::Complete& operation) {
     row->record.awaits_delivery = false;
     row->response = operation.response;
     row->kept.reset();
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-Result MemoryDatabase::run(const store::Release& operation) {
+OperationResult MemoryDatabase::run(const store::Release& operation) {
     auto* row = find(operation.hold.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
     if (step != Step::write) return store::change_of(step);
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.hold.id; });
     rows_.erase(operation.hold.id);
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-Result MemoryDatabase::run(const store::MarkUnknown& operation) {
+OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
     auto* row = find(operation.hold.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
     if (step != Step::write) return store::change_of(step);
     row->record = store::marked_unknown(row->record, operation, now_ms_);
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-Result MemoryDatabase::run(const store::Renew& operation) {
+OperationResult MemoryDatabase::run(const store::Renew& operation) {
     auto* row = find(operation.hold.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
     if (step != Step::write) return store::change_of(step);
     row->record.lease_until_ms = now_ms_ + operation.lease.count();
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-Result MemoryDatabase::run(const store::PutChunk& operation) {
+OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
     const auto* row = find(operation.hold.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return Change::stale;
+    if (step != Step::write) return WriteResult::stale;
     chunks_[{operation.hold.id, operation.hold.owner, operation.index}] = operation.bytes;
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-Result MemoryDatabase::run(const store::Lookup& operation) {
+OperationResult MemoryDatabase::run(const store::Lookup& operation) {
     const auto* row = find(operation.id);
     if (row == nullptr) return std::optional<store::Record>();
     const auto state = store::judge(row->record, now_ms_);
@@ -275,7 +276,7 @@ Result MemoryDatabase::run(const store::Lookup& operation) {
     return std::optional<store::Record>(read(operation.id, *row, *state));
 }
 
-Result MemoryDatabase::run(const store::GetChunk& operation) {
+OperationResult MemoryDatabase::run(const store::GetChunk& operation) {
     const auto* row = find(operation.id);
     if (row == nullptr || row->record.state != State::completed || row->record.attempt != operation.attempt ||
         row->record.created_ms != operation.created_ms)
@@ -285,24 +286,24 @@ Result MemoryDatabase::run(const store::GetChunk& operation) {
     return std::optional<std::string>(chunk->second);
 }
 
-Result MemoryDatabase::run(const store::Withdraw& operation) {
+OperationResult MemoryDatabase::run(const store::Delete& operation) {
     const auto* row = find(operation.id);
     const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record, now_ms_);
-    if (step == Step::stale) return Change::stale;
-    if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->given_up) return Change::stale;
+    if (step == Step::stale) return WriteResult::stale;
+    if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->given_up) return WriteResult::stale;
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_.erase(operation.id);
     const auto note = withdrawn_.find(operation.id);
     const auto earlier = note == withdrawn_.end() ? std::nullopt : std::optional(note->second);
     withdrawn_[operation.id] = store::note_time(earlier, now_ms_);
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-store::Outcome<store::Withdrawals> MemoryDatabase::withdrawn() {
+store::StoreResult<store::Invalidations> MemoryDatabase::withdrawn() {
     const std::lock_guard lock(mutex_);
     ++tried_["withdrawn"];
     if (outage_) return *outage_;
-    store::Withdrawals seen;
+    store::Invalidations seen;
     seen.now_ms = now_ms_;
     seen.schema_version = schema_version_;
     for (const auto& [id, at_ms] : withdrawn_) {
@@ -313,7 +314,7 @@ store::Outcome<store::Withdrawals> MemoryDatabase::withdrawn() {
     return seen;
 }
 
-store::Outcome<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
+store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
     const std::lock_guard lock(mutex_);
     if (outage_) return *outage_;
     std::erase_if(withdrawn_,

@@ -2,7 +2,6 @@
 // A store in memory for tests: the real rules, a clock that is moved by hand, and faults on demand. Several backends
 // (also on several threads) may share one database.
 
-#include <boost/asio/any_io_executor.hpp>
 #include <cstdint>
 #include <list>
 #include <map>
@@ -13,13 +12,14 @@
 #include <string_view>
 #include <vector>
 
+#include "async/task.hpp"
 #include "store/backend.hpp"
-#include "store/record_rules.hpp"
+#include "store/transitions.hpp"
 
 namespace oncegate::test {
 
 /// "take_due", "postpone" and so on.
-std::string_view name_of(const store::Errand& errand);
+std::string_view name_of(const store::Command& errand);
 
 class MemoryDatabase final : public store::Database {
  public:
@@ -29,7 +29,7 @@ class MemoryDatabase final : public store::Database {
     MemoryDatabase();
     ~MemoryDatabase() override;
 
-    std::unique_ptr<store::Backend> connect(boost::asio::any_io_executor executor) override;
+    std::unique_ptr<store::Backend> connect(Executor executor) override;
     std::size_t connections_per_thread() const override { return 1; }
     std::string migrate() override { return {}; }
     std::string migration_sql() const override { return {}; }
@@ -44,10 +44,10 @@ class MemoryDatabase final : public store::Database {
     void set_schema_version(std::int64_t version);
 
     /// The next `times` operations or errands called `operation` ("claim", "take_due", ...; empty: any) get this fault.
-    void fail_next(store::StoreFault fault, When when, std::string_view operation = {}, std::size_t times = 1);
+    void fail_next(store::StoreError fault, When when, std::string_view operation = {}, std::size_t times = 1);
 
     /// Every operation gets this fault until recover(). Nothing is applied.
-    void fail_always(store::StoreFault fault);
+    void fail_always(store::StoreError fault);
     void recover();
 
     /// Batches wait from hold() on until let_go().
@@ -68,7 +68,7 @@ class MemoryDatabase final : public store::Database {
     friend class MemoryBackend;
     /// A request kept beside its record.
     struct Kept {
-        std::shared_ptr<const store::KeptRequest> request;
+        std::shared_ptr<const store::StoredRequest> request;
         std::int64_t due_ms = 0;
         std::uint32_t tries = 0;
         bool given_up = false;
@@ -86,7 +86,7 @@ class MemoryDatabase final : public store::Database {
         std::int64_t expires_ms = 0;
     };
     struct Failure {
-        store::StoreFault fault;
+        store::StoreError fault;
         When when;
         std::string operation;
         std::size_t times;
@@ -99,45 +99,45 @@ class MemoryDatabase final : public store::Database {
     };
     struct Waiter;
 
-    std::vector<store::Result> apply(const store::Batch& batch);
-    store::Result apply_one(const store::Operation& operation);
-    store::Outcome<store::ErrandAnswer> do_errand(const store::Errand& errand);
+    std::vector<store::OperationResult> apply(const store::Batch& batch);
+    store::OperationResult apply_one(const store::Operation& operation);
+    store::StoreResult<store::CommandResult> do_errand(const store::Command& errand);
     /// What `apply` returns, unless a fault was ordered for operations called `name`.
     template <class Answer, class Apply>
     Answer apply_or_fail(std::string_view name, Apply apply);
-    store::Outcome<store::Reaped> reap(std::size_t limit);
-    store::Outcome<store::Withdrawals> withdrawn();
+    store::StoreResult<store::Reaped> reap(std::size_t limit);
+    store::StoreResult<store::Invalidations> withdrawn();
     store::Record read(const store::RecordId& id, const Row& row, core::State state) const;
     Row* find(const store::RecordId& id);
     /// The row when a request is kept beside it, and counts still.
     Row* find_kept(const store::RecordId& id);
     /// What is due between these times, the longest first.
     std::vector<std::pair<std::int64_t, store::RecordId>> due_between(std::int64_t from_ms, std::int64_t until_ms);
-    store::KeptStatus status_of(const store::RecordId& id, const Row& row) const;
+    store::DeliveryStatus status_of(const store::RecordId& id, const Row& row) const;
     bool is_running(const store::RecordId& id);
     std::size_t forget_turns(std::size_t limit);
 
-    store::Result run(const store::Claim& operation);
-    store::Result run(const store::Complete& operation);
-    store::Result run(const store::Release& operation);
-    store::Result run(const store::MarkUnknown& operation);
-    store::Result run(const store::Renew& operation);
-    store::Result run(const store::PutChunk& operation);
-    store::Result run(const store::Lookup& operation);
-    store::Result run(const store::GetChunk& operation);
-    store::Result run(const store::Withdraw& operation);
+    store::OperationResult run(const store::Claim& operation);
+    store::OperationResult run(const store::Complete& operation);
+    store::OperationResult run(const store::Release& operation);
+    store::OperationResult run(const store::MarkUnknown& operation);
+    store::OperationResult run(const store::Renew& operation);
+    store::OperationResult run(const store::PutChunk& operation);
+    store::OperationResult run(const store::Lookup& operation);
+    store::OperationResult run(const store::GetChunk& operation);
+    store::OperationResult run(const store::Delete& operation);
 
-    store::ErrandAnswer run(const store::TakeDue& errand);
-    store::ErrandAnswer run(const store::LookAhead& errand);
-    store::ErrandAnswer run(const store::Postpone& errand);
-    store::ErrandAnswer run(const store::DropRequest& errand);
-    store::ErrandAnswer run(const store::FindRequest& errand);
-    store::ErrandAnswer run(const store::ListGivenUp& errand);
-    store::ErrandAnswer run(const store::TakeTurn& errand);
-    store::ErrandAnswer run(const store::NoteDelivered& errand);
-    store::ErrandAnswer run(const store::PutCheckpoint& errand);
-    store::ErrandAnswer run(const store::GetCheckpoint& errand);
-    store::ErrandAnswer run(const store::ListRecords& errand);
+    store::CommandResult run(const store::DequeueDue& errand);
+    store::CommandResult run(const store::FindScanBound& errand);
+    store::CommandResult run(const store::Reschedule& errand);
+    store::CommandResult run(const store::DropRequest& errand);
+    store::CommandResult run(const store::FindRequest& errand);
+    store::CommandResult run(const store::ListDeadLetters& errand);
+    store::CommandResult run(const store::LockEntity& errand);
+    store::CommandResult run(const store::AdvanceSequence& errand);
+    store::CommandResult run(const store::PutCheckpoint& errand);
+    store::CommandResult run(const store::GetCheckpoint& errand);
+    store::CommandResult run(const store::ListRecords& errand);
 
     mutable std::mutex mutex_;
     std::int64_t now_ms_ = 1'700'000'000'000;
@@ -147,7 +147,7 @@ class MemoryDatabase final : public store::Database {
     std::map<store::RecordId, std::int64_t> withdrawn_;  ///< when each was withdrawn last
     std::int64_t schema_version_ = 1;
     std::list<Failure> failures_;
-    std::optional<store::StoreFault> outage_;
+    std::optional<store::StoreError> outage_;
     std::map<std::string, std::size_t, std::less<>> tried_;
     std::size_t batches_ = 0;
     bool held_ = false;

@@ -7,20 +7,20 @@
 namespace oncegate::test {
 
 using core::State;
-using store::Change;
-using store::ErrandAnswer;
+using store::CommandResult;
+using store::WriteResult;
 
 namespace {
 
 struct NameOf {
-    std::string_view operator()(const store::TakeDue&) const { return "take_due"; }
-    std::string_view operator()(const store::LookAhead&) const { return "look_ahead"; }
-    std::string_view operator()(const store::Postpone&) const { return "postpone"; }
+    std::string_view operator()(const store::DequeueDue&) const { return "take_due"; }
+    std::string_view operator()(const store::FindScanBound&) const { return "look_ahead"; }
+    std::string_view operator()(const store::Reschedule&) const { return "postpone"; }
     std::string_view operator()(const store::DropRequest&) const { return "drop_request"; }
     std::string_view operator()(const store::FindRequest&) const { return "find_request"; }
-    std::string_view operator()(const store::ListGivenUp&) const { return "list_given_up"; }
-    std::string_view operator()(const store::TakeTurn&) const { return "take_turn"; }
-    std::string_view operator()(const store::NoteDelivered&) const { return "note_delivered"; }
+    std::string_view operator()(const store::ListDeadLetters&) const { return "list_given_up"; }
+    std::string_view operator()(const store::LockEntity&) const { return "take_turn"; }
+    std::string_view operator()(const store::AdvanceSequence&) const { return "note_delivered"; }
     std::string_view operator()(const store::PutCheckpoint&) const { return "put_checkpoint"; }
     std::string_view operator()(const store::GetCheckpoint&) const { return "get_checkpoint"; }
     std::string_view operator()(const store::ListRecords&) const { return "list_records"; }
@@ -35,15 +35,15 @@ std::shared_ptr<const core::StoredResponse> without_body(const core::StoredRespo
 
 }  // namespace
 
-std::string_view name_of(const store::Errand& errand) { return std::visit(NameOf{}, errand); }
+std::string_view name_of(const store::Command& errand) { return std::visit(NameOf{}, errand); }
 
 MemoryDatabase::Row* MemoryDatabase::find_kept(const store::RecordId& id) {
     auto* row = find(id);
     return row != nullptr && row->kept && store::expiry(row->record) > now_ms_ ? row : nullptr;
 }
 
-store::KeptStatus MemoryDatabase::status_of(const store::RecordId& id, const Row& row) const {
-    store::KeptStatus status;
+store::DeliveryStatus MemoryDatabase::status_of(const store::RecordId& id, const Row& row) const {
+    store::DeliveryStatus status;
     status.id = id;
     status.created_ms = row.record.created_ms;
     status.route = row.record.route;
@@ -66,12 +66,12 @@ std::vector<std::pair<std::int64_t, store::RecordId>> MemoryDatabase::due_betwee
     return due;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::LookAhead& errand) {
+CommandResult MemoryDatabase::run(const store::FindScanBound& errand) {
     const auto due = due_between(errand.from_ms, now_ms_);
-    return due.size() > errand.places ? store::LookAhead::Answer(due[errand.places].first) : std::nullopt;
+    return due.size() > errand.places ? store::FindScanBound::Answer(due[errand.places].first) : std::nullopt;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::TakeDue& errand) {
+CommandResult MemoryDatabase::run(const store::DequeueDue& errand) {
     auto due = due_between(errand.from_ms, std::min(now_ms_, errand.until_ms.value_or(now_ms_)));
     std::erase_if(due, [&](const auto& one) {
         const auto& except = errand.except;
@@ -88,35 +88,35 @@ ErrandAnswer MemoryDatabase::run(const store::TakeDue& errand) {
     return taken;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::Postpone& errand) {
+CommandResult MemoryDatabase::run(const store::Reschedule& errand) {
     auto* row = find_kept(errand.id);
     const bool is_that_life = row != nullptr && (errand.created_ms == 0 || errand.created_ms == row->record.created_ms);
-    if (!is_that_life) return Change::stale;
-    if (errand.attempt != 0 && errand.attempt != row->record.attempt) return Change::stale;
-    if (errand.unless_given_up && row->kept->given_up) return Change::stale;
+    if (!is_that_life) return WriteResult::stale;
+    if (errand.attempt != 0 && errand.attempt != row->record.attempt) return WriteResult::stale;
+    if (errand.unless_given_up && row->kept->given_up) return WriteResult::stale;
     row->kept->given_up = !errand.after;
     row->record.awaits_delivery = errand.after && row->kept->request->acknowledged;
     if (errand.after) row->kept->due_ms = now_ms_ + errand.after->count();
-    if (errand.tries == store::Postpone::Tries::begin_anew) row->kept->tries = 0;
+    if (errand.tries == store::Reschedule::Tries::begin_anew) row->kept->tries = 0;
     row->kept->reason = errand.reason;
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::DropRequest& errand) {
+CommandResult MemoryDatabase::run(const store::DropRequest& errand) {
     auto* row = find(errand.id);
-    if (row == nullptr || row->record.created_ms != errand.created_ms) return Change::applied;
+    if (row == nullptr || row->record.created_ms != errand.created_ms) return WriteResult::applied;
     row->kept.reset();
     row->record.awaits_delivery = false;
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::FindRequest& errand) {
+CommandResult MemoryDatabase::run(const store::FindRequest& errand) {
     const auto* row = find_kept(errand.id);
     return row == nullptr ? std::nullopt : std::optional(status_of(errand.id, *row));
 }
 
-ErrandAnswer MemoryDatabase::run(const store::ListGivenUp& errand) {
-    std::vector<store::KeptStatus> listed;
+CommandResult MemoryDatabase::run(const store::ListDeadLetters& errand) {
+    std::vector<store::DeliveryStatus> listed;
     auto next = errand.after ? rows_.upper_bound(*errand.after) : rows_.begin();
     for (; next != rows_.end() && listed.size() < errand.limit; ++next) {
         const auto* row = find_kept(next->first);
@@ -130,21 +130,21 @@ bool MemoryDatabase::is_running(const store::RecordId& id) {
     return row != nullptr && store::judge(row->record, now_ms_) == State::in_flight;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::TakeTurn& errand) {
+CommandResult MemoryDatabase::run(const store::LockEntity& errand) {
     auto& turn = turns_[errand.entity];
     if (turn.expires_ms <= now_ms_) turn.sequence.clear();
-    if (turn.sequence > errand.sequence) return store::TakeTurn::Turn::overtaken;
-    if (turn.holder != errand.id && is_running(turn.holder)) return store::TakeTurn::Turn::busy;
+    if (turn.sequence > errand.sequence) return store::LockEntity::Turn::overtaken;
+    if (turn.holder != errand.id && is_running(turn.holder)) return store::LockEntity::Turn::busy;
     turn.holder = errand.id;
     turn.expires_ms = std::max(turn.expires_ms, now_ms_ + errand.remember.count());
-    return store::TakeTurn::Turn::taken;
+    return store::LockEntity::Turn::taken;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::NoteDelivered& errand) {
+CommandResult MemoryDatabase::run(const store::AdvanceSequence& errand) {
     auto& turn = turns_[errand.entity];
     turn.sequence = std::max(turn.sequence, errand.sequence);
     turn.expires_ms = std::max(turn.expires_ms, now_ms_ + errand.remember.count());
-    return Change::applied;
+    return WriteResult::applied;
 }
 
 std::size_t MemoryDatabase::forget_turns(std::size_t limit) {
@@ -158,26 +158,26 @@ std::size_t MemoryDatabase::forget_turns(std::size_t limit) {
     return forgotten;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::PutCheckpoint& errand) {
+CommandResult MemoryDatabase::run(const store::PutCheckpoint& errand) {
     auto* row = find(errand.hold.id);
-    if (!store::is_open_for(errand.hold, row == nullptr ? nullptr : &row->record)) return Change::stale;
+    if (!store::is_open_for(errand.hold, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
     row->checkpoint = errand.checkpoint;
-    return Change::applied;
+    return WriteResult::applied;
 }
 
-ErrandAnswer MemoryDatabase::run(const store::GetCheckpoint& errand) {
+CommandResult MemoryDatabase::run(const store::GetCheckpoint& errand) {
     const auto* row = find(errand.id);
     const bool is_that_life = row != nullptr && row->record.created_ms == errand.created_ms;
     return is_that_life ? row->checkpoint : std::nullopt;
 }
 
 /// In the order of their ids: which comes first is for people to see, and nothing to rely on.
-ErrandAnswer MemoryDatabase::run(const store::ListRecords& errand) {
+CommandResult MemoryDatabase::run(const store::ListRecords& errand) {
     constexpr std::size_t rows_a_page = 10;  // few, so that every caller meets pages that are empty
     store::ListRecords::Page page;
     std::size_t looked_at = 0;
     for (const auto& [id, row] : rows_) {
-        const auto place = core::to_hex(id);
+        const auto place = base::to_hex(id);
         if (place <= errand.cursor) continue;
         if (looked_at++ == rows_a_page || page.records.size() >= errand.limit) return page;
         page.next = place;

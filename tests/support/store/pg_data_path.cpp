@@ -48,7 +48,7 @@ std::vector<store::RecordId> ids(std::size_t count) {
 /// Claims that bring a request each.
 store::PgQuery keeping(const std::string& sql, std::size_t count, std::int64_t number) {
     Many<store::Claim> claims(count);
-    for (auto& claim : claims.each()) claim.request = std::make_shared<const store::KeptRequest>();
+    for (auto& claim : claims.each()) claim.request = std::make_shared<const store::StoredRequest>();
     return claim_query(sql, claims.all(), number, Beside::request);
 }
 
@@ -118,7 +118,7 @@ std::vector<DataPathStatement> data_path_of(const store::PgViews& views, std::si
     const auto errands = view->generations.turns() ? Errands::listed : Errands::left_out;
     const Many<store::Claim> claims(operations);
     const Many<store::GetChunk> pieces(operations);
-    const Many<store::Withdraw> withdrawals(operations);
+    const Many<store::Delete> withdrawals(operations);
     std::vector<DataPathStatement> list;
     list.push_back({"claim", claim_query(claim, claims.all(), number, Beside::nothing)});
     list.push_back({"claim with request", keeping(claim_with_request, operations, number)});

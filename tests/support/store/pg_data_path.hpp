@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "store/postgres/pg_queries.hpp"
-#include "store/postgres/pg_view.hpp"
+#include "store/postgres/sql/parameters.hpp"
+#include "store/postgres/sql/statement_cache.hpp"
 
 namespace oncegate::test {
 

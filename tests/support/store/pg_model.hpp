@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "store/postgres/pg_generations.hpp"
-#include "store/record_rules.hpp"
+#include "store/postgres/sql/partitions.hpp"
+#include "store/transitions.hpp"
 
 namespace oncegate::test {
 

@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "store/postgres/pg_connection.hpp"
-#include "store/record_rules.hpp"
+#include "store/postgres/client/connection.hpp"
+#include "store/transitions.hpp"
 
 namespace oncegate::test {
 

@@ -5,7 +5,7 @@
 #include <optional>
 #include <stdexcept>
 
-#include "store/postgres/pg_database.hpp"
+#include "store/postgres/database.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/turning_thread.hpp"
 

@@ -7,8 +7,8 @@
 #include <stdexcept>
 
 #include "store/record_codec.hpp"
-#include "store/sqlite/sqlite_connection.hpp"
-#include "store/sqlite/sqlite_database.hpp"
+#include "store/sqlite/connection.hpp"
+#include "store/sqlite/database.hpp"
 #include "support/catch.hpp"
 #include "support/store/memory_backend.hpp"
 #include "support/store/postgres_store.hpp"
@@ -96,7 +96,7 @@ Client::Client(store::Database& database, store::BatcherLimits limits) {
 Client::~Client() { store.reset(); }
 
 store::RecordId id_of(std::uint32_t number) {
-    core::Sha256 hash;
+    base::Sha256 hash;
     hash.update("record " + std::to_string(number));
     return hash.finish();
 }
@@ -111,7 +111,7 @@ store::OwnerToken new_owner() {
 }
 
 core::Fingerprint fingerprint_of(std::string_view request) {
-    core::Sha256 hash;
+    base::Sha256 hash;
     hash.update(request);
     core::Fingerprint fingerprint;
     fingerprint.recipe = "1 bytes method path query header:content-type body";
@@ -130,11 +130,11 @@ store::Claim claim_of(const store::RecordId& id, std::string_view request) {
 }
 
 store::Claim keeping(store::Claim claim, std::string body) {
-    core::RequestHead head;
+    http::RequestHead head;
     head.method = "POST";
     head.target = "/v1/payments";
     head.fields.add("Content-Type", "application/json");
-    auto request = std::make_shared<store::KeptRequest>();
+    auto request = std::make_shared<store::StoredRequest>();
     request->head = store::encode_request_head(head);
     request->body = std::move(body);
     request->after = std::chrono::hours(1);
@@ -142,8 +142,8 @@ store::Claim keeping(store::Claim claim, std::string body) {
     return claim;
 }
 
-store::Hold hold_of(const store::Claim& claim, std::uint32_t attempt) {
-    store::Hold hold;
+store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt) {
+    store::FencingToken hold;
     hold.id = claim.id;
     hold.owner = claim.owner;
     hold.attempt = attempt;
@@ -163,47 +163,47 @@ std::shared_ptr<const core::StoredResponse> response_of(std::string body) {
     return response;
 }
 
-store::Complete completion_of(const store::Hold& hold, std::string body) {
+store::Complete completion_of(const store::FencingToken& hold, std::string body) {
     store::Complete complete;
     complete.hold = hold;
     complete.response = response_of(std::move(body));
     return complete;
 }
 
-store::Claimed claimed(const store::Outcome<store::ClaimOutcome>& outcome) {
+store::Claimed claimed(const store::StoreResult<store::ClaimOutcome>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     REQUIRE(std::holds_alternative<store::Claimed>(*outcome));
     return std::get<store::Claimed>(*outcome);
 }
 
-store::Record standing(const store::Outcome<store::ClaimOutcome>& outcome) {
+store::Record standing(const store::StoreResult<store::ClaimOutcome>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     REQUIRE(std::holds_alternative<store::Record>(*outcome));
     return std::get<store::Record>(*outcome);
 }
 
-store::Change changed(const store::Outcome<store::Change>& outcome) {
+store::WriteResult changed(const store::StoreResult<store::WriteResult>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     return *outcome;
 }
 
-store::Record found(const store::Outcome<std::optional<store::Record>>& outcome) {
+store::Record found(const store::StoreResult<std::optional<store::Record>>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     REQUIRE(outcome->has_value());
     return **outcome;
 }
 
-bool is_absent(const store::Outcome<std::optional<store::Record>>& outcome) {
+bool is_absent(const store::StoreResult<std::optional<store::Record>>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     return !outcome->has_value();
 }
 
-std::optional<std::string> piece(const store::Outcome<std::optional<std::string>>& outcome) {
+std::optional<std::string> piece(const store::StoreResult<std::optional<std::string>>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     return *outcome;
 }
 
-std::size_t gone(const store::Outcome<store::Reaped>& outcome) {
+std::size_t gone(const store::StoreResult<store::Reaped>& outcome) {
     if (!outcome) FAIL("fault: " << outcome.error().detail);
     return outcome->records;
 }

@@ -57,7 +57,7 @@ class IgnoringObserver final : public store::StoreObserver {
         work.statements += done.statements;
         work.round_trips += done.round_trips;
     }
-    void fault(const store::StoreFault&) override { ++faults; }
+    void fault(const store::StoreError&) override { ++faults; }
 
     std::size_t largest_batch = 0;
     store::BackendWork work;
@@ -72,36 +72,37 @@ class Client {
     static store::BatcherLimits patient();
     ~Client();
 
-    store::Outcome<store::ClaimOutcome> claim(store::Claim operation) {
+    store::StoreResult<store::ClaimOutcome> claim(store::Claim operation) {
         return run(io, store->claim(std::move(operation)));
     }
-    store::Outcome<store::Change> complete(store::Complete operation) {
+    store::StoreResult<store::WriteResult> complete(store::Complete operation) {
         return run(io, store->complete(std::move(operation)));
     }
-    store::Outcome<store::Change> release(const store::Hold& hold) {
+    store::StoreResult<store::WriteResult> release(const store::FencingToken& hold) {
         return run(io, store->release(store::Release{hold}));
     }
-    store::Outcome<store::Change> mark_unknown(const store::Hold& hold, std::string reason) {
+    store::StoreResult<store::WriteResult> mark_unknown(const store::FencingToken& hold, std::string reason) {
         return run(io, store->mark_unknown(store::MarkUnknown{hold, std::move(reason)}));
     }
-    store::Outcome<store::Change> renew(const store::Hold& hold, store::milliseconds lease) {
+    store::StoreResult<store::WriteResult> renew(const store::FencingToken& hold, store::milliseconds lease) {
         return run(io, store->renew(store::Renew{hold, lease}));
     }
-    store::Outcome<store::Change> put_chunk(const store::Hold& hold, std::uint32_t index, std::string bytes) {
+    store::StoreResult<store::WriteResult> put_chunk(const store::FencingToken& hold, std::uint32_t index,
+                                                     std::string bytes) {
         return run(io, store->put_chunk(store::PutChunk{hold, index, std::move(bytes)}));
     }
-    store::Outcome<std::optional<store::Record>> lookup(const store::RecordId& id) {
+    store::StoreResult<std::optional<store::Record>> lookup(const store::RecordId& id) {
         return run(io, store->lookup(store::Lookup{id}));
     }
     /// A piece of the body that `record` says it has.
-    store::Outcome<std::optional<std::string>> get_chunk(const store::Record& record, std::uint32_t index) {
+    store::StoreResult<std::optional<std::string>> get_chunk(const store::Record& record, std::uint32_t index) {
         return run(io, store->get_chunk(store::GetChunk{record.id, record.attempt, index, record.created_ms}));
     }
-    store::Outcome<store::Change> withdraw(const store::RecordId& id) {
-        return run(io, store->withdraw(store::Withdraw{id, "the operator says so"}));
+    store::StoreResult<store::WriteResult> withdraw(const store::RecordId& id) {
+        return run(io, store->withdraw(store::Delete{id, "the operator says so"}));
     }
-    store::Outcome<store::Withdrawals> withdrawn() { return run(io, store->withdrawn()); }
-    store::Outcome<store::Reaped> reap(std::size_t limit) { return run(io, store->reap(limit)); }
+    store::StoreResult<store::Invalidations> withdrawn() { return run(io, store->withdrawn()); }
+    store::StoreResult<store::Reaped> reap(std::size_t limit) { return run(io, store->reap(limit)); }
     /// What the errand answers; a fault is thrown.
     template <class OneErrand>
     typename OneErrand::Answer ask(OneErrand errand) {
@@ -125,24 +126,24 @@ store::Claim claim_of(const store::RecordId& id, std::string_view request = "POS
 /// The claim with a request that is kept beside it, and is due after an hour.
 store::Claim keeping(store::Claim claim, std::string body = "{\"amount\":5}");
 /// What the claimant holds when it was granted `attempt`.
-store::Hold hold_of(const store::Claim& claim, std::uint32_t attempt = 1);
+store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt = 1);
 std::shared_ptr<const core::StoredResponse> response_of(std::string body);
-store::Complete completion_of(const store::Hold& hold, std::string body);
+store::Complete completion_of(const store::FencingToken& hold, std::string body);
 
 /// The claim, or a failed test.
-store::Claimed claimed(const store::Outcome<store::ClaimOutcome>& outcome);
+store::Claimed claimed(const store::StoreResult<store::ClaimOutcome>& outcome);
 /// The record that stood in the way, or a failed test.
-store::Record standing(const store::Outcome<store::ClaimOutcome>& outcome);
+store::Record standing(const store::StoreResult<store::ClaimOutcome>& outcome);
 /// The change, or a failed test.
-store::Change changed(const store::Outcome<store::Change>& outcome);
+store::WriteResult changed(const store::StoreResult<store::WriteResult>& outcome);
 /// The record, or a failed test.
-store::Record found(const store::Outcome<std::optional<store::Record>>& outcome);
+store::Record found(const store::StoreResult<std::optional<store::Record>>& outcome);
 /// Whether the look-up found nothing; a fault is a failed test.
-bool is_absent(const store::Outcome<std::optional<store::Record>>& outcome);
+bool is_absent(const store::StoreResult<std::optional<store::Record>>& outcome);
 /// The piece of a body, if it is there; a fault is a failed test.
-std::optional<std::string> piece(const store::Outcome<std::optional<std::string>>& outcome);
+std::optional<std::string> piece(const store::StoreResult<std::optional<std::string>>& outcome);
 /// How many records a step of removal took; a fault is a failed test.
-std::size_t gone(const store::Outcome<store::Reaped>& outcome);
+std::size_t gone(const store::StoreResult<store::Reaped>& outcome);
 /// Steps of removal until nothing is left to remove; how many records went.
 std::size_t gone_in_the_end(Client& client);
 

@@ -7,8 +7,8 @@
 #include <string>
 #include <thread>
 
-#include "store/postgres/pg_handle.hpp"
-#include "store/postgres/pg_statements.hpp"
+#include "store/postgres/client/handles.hpp"
+#include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::test {
 

@@ -1,0 +1,18 @@
+#pragma once
+// What an upstream does with the token of its attempt (Idempotency-Token): it says how far it has come, records the
+// answer itself, and asks what an earlier attempt said. The token is the whole permission, and good for this one
+// attempt while that has a say: not taken over, not settled by others. Every token that is not gets the same answer
+// after the same time, so that none can be found by trying.
+
+#include "admin/api/request.hpp"
+#include "admin/api/response.hpp"
+#include "async/task.hpp"
+
+namespace oncegate::admin {
+
+Task<Answer> show_attempt(const Call& call);
+/// Applied too when the very same response is there from this attempt.
+Task<Answer> put_response(const Call& call);
+Task<Answer> put_checkpoint(const Call& call);
+
+}  // namespace oncegate::admin

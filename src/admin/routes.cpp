@@ -1,0 +1,89 @@
+#include "admin/routes.hpp"
+
+#include <array>
+#include <optional>
+
+#include "admin/console.hpp"
+#include "admin/log_level.hpp"
+#include "admin/records/attempts.hpp"
+#include "admin/records/handlers.hpp"
+#include "admin/status.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::admin {
+
+namespace {
+
+/// Where a literal path and one with a place both match, the first row counts.
+constexpr std::array endpoints{
+    Endpoint{"GET", "/healthz", Access::anyone, show_health},
+    Endpoint{"GET", "/readyz", Access::anyone, show_readiness},
+    Endpoint{"GET", "/metrics", Access::observers, show_metrics},
+    Endpoint{"GET", "/v1/policies", Access::observers, show_policies},
+    Endpoint{"GET", "/v1/log", Access::operators, show_log},
+    Endpoint{"PUT", "/v1/log", Access::operators, change_log},
+
+    Endpoint{"GET", "/", Access::anyone, lead_to_console},
+    Endpoint{"GET", "/console", Access::anyone, show_console},
+    Endpoint{"GET", "/console/style.css", Access::anyone, show_console_style},
+    Endpoint{"GET", "/console/page.js", Access::anyone, show_console_script},
+
+    Endpoint{"GET", "/v1/records", Access::operators, list_records},
+    Endpoint{"POST", "/v1/records/lookup", Access::operators, look_up_record},
+    Endpoint{"POST", "/v1/records/erase", Access::operators, erase_scope},
+    Endpoint{"GET", "/v1/records/{}", Access::operators, show_record},
+    Endpoint{"GET", "/v1/records/{}/events", Access::operators, show_events},
+    Endpoint{"POST", "/v1/records/{}/release", Access::operators, release_record},
+    Endpoint{"POST", "/v1/records/{}/resolve", Access::operators, resolve_record},
+    Endpoint{"POST", "/v1/records/{}/redeliver", Access::operators, redeliver_record},
+
+    Endpoint{"GET", "/v1/attempts/{}", Access::attempts, show_attempt},
+    Endpoint{"PUT", "/v1/attempts/{}/response", Access::attempts, put_response},
+    Endpoint{"PUT", "/v1/attempts/{}/checkpoint", Access::attempts, put_checkpoint},
+};
+
+/// What stands at the place of a pattern (empty when it has none); nothing when `path` is another one.
+std::optional<std::string_view> match(std::string_view pattern, std::string_view path) {
+    const auto brace = pattern.find("{}");
+    if (brace == std::string_view::npos) return path == pattern ? std::optional(std::string_view()) : std::nullopt;
+    const auto before = pattern.substr(0, brace);
+    const auto behind = pattern.substr(brace + 2);
+    if (path.size() <= before.size() + behind.size() || !path.starts_with(before) || !path.ends_with(behind))
+        return std::nullopt;
+    const auto place = path.substr(before.size(), path.size() - before.size() - behind.size());
+    return place.find('/') == std::string_view::npos ? std::optional(place) : std::nullopt;
+}
+
+Answer wrong_method(const std::string& allowed) {
+    auto answer = problem(405, "Use " + allowed + ".");
+    answer.fields.add("Allow", allowed);
+    return answer;
+}
+
+}  // namespace
+
+Result<Admitted, Answer> admit(const http::RequestHead& head, const config::Admin& admin) {
+    const auto path = http::split_target(head.target).path;
+    const std::string_view method = head.method == "HEAD" ? "GET" : std::string_view(head.method);
+    std::string allowed;
+    Access access = Access::observers;
+    for (const auto& endpoint : endpoints) {
+        const auto place = match(endpoint.path, path);
+        if (!place) continue;
+        if (endpoint.method != method) {
+            allowed.append(allowed.empty() ? "" : ", ").append(endpoint.method);
+            access = endpoint.access;
+            continue;
+        }
+        if (auto refusal = objection(endpoint.access, head, admin)) return std::move(*refusal);
+        return Admitted{&endpoint, *place};
+    }
+    // What there is, is no business of those who may not see it.
+    http::RequestHead question = head;
+    question.method = "GET";
+    if (auto refusal = objection(access, question, admin)) return std::move(*refusal);
+    if (!allowed.empty()) return wrong_method(allowed);
+    return problem(404, "There is nothing here. The endpoints are listed in config/README.md, \"The admin API\".");
+}
+
+}  // namespace oncegate::admin

@@ -1,0 +1,135 @@
+#include "base/crypto/key_ring.hpp"
+
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <fstream>
+#include <iterator>
+#include <stdexcept>
+#include <system_error>
+
+#include "base/text/ascii.hpp"
+#include "base/text/base64.hpp"
+
+namespace oncegate::base {
+namespace {
+
+constexpr std::size_t file_bytes_max = 64U << 10;
+constexpr std::string_view check_label = "oncegate key check";
+
+/// A text that is wiped when it goes.
+struct Secret {
+    std::string text;
+    explicit Secret(std::string what) : text(std::move(what)) {}
+    ~Secret() { OPENSSL_cleanse(text.data(), text.size()); }
+    Secret(const Secret&) = delete;
+    Secret& operator=(const Secret&) = delete;
+};
+
+std::string_view trimmed(std::string_view line) {
+    constexpr std::string_view blank = " \t\r";
+    const auto begin = line.find_first_not_of(blank);
+    if (begin == std::string_view::npos) return {};
+    return line.substr(begin, line.find_last_not_of(blank) - begin + 1);
+}
+
+SealingKey::Check check_of(const std::array<std::uint8_t, SealingKey::size>& bytes) {
+    std::array<unsigned char, EVP_MAX_MD_SIZE> mac{};
+    unsigned int size = 0;
+    if (HMAC(EVP_sha256(), bytes.data(), static_cast<int>(bytes.size()),
+             reinterpret_cast<const unsigned char*>(check_label.data()), check_label.size(), mac.data(),
+             &size) == nullptr) {
+        throw std::runtime_error("OpenSSL offers no HMAC");
+    }
+    SealingKey::Check check{};
+    std::copy_n(mac.begin(), check.size(), check.begin());
+    return check;
+}
+
+}  // namespace
+
+bool is_key_id(std::string_view id) {
+    return !id.empty() && id.size() <= 32 && std::all_of(id.begin(), id.end(), [](char c) {
+        return is_alpha(c) || is_digit(c) || c == '.' || c == '_' || c == '-';
+    });
+}
+
+SealingKey::SealingKey(std::string name, const std::array<std::uint8_t, size>& secret)
+    : id(std::move(name)), bytes(secret), check(check_of(secret)) {}
+
+SealingKey::~SealingKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
+
+Result<std::shared_ptr<const KeyRing>, std::string> KeyRing::load(const std::string& path) {
+    errno = 0;
+    std::ifstream file(path, std::ios::binary);
+    Secret content(std::string(file_bytes_max + 1, '\0'));
+    file.read(content.text.data(), static_cast<std::streamsize>(content.text.size()));
+    const auto size = static_cast<std::size_t>(file.gcount());
+    if (!file.eof() && size <= file_bytes_max) {
+        const auto reason = errno == 0 ? std::string("it does not open") : std::generic_category().message(errno);
+        return std::string(path).append(": cannot be read: ").append(reason);
+    }
+    if (size > file_bytes_max) return std::string(path).append(": is too large to hold keys alone");
+    return parse(std::string_view(content.text).substr(0, size), path);
+}
+
+Result<std::shared_ptr<const KeyRing>, std::string> KeyRing::parse(std::string_view text, const std::string& name) {
+    auto ring = std::make_shared<KeyRing>();
+    for (std::size_t number = 1; !text.empty(); ++number) {
+        const auto end = std::min(text.find('\n'), text.size());
+        const auto line = trimmed(text.substr(0, end));
+        text.remove_prefix(std::min(end + 1, text.size()));
+        if (line.empty() || line.front() == '#') continue;
+        const auto trouble = ring->add_line(line);
+        if (trouble.empty()) continue;
+        return std::string(name).append(":").append(std::to_string(number)).append(": ").append(trouble);
+    }
+    if (ring->empty()) return std::string(name).append(": holds no key");
+    return std::shared_ptr<const KeyRing>(std::move(ring));
+}
+
+/// What is wrong with the line, told without any of it but a sound key id: a key may stand in the id's place.
+std::string KeyRing::add_line(std::string_view line) {
+    const auto colon = line.find(':');
+    if (colon == std::string_view::npos) return "must be KEYID:BASE64";
+    const auto id = line.substr(0, colon);
+    if (!is_key_id(id)) return "the key id must be 1 to 32 letters, digits, '.', '_' or '-'";
+    const auto named = std::string("key ").append(id);
+    auto decoded = decode_base64(line.substr(colon + 1));
+    if (decoded.has_error()) return std::string(named).append(": what follows the colon is not base64");
+    const Secret secret(std::move(*decoded));
+    if (secret.text.size() != SealingKey::size) {
+        return std::string(named).append(" must have 32 bytes, not ").append(std::to_string(secret.text.size()));
+    }
+    std::array<std::uint8_t, SealingKey::size> bytes{};
+    std::transform(secret.text.begin(), secret.text.end(), bytes.begin(),
+                   [](char byte) { return static_cast<std::uint8_t>(byte); });
+    SealingKey key{std::string(id), bytes};
+    OPENSSL_cleanse(bytes.data(), bytes.size());
+    for (const auto& earlier : keys_) {
+        if (earlier.id == key.id) return std::string(named).append(" is there already");
+        if (earlier.bytes == key.bytes) {
+            return std::string(named).append(" has the same bytes as key ").append(earlier.id);
+        }
+    }
+    keys_.push_back(std::move(key));
+    return {};
+}
+
+std::shared_ptr<const KeyRing> CurrentKeys::get() const {
+    const std::lock_guard lock(mutex_);
+    return keys_;
+}
+
+void CurrentKeys::replace(std::shared_ptr<const KeyRing> keys) {
+    {
+        const std::lock_guard lock(mutex_);
+        keys_ = std::move(keys);
+    }
+    edition_.fetch_add(1, std::memory_order_release);
+}
+
+}  // namespace oncegate::base

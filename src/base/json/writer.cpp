@@ -1,0 +1,51 @@
+#include "base/json/writer.hpp"
+
+#include <boost/json/serialize.hpp>
+#include <boost/json/string_view.hpp>
+#include <string_view>
+
+namespace oncegate::base {
+namespace {
+
+using Index = JsonDocument::Index;
+using Kind = JsonDocument::Kind;
+
+std::string quoted(std::string_view text) { return boost::json::serialize(boost::json::string_view(text)); }
+
+/// No deeper than json_depth_max.
+void write(const JsonDocument& document, Index node, std::string& out) {
+    switch (document.kind(node)) {
+        case Kind::null: out.append("null"); return;
+        case Kind::falsehood: out.append("false"); return;
+        case Kind::truth: out.append("true"); return;
+        case Kind::number: out.append(document.text(node)); return;
+        case Kind::string: out.append(quoted(document.text(node))); return;
+        case Kind::array:
+            out.push_back('[');
+            for (Index at = node + 1; at < document.end(node); at = document.end(at)) {
+                if (at != node + 1) out.push_back(',');
+                write(document, at, out);
+            }
+            out.push_back(']');
+            return;
+        case Kind::object:
+            out.push_back('{');
+            for (Index name = node + 1; name < document.end(node); name = document.end(name + 1)) {
+                if (name != node + 1) out.push_back(',');
+                out.append(quoted(document.text(name))).push_back(':');
+                write(document, name + 1, out);
+            }
+            out.push_back('}');
+            return;
+    }
+}
+
+}  // namespace
+
+std::string json_of(const JsonDocument& document, Index node) {
+    std::string out;
+    write(document, node, out);
+    return out;
+}
+
+}  // namespace oncegate::base

@@ -1,0 +1,296 @@
+#include "base/jwt/key_set.hpp"
+
+#include <openssl/bn.h>
+#include <openssl/core_names.h>
+#include <openssl/err.h>
+#include <openssl/param_build.h>
+#include <openssl/pem.h>
+#include <openssl/x509.h>
+#include <array>
+#include <boost/json/array.hpp>
+#include <boost/json/value.hpp>
+
+#include "base/jwt/parser.hpp"
+#include "base/text/ascii.hpp"
+
+namespace oncegate::base {
+
+namespace {
+
+namespace json = boost::json;
+using Made = Result<TokenKey, std::string>;
+
+/// RFC 7518 §3.2: at least as long as the hash, and the shortest of those is SHA-256.
+constexpr std::size_t secret_bytes_min = 32;
+
+struct Curve {
+    std::string_view crv;
+    const char* group;
+    std::size_t coordinate_bytes;
+};
+constexpr std::array<Curve, 3> curves{Curve{"P-256", "prime256v1", 32}, Curve{"P-384", "secp384r1", 48},
+                                      Curve{"P-521", "secp521r1", 66}};
+
+struct KeyDeleter {
+    void operator()(OSSL_PARAM_BLD* builder) const { OSSL_PARAM_BLD_free(builder); }
+    void operator()(OSSL_PARAM* parameters) const { OSSL_PARAM_free(parameters); }
+    void operator()(EVP_PKEY_CTX* context) const { EVP_PKEY_CTX_free(context); }
+    void operator()(BIGNUM* number) const { BN_free(number); }
+};
+template <class T>
+using Owned = std::unique_ptr<T, KeyDeleter>;
+
+/// Nothing when the member is absent or not base64url.
+std::optional<std::string> bytes_of(const json::object& jwk, std::string_view name) {
+    const auto text = string_member(jwk, name);
+    return text ? decode_base64url(*text) : std::nullopt;
+}
+
+const unsigned char* key_bytes(const std::string& bytes) {
+    return reinterpret_cast<const unsigned char*>(bytes.data());
+}
+
+Owned<BIGNUM> number_of(const std::string& bytes) {
+    return Owned<BIGNUM>(BN_bin2bn(key_bytes(bytes), static_cast<int>(bytes.size()), nullptr));
+}
+
+/// Null when the parts make no key of that kind.
+PublicKey make_key(const char* kind, OSSL_PARAM_BLD* builder) {
+    const Owned<OSSL_PARAM> parameters(OSSL_PARAM_BLD_to_param(builder));
+    const Owned<EVP_PKEY_CTX> context(EVP_PKEY_CTX_new_from_name(nullptr, kind, nullptr));
+    EVP_PKEY* made = nullptr;
+    if (parameters && context && EVP_PKEY_fromdata_init(context.get()) == 1) {
+        EVP_PKEY_fromdata(context.get(), &made, EVP_PKEY_PUBLIC_KEY, parameters.get());
+    }
+    return PublicKey(made);
+}
+
+PublicKey rsa_key(const json::object& jwk) {
+    const auto modulus = bytes_of(jwk, "n");
+    const auto exponent = bytes_of(jwk, "e");
+    constexpr std::size_t bytes_max = 2048;  // 16384 bits, the most that OpenSSL verifies with
+    if (!modulus || !exponent || modulus->size() > bytes_max || exponent->size() > bytes_max) return nullptr;
+    const Owned<BIGNUM> n = number_of(*modulus);
+    const Owned<BIGNUM> e = number_of(*exponent);
+    const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
+    if (OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) != 1 ||
+        OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, e.get()) != 1)
+        return nullptr;
+    return make_key("RSA", builder.get());
+}
+
+PublicKey ec_key(const json::object& jwk, const Curve& curve) {
+    const auto x = bytes_of(jwk, "x");
+    const auto y = bytes_of(jwk, "y");
+    if (!x || !y || x->size() != curve.coordinate_bytes || y->size() != curve.coordinate_bytes) return nullptr;
+    const std::string point = std::string("\4").append(*x).append(*y);
+    const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
+    if (OSSL_PARAM_BLD_push_utf8_string(builder.get(), OSSL_PKEY_PARAM_GROUP_NAME, curve.group, 0) != 1 ||
+        OSSL_PARAM_BLD_push_octet_string(builder.get(), OSSL_PKEY_PARAM_PUB_KEY, point.data(), point.size()) != 1)
+        return nullptr;
+    return make_key("EC", builder.get());
+}
+
+PublicKey ed25519_key(const json::object& jwk) {
+    const auto x = bytes_of(jwk, "x");
+    if (!x) return nullptr;
+    return PublicKey(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key_bytes(*x), x->size()));
+}
+
+/// Whether a key of this kind could verify here at all; others are no fault of the set (RFC 7517 §5).
+bool is_of_use(const json::object& jwk) {
+    const auto kty = string_member(jwk, "kty");
+    const auto crv = string_member(jwk, "crv");
+    if (string_member(jwk, "use").value_or("sig") != "sig") return false;
+    if (const auto* operations = jwk.if_contains("key_ops"); operations != nullptr && operations->is_array()) {
+        bool verifies = false;
+        for (const auto& operation : operations->get_array()) verifies = verifies || operation == "verify";
+        if (!verifies) return false;
+    }
+    if (kty == "RSA" || kty == "oct") return true;
+    if (kty == "OKP") return crv == "Ed25519";
+    if (kty != "EC") return false;
+    for (const auto& curve : curves) {
+        if (crv == curve.crv) return true;
+    }
+    return false;
+}
+
+PublicKey public_key(const json::object& jwk) {
+    const auto kty = string_member(jwk, "kty");
+    if (kty == "RSA") return rsa_key(jwk);
+    if (kty == "OKP") return ed25519_key(jwk);
+    for (const auto& curve : curves) {
+        if (string_member(jwk, "crv") == curve.crv) return ec_key(jwk, curve);
+    }
+    return nullptr;
+}
+
+Made make_token_key(const json::object& jwk) {
+    TokenKey made;
+    made.kid = string_member(jwk, "kid").value_or("");
+    made.alg = string_member(jwk, "alg").value_or("");
+    if (string_member(jwk, "kty") == "oct") {
+        made.type = TokenKey::Type::secret;
+        auto secret = bytes_of(jwk, "k");
+        if (!secret) return std::string("a secret in it is not base64url");
+        if (secret->size() < secret_bytes_min) return std::string("a secret in it has fewer than 32 bytes");
+        made.secret = std::move(*secret);
+        return made;
+    }
+    if (jwk.contains("d")) return std::string("it holds a private key; tokens are verified with the public one");
+    made.key = public_key(jwk);
+    ERR_clear_error();
+    if (!made.key) return std::string("a key in it cannot be read");
+    const auto type = token_key_type(made.key.get());
+    if (type.has_error()) return type.error();
+    made.type = *type;
+    return made;
+}
+
+}  // namespace
+
+Result<std::vector<TokenKey>, std::string> parse_jwks(std::string_view text) {
+    const auto document = parse_jwt_object(text);
+    if (!document) return std::string("it is not a JSON object, or names a member twice");
+    const auto* listed = document->members.if_contains("keys");
+    json::array alone;
+    if (listed == nullptr && document->members.contains("kty")) alone.emplace_back(document->members);
+    if (listed != nullptr && !listed->is_array()) return std::string("its 'keys' is not a list");
+    const json::array& jwks = listed == nullptr ? alone : listed->get_array();
+
+    std::vector<TokenKey> keys;
+    std::string fault;
+    for (const auto& jwk : jwks) {
+        if (!jwk.is_object()) return std::string("a key in it is not a JSON object");
+        if (!is_of_use(jwk.get_object())) continue;
+        auto made = make_token_key(jwk.get_object());
+        if (made.has_value()) {
+            keys.push_back(std::move(*made));
+        } else if (jwk.get_object().contains("d")) {
+            return made.error();
+        } else if (fault.empty()) {
+            fault = made.error();  // one that is of no use is no fault of the others (RFC 7517 §5)
+        }
+    }
+    if (keys.empty() && !fault.empty()) return fault;
+    if (keys.empty()) return std::string("there is no key in it that tokens could be verified with");
+    return keys;
+}
+
+Result<std::vector<TokenKey>, std::string> parse_token_keys(std::string_view text) {
+    const auto first = text.find_first_not_of(" \t\r\n");
+    if (first != std::string_view::npos && text[first] == '{') return parse_jwks(text);
+    if (text.find("-----BEGIN ") != std::string_view::npos) return parse_pem_keys(text);
+    return std::string(
+        "it is neither PEM nor JSON; an HMAC secret is written as a JWK Set: "
+        "{\"keys\": [{\"kty\": \"oct\", \"k\": \"BASE64URL\"}]}");
+}
+
+namespace {
+
+struct BioFree {
+    void operator()(BIO* bio) const { BIO_free(bio); }
+};
+struct X509Free {
+    void operator()(X509* certificate) const { X509_free(certificate); }
+};
+
+/// One block between BEGIN and END. OpenSSL allocates its three texts.
+struct PemBlock {
+    char* label = nullptr;
+    char* header = nullptr;
+    unsigned char* bytes = nullptr;
+    long size = 0;
+
+    PemBlock() = default;
+    PemBlock(const PemBlock&) = delete;
+    PemBlock& operator=(const PemBlock&) = delete;
+    ~PemBlock() {
+        OPENSSL_free(label);
+        OPENSSL_free(header);
+        OPENSSL_free(bytes);
+    }
+};
+
+PublicKey public_key_in(const PemBlock& block) {
+    const std::string_view label(block.label);
+    const unsigned char* at = block.bytes;
+    if (label == PEM_STRING_PUBLIC) return PublicKey(d2i_PUBKEY(nullptr, &at, block.size));
+    if (label == PEM_STRING_RSA_PUBLIC) return PublicKey(d2i_PublicKey(EVP_PKEY_RSA, nullptr, &at, block.size));
+    const std::unique_ptr<X509, X509Free> certificate(d2i_X509(nullptr, &at, block.size));
+    return PublicKey(certificate ? X509_get_pubkey(certificate.get()) : nullptr);
+}
+
+bool is_of_a_key(std::string_view label) {
+    return label == PEM_STRING_PUBLIC || label == PEM_STRING_RSA_PUBLIC || label == PEM_STRING_X509 ||
+           label == PEM_STRING_X509_OLD;
+}
+
+std::string plain_error(std::string text) {
+    ERR_clear_error();
+    return text;
+}
+
+/// With 1 everybody signs; RFC 8017 §3.1 wants an odd one of 3 or more.
+bool has_sound_exponent(const EVP_PKEY* key) {
+    BIGNUM* read = nullptr;
+    if (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &read) != 1) return false;
+    const std::unique_ptr<BIGNUM, decltype(&BN_free)> exponent(read, &BN_free);
+    return BN_is_odd(exponent.get()) == 1 && BN_num_bits(exponent.get()) > 1;
+}
+
+}  // namespace
+
+Result<TokenKey::Type, std::string> token_key_type(const EVP_PKEY* key) {
+    constexpr int rsa_bits_min = 2048;
+    switch (EVP_PKEY_get_base_id(key)) {
+        case EVP_PKEY_ED25519: return TokenKey::Type::ed25519;
+        case EVP_PKEY_RSA:
+            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return std::string("an RSA key in it has fewer than 2048 bits");
+            if (!has_sound_exponent(key)) return std::string("an RSA key in it has an exponent that signs nothing");
+            return TokenKey::Type::rsa;
+        case EVP_PKEY_EC: {
+            std::array<char, 32> name{};
+            std::size_t size = 0;
+            EVP_PKEY_get_group_name(key, name.data(), name.size(), &size);
+            const std::string_view curve(name.data(), size);
+            if (curve == "prime256v1") return TokenKey::Type::p256;
+            if (curve == "secp384r1") return TokenKey::Type::p384;
+            if (curve == "secp521r1") return TokenKey::Type::p521;
+            break;
+        }
+        default: break;
+    }
+    return std::string("a key in it is of a kind that tokens are not signed with");
+}
+
+Result<std::vector<TokenKey>, std::string> parse_pem_keys(std::string_view text) {
+    ERR_clear_error();
+    const std::unique_ptr<BIO, BioFree> bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
+    if (!bio) throw std::bad_alloc();
+    std::vector<TokenKey> keys;
+    for (;;) {
+        PemBlock block;
+        if (PEM_read_bio(bio.get(), &block.label, &block.header, &block.bytes, &block.size) != 1) break;
+        const std::string_view label(block.label);
+        if (label.ends_with("PRIVATE KEY")) {
+            return plain_error("it holds a private key; tokens are verified with the public one");
+        }
+        if (!is_of_a_key(label)) continue;
+        TokenKey made;
+        made.key = public_key_in(block);
+        if (!made.key) return plain_error("a key or certificate in it cannot be read");
+        const auto type = token_key_type(made.key.get());
+        if (type.has_error()) return plain_error(type.error());
+        made.type = *type;
+        keys.push_back(std::move(made));
+    }
+    const bool whole = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    ERR_clear_error();
+    if (!whole) return std::string("its PEM form is broken");
+    if (keys.empty()) return std::string("there is no public key and no certificate in it");
+    return keys;
+}
+
+}  // namespace oncegate::base

@@ -1,0 +1,61 @@
+#include "base/text/json_append.hpp"
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+
+namespace oncegate::base {
+
+namespace {
+
+/// What stands for itself inside a JSON string.
+constexpr auto plain_bytes = [] {
+    std::array<bool, 256> plain{};
+    for (std::size_t byte = 0x20; byte < 0x7F; ++byte) plain[byte] = byte != '"' && byte != '\\';
+    return plain;
+}();
+
+}  // namespace
+
+void append_quoted(std::string& out, std::string_view text) {
+    constexpr std::string_view digits = "0123456789abcdef";
+    out.push_back('"');
+    while (!text.empty()) {
+        std::size_t plain = 0;
+        while (plain < text.size() && plain_bytes[static_cast<unsigned char>(text[plain])]) ++plain;
+        out.append(text.substr(0, plain));
+        text.remove_prefix(plain);
+        if (text.empty()) break;
+        const char c = text.front();
+        const auto byte = static_cast<unsigned char>(c);
+        if (c == '"' || c == '\\') {
+            out.push_back('\\');
+            out.push_back(c);
+        } else {
+            out.append("\\u00");
+            out.push_back(digits[byte >> 4]);
+            out.push_back(digits[byte & 0xF]);
+        }
+        text.remove_prefix(1);
+    }
+    out.push_back('"');
+}
+
+void append_digits(std::string& out, std::uint64_t value) {
+    std::array<char, 20> digits;
+    const auto end = std::to_chars(digits.data(), digits.data() + digits.size(), value).ptr;
+    out.append(digits.data(), end);
+}
+
+void append_three_digits(std::string& out, std::uint64_t value) {
+    for (const std::uint64_t unit : {100U, 10U, 1U}) out.push_back(static_cast<char>('0' + value / unit % 10));
+}
+
+void append_milliseconds(std::string& out, std::chrono::nanoseconds duration) {
+    const auto us = static_cast<std::uint64_t>(std::max<std::int64_t>(0, (duration.count() + 500) / 1000));
+    append_digits(out, us / 1000);
+    out.push_back('.');
+    append_three_digits(out, us % 1000);
+}
+
+}  // namespace oncegate::base

@@ -1,0 +1,65 @@
+#include "core/key/source.hpp"
+
+#include <cstdlib>
+#include <vector>
+
+#include "base/json/lookup.hpp"
+#include "http/form/form.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+KeyReading of_field(const http::Fields& fields, std::string_view name) {
+    const auto lines = fields.count(name);
+    if (lines != 1) return {lines == 0 ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
+    return {KeyReading::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
+}
+
+KeyReading of_parameter(std::vector<std::string> values) {
+    if (values.size() != 1) return {values.empty() ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
+    return {KeyReading::Kind::found, std::move(values.front())};
+}
+
+KeyReading of_json(std::string_view content, std::string_view pointer) {
+    if (content.empty()) return {KeyReading::Kind::absent, {}};
+    auto found = base::json_text_at(content, pointer);
+    switch (found.kind) {
+        case base::JsonText::Kind::not_json: return {KeyReading::Kind::not_json, {}};
+        case base::JsonText::Kind::absent: return {KeyReading::Kind::absent, {}};
+        case base::JsonText::Kind::other: return {KeyReading::Kind::not_string, {}};
+        case base::JsonText::Kind::string: return {KeyReading::Kind::found, std::move(found.value)};
+    }
+    std::abort();
+}
+
+/// Of two nobody knows which one the upstream goes by.
+std::string_view content_type(const http::RequestHead& head) {
+    if (head.fields.count("Content-Type") != 1) return {};
+    return head.fields.find("Content-Type").value_or(std::string_view());
+}
+
+}  // namespace
+
+KeyReading read_place(const KeyLocation& location, const http::RequestHead& head, std::string_view content) {
+    switch (location.kind) {
+        case KeyLocation::Kind::header: return of_field(head.fields, location.name);
+        case KeyLocation::Kind::query: {
+            auto query = http::split_target(head.target).query;
+            if (!query.empty()) query.remove_prefix(1);
+            return of_parameter(http::query_values(query, location.name));
+        }
+        case KeyLocation::Kind::json: return of_json(content, location.name);
+        case KeyLocation::Kind::form:
+            return of_parameter(http::form_values(content_type(head), content, location.name));
+    }
+    std::abort();
+}
+
+bool content_is_event_data(const http::RequestHead& head) {
+    constexpr std::string_view event_type = "application/cloudevents";
+    return !base::iequals(content_type(head).substr(0, event_type.size()), event_type);
+}
+
+}  // namespace oncegate::core

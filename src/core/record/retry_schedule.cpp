@@ -1,0 +1,90 @@
+#include "core/record/retry_schedule.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <cstdlib>
+
+namespace oncegate::core {
+
+namespace {
+
+/// A record in flight is looked at again when its lease would have passed, and in between: it may have become unknown.
+constexpr milliseconds longest_look{60'000};
+
+constexpr std::string_view perhaps_executed = "perhaps executed: ";
+
+constexpr std::string_view no_route_prefix = "no route '";
+constexpr std::string_view looked_for = "' keeps requests any more; times looked: ";
+
+/// Twice as long each time, or what the upstream asks for, up to the longest.
+milliseconds pause_after(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
+    auto pause = rule.backoff_first;
+    for (std::uint32_t n = 1; n < attempts && pause < rule.backoff_longest; ++n) pause *= 2;
+    return std::min(std::max(pause, asked), rule.backoff_longest);
+}
+
+RetryDecision another_try(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
+    if (attempts >= rule.attempts) return {RetryDecision::Step::give_up, {}};
+    return {RetryDecision::Step::again, pause_after(rule, attempts, asked)};
+}
+
+}  // namespace
+
+DueAction when_due(const Record* standing, std::int64_t created_ms) {
+    if (standing == nullptr || standing->created_ms != created_ms) return {DueAction::Step::drop, {}};
+    switch (standing->state) {
+        case State::unknown: return {DueAction::Step::send, {}};
+        case State::in_flight: {
+            const milliseconds left(standing->lease_until_ms - standing->now_ms);
+            return {DueAction::Step::wait, std::clamp(left, milliseconds(1), longest_look)};
+        }
+        case State::completed:
+        case State::not_replayable:
+        case State::tombstone: return {DueAction::Step::drop, {}};
+    }
+    std::abort();
+}
+
+std::uint32_t own_attempts(const Policy& policy, std::uint32_t taken, std::uint32_t attempt) {
+    // A message's first attempt is the proxy's, made when it came; any other request's is its client's.
+    if (policy.delivery == Delivery::async) return std::min(taken + 1, attempt);
+    return std::min(taken, attempt - 1);
+}
+
+RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint32_t attempts, milliseconds asked) {
+    switch (verdict) {
+        case Disposition::complete:
+        case Disposition::complete_unreplayable:
+        case Disposition::complete_failure:
+        case Disposition::release: return {RetryDecision::Step::done, {}};
+        case Disposition::turned_down: return {RetryDecision::Step::give_up, {}};
+        case Disposition::not_taken: return another_try(*policy.completer, attempts, asked);
+        case Disposition::unknown:
+            if (sends_once(policy)) return {RetryDecision::Step::give_up, {}};
+            return another_try(*policy.completer, attempts, asked);
+    }
+    std::abort();
+}
+
+std::string reason_to_give_up(Disposition verdict, std::string_view reason) {
+    std::string text(verdict == Disposition::unknown ? perhaps_executed : "");
+    return text.append(reason);
+}
+
+bool is_perhaps_executed(std::string_view reason_to_give_up) { return reason_to_give_up.starts_with(perhaps_executed); }
+
+std::string reason_without_route(std::string_view route, std::uint32_t looks) {
+    std::string text(no_route_prefix);
+    return text.append(route).append(looked_for).append(std::to_string(looks));
+}
+
+std::uint32_t looks_without_route(std::string_view reason) {
+    const auto at = reason.rfind(looked_for);
+    if (!reason.starts_with(no_route_prefix) || at == std::string_view::npos) return 0;
+    const auto count = reason.substr(at + looked_for.size());
+    std::uint32_t looks = 0;
+    std::from_chars(count.data(), count.data() + count.size(), looks);
+    return looks;
+}
+
+}  // namespace oncegate::core

@@ -1,0 +1,69 @@
+#pragma once
+// What becomes of a kept request that the proxy sends by itself (`completer`, `delivery: async`). Pure: the clock and
+// the store are the caller's.
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "core/policy/policy.hpp"
+#include "core/record/classify.hpp"
+#include "core/record/record.hpp"
+
+namespace oncegate::core {
+
+/// What is to be done with a kept request whose time has come.
+struct DueAction {
+    enum class Step : std::uint8_t {
+        send,  ///< its outcome is not known: take the record over and send it
+        wait,  ///< somebody is at it: look again after `pause`
+        drop,  ///< it was settled, or belongs to an earlier life of the key
+    };
+    Step step = Step::send;
+    milliseconds pause{0};
+};
+
+/// `standing`: the record of its key as it is now; null: there is none. `created_ms`: the life of the key that the
+/// request belongs to.
+DueAction when_due(const Record* standing, std::int64_t created_ms);
+
+/// Attempts of the proxy itself in the life of a key, with the one that begins now. `taken`: how often the request was
+/// taken up, to be sent or only to find somebody else at it. `attempt`: the number that the record gives this one,
+/// whoever made those before. Neither count is exact, and both are never too low: the lower one holds.
+std::uint32_t own_attempts(const Policy& policy, std::uint32_t taken, std::uint32_t attempt);
+
+/// What follows an attempt of the proxy's own.
+struct RetryDecision {
+    enum class Step : std::uint8_t {
+        done,     ///< the request is not needed any more
+        again,    ///< after `pause`
+        give_up,  ///< it stays listed for an operator
+    };
+    Step step = Step::done;
+    milliseconds pause{0};
+};
+
+/// `attempts`: of the proxy itself, this one included. `asked`: how long the upstream wants to be left alone, which
+/// lengthens the pause up to the policy's longest. The policy keeps requests.
+RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint32_t attempts, milliseconds asked);
+
+/// Why a request was given up, for people; the store keeps this text and nothing else. `verdict`: of its last attempt.
+std::string reason_to_give_up(Disposition verdict, std::string_view reason);
+
+/// Whether the last attempt of a request that was given up for this reason may have been executed: to send it again is
+/// then to repeat it.
+bool is_perhaps_executed(std::string_view reason_to_give_up);
+
+/// Why a request waits that came up `looks` times in a row where no route keeps it: the store counts how often it was
+/// taken, whoever had the route then.
+std::string reason_without_route(std::string_view route, std::uint32_t looks);
+
+/// How often that was, by the reason that it waits for; 0: something else came in between.
+std::uint32_t looks_without_route(std::string_view reason);
+
+/// Whether a request that may have been executed must not be sent again, not even after a crash: it is then given up
+/// before it is sent, and taken up again when it turns out that nothing was done.
+inline bool sends_once(const Policy& policy) { return policy.unknown_outcome == UnknownOutcome::hold; }
+
+}  // namespace oncegate::core

@@ -1,0 +1,133 @@
+#include "core/record/sort_key.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+
+#include "base/json/number.hpp"
+#include "base/text/ascii.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+void append_big_endian(std::string& out, std::uint64_t value, unsigned bytes) {
+    while (bytes-- > 0) out.push_back(static_cast<char>(value >> (8 * bytes) & 0xFFU));
+}
+
+/// What was smaller becomes larger.
+void turn_round(std::string& bytes, std::size_t from) {
+    for (auto i = from; i < bytes.size(); ++i) bytes[i] = static_cast<char>(~static_cast<unsigned char>(bytes[i]));
+}
+
+/// An integer in its shortest decimal text: a longer one is further from zero.
+void append_integer(std::string& out, std::string_view digits) {
+    const bool negative = digits.starts_with('-');
+    if (negative) digits.remove_prefix(1);
+    out.push_back(negative ? '-' : '0');
+    const auto begin = out.size();
+    append_big_endian(out, digits.size(), sizeof(std::uint32_t));
+    out.append(digits);
+    if (negative) turn_round(out, begin);
+}
+
+/// Reads fields of fixed width and the marks between them.
+class TimestampReader {
+ public:
+    explicit TimestampReader(std::string_view text) : rest_(text) {}
+
+    int number(std::size_t digits, int most) {
+        int value = 0;
+        for (; digits > 0; --digits) {
+            const char c = take();
+            sound_ = sound_ && base::is_digit(c);
+            value = value * 10 + (c - '0');
+        }
+        sound_ = sound_ && value <= most;
+        return sound_ ? value : 0;
+    }
+    void mark(std::string_view any_of) { sound_ = any_of.find(take()) != std::string_view::npos && sound_; }
+    bool next_is(char c) const { return rest_.starts_with(c); }
+    std::string_view digits() {
+        const auto end = std::find_if_not(rest_.begin(), rest_.end(), base::is_digit);
+        const auto found = rest_.substr(0, static_cast<std::size_t>(end - rest_.begin()));
+        sound_ = sound_ && !found.empty();
+        rest_.remove_prefix(found.size());
+        return found;
+    }
+    bool ended() const { return sound_ && rest_.empty(); }
+
+ private:
+    char take() {
+        if (rest_.empty()) {
+            sound_ = false;
+            return '\0';
+        }
+        const char c = rest_.front();
+        rest_.remove_prefix(1);
+        return c;
+    }
+
+    std::string_view rest_;
+    bool sound_ = true;
+};
+
+/// Minutes east of Greenwich, at the end of the text.
+std::chrono::minutes read_offset(TimestampReader& reader) {
+    if (reader.next_is('Z') || reader.next_is('z')) {
+        reader.mark("Zz");
+        return std::chrono::minutes(0);
+    }
+    const int sign = reader.next_is('-') ? -1 : 1;
+    reader.mark("+-");
+    const int hours = reader.number(2, 23);
+    reader.mark(":");
+    const int minutes = reader.number(2, 59);
+    return std::chrono::minutes(sign * (hours * 60 + minutes));
+}
+
+}  // namespace
+
+std::string ordered_number(std::string_view number) {
+    const auto decimal = base::exact_decimal(number);
+    if (decimal.sign == base::Decimal::Sign::zero) return "0";
+    std::string out;
+    out.push_back(decimal.sign == base::Decimal::Sign::negative ? '-' : '1');
+    append_integer(out, decimal.exponent);
+    out.append(decimal.first_digits).append(decimal.second_digits);
+    if (decimal.sign == base::Decimal::Sign::positive) return out;
+    turn_round(out, 1);
+    out.push_back('\xFF');  // behind every digit: of two that begin alike the longer is further from zero
+    return out;
+}
+
+std::optional<std::string> ordered_time(std::string_view text) {
+    TimestampReader reader(text);
+    const std::chrono::year year(reader.number(4, 9999));
+    reader.mark("-");
+    const std::chrono::month month(static_cast<unsigned>(reader.number(2, 12)));
+    reader.mark("-");
+    const std::chrono::day day(static_cast<unsigned>(reader.number(2, 31)));
+    reader.mark("Tt ");
+    const std::chrono::hours hour(reader.number(2, 23));
+    reader.mark(":");
+    const std::chrono::minutes minute(reader.number(2, 59));
+    reader.mark(":");
+    const std::chrono::seconds second(reader.number(2, 60));  // a leap second is the last
+    std::string_view fraction;
+    if (reader.next_is('.')) {
+        reader.mark(".");
+        fraction = reader.digits();
+    }
+    const auto offset = read_offset(reader);
+    const std::chrono::year_month_day date(year, month, day);
+    if (!reader.ended() || !date.ok()) return std::nullopt;
+    const std::chrono::sys_seconds moment = std::chrono::sys_days(date) + hour + minute + second - offset;
+    constexpr std::uint64_t middle = 1ULL << 63;  // moments before 1970 come first
+    std::string out;
+    append_big_endian(out, middle + static_cast<std::uint64_t>(moment.time_since_epoch().count()), sizeof middle);
+    while (fraction.ends_with('0')) fraction.remove_suffix(1);
+    return out.append(fraction);
+}
+
+}  // namespace oncegate::core

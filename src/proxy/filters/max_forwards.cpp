@@ -1,0 +1,47 @@
+#include "proxy/filters/max_forwards.hpp"
+
+#include <algorithm>
+
+namespace oncegate::proxy {
+
+namespace {
+
+bool may_hold_secrets(std::string_view name) {
+    return base::iequals(name, "Authorization") || base::iequals(name, "Proxy-Authorization") ||
+           base::iequals(name, "Cookie") || base::iequals(name, "Idempotency-Key");
+}
+
+bool is_zero(std::string_view digits) {
+    return !digits.empty() && std::all_of(digits.begin(), digits.end(), [](char c) { return c == '0'; });
+}
+
+std::string reflected(const http::RequestHead& head) {
+    std::string out = head.method;
+    out.append(" ").append(head.target);
+    out.append(head.version == http::HttpVersion::http10 ? " HTTP/1.0\r\n" : " HTTP/1.1\r\n");
+    for (const auto& [name, value] : head.fields) {
+        if (!may_hold_secrets(name)) out.append(name).append(": ").append(value).append("\r\n");
+    }
+    return out.append("\r\n");
+}
+
+}  // namespace
+
+bool max_forwards_exhausted(const http::RequestHead& head) {
+    if (head.method != "OPTIONS" && head.method != "TRACE") return false;
+    return is_zero(head.fields.find("Max-Forwards").value_or(""));
+}
+
+Task<void> answer_as_recipient(Downstream& client) {
+    http::ResponseHead head;
+    head.status = 200;
+    head.reason = "OK";
+    std::string body;
+    if (client.request().method == "TRACE") {
+        head.fields.add("Content-Type", "message/http");
+        body = reflected(client.request());
+    }
+    co_await client.send(std::move(head), body);
+}
+
+}  // namespace oncegate::proxy

@@ -1,0 +1,7 @@
+#include "server/version.hpp"
+
+namespace oncegate::server {
+
+const char* version() { return ONCEGATE_VERSION; }
+
+}  // namespace oncegate::server

@@ -1,0 +1,186 @@
+#pragma once
+// The SQL of the data path (pure; pg_queries fills in the parameters). Every statement can be a transaction of its own,
+// works on many records at once, and locks rows in the order of their ids, so that two instances cannot deadlock. No
+// session state is used: any pooler will do.
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "store/postgres/sql/partitions.hpp"
+
+namespace oncegate::store {
+
+/// How many pages of a slot a survey looks at.
+inline constexpr std::int64_t survey_pages = 64;
+
+/// Where the tables are and what tells the time.
+struct PgNaming {
+    std::string schema = "oncegate";
+    std::string clock_sql = "clock_timestamp()";  ///< the expression that tells the store's time
+};
+
+/// Whether requests are kept beside the records that a statement works on (StoredRequest). Most records have none, and
+/// do not pay for a look at another table.
+enum class Beside : std::uint8_t { nothing, request };
+
+/// The statements that work on the records of one slot.
+struct PgSlotStatements {
+    std::string take;  ///< claims of records that are there: taken over, or expired; columns: claim_column
+    std::string take_with_request;
+    std::string complete;
+    std::string complete_with_request;
+    std::string release;
+    std::string release_with_request;
+    std::string mark_unknown;
+    std::string renew;
+    std::string put_chunk;
+    std::string survey;         ///< a sample of the slot; one row: survey_column
+    std::string count_open;     ///< one step of a count; one row: open_column
+    std::string carry;          ///< one step through an older slot; one row: carry_column
+    std::string pages;          ///< how many the slot's records take
+    std::string list_by_place;  ///< columns: record_column, and the row's place as text
+    std::string list_by_id;     ///< likewise; the place is empty
+};
+
+/// One for each errand, or for each of its steps (pg_errands).
+struct PgErrandStatements {
+    std::string take_due;    ///< columns: due_column
+    std::string look_ahead;  ///< a time, or no row
+    std::string postpone;
+    std::string drop_request;
+    std::string find_request;   ///< columns: kept_column
+    std::string list_given_up;  ///< columns: kept_column
+    std::string turn_of;        ///< sequence, holder
+    std::string is_running;     ///< whether
+    std::string take_turn;
+    std::string note_delivered;
+    std::string put_checkpoint;
+    std::string get_checkpoint;  ///< name, state
+};
+
+/// Statement texts for one state of the generations. What inserts into the current generation, or prolongs a record,
+/// does nothing when the generations have moved on since; what finds nothing may have looked in the wrong place then,
+/// and says so by the number that it returns. What a schema of this shape never needs is empty: one that turns has no
+/// `reap`, one that does not has nothing of the keeper's.
+struct PgStatements {
+    PgStatements(const PgNaming& naming, const PgGenerations& generations);
+
+    std::string claim;  ///< new keys alone; columns: claim_column
+    std::string claim_with_request;
+    std::string lookup;     ///< columns: record_column
+    std::string get_chunk;  ///< columns: chunk_column
+    std::string verify;     ///< columns: verify_column
+    std::string drop_old_pieces;
+    std::string withdraw;  ///< columns: withdraw_column
+    std::map<PgSlot, PgSlotStatements> slots;
+    PgErrandStatements errands;
+    std::string turn;           ///< one row, true when the next generation has begun
+    std::string empty;          ///< one row, true when the slot is empty now
+    std::string reap;           ///< a schema that does not turn; one row: reap_column
+    std::string reap_pieces;    ///< a schema that turns; one row: their number
+    std::string become_keeper;  ///< the time, when we are the one who looks after the generations; else no row
+};
+
+/// slot, number. Not part of PgStatements, which are made from what it says.
+std::string generations_sql(const PgNaming& naming);
+
+/// What operators took away of late: at least one row, whose id is null when there is nothing; columns:
+/// withdrawn_column. No state of the generations matters to it.
+std::string withdrawn_sql(const PgNaming& naming);
+
+/// What `claim` and `take` return for each record they took.
+namespace claim_column {
+enum : int { id, attempt, created_at };
+}
+
+/// What `lookup` returns: at least one row, whose id is null when nothing was found.
+namespace record_column {
+enum : int {
+    number,
+    now,
+    slot,
+    id,
+    route,
+    state,
+    attempt,
+    owner,
+    fingerprint,
+    created_at,
+    lease_until,
+    expires_at,
+    remembered_until,
+    completed_at,
+    reason,
+    trace_id,
+    awaits_delivery,
+    chunks,
+    body_bytes,
+    head,
+    body,
+    place,  ///< where records are listed
+};
+}
+
+/// What `verify` returns: at least one row, likewise.
+namespace verify_column {
+enum : int { number, slot, id, owner, attempt, state, reason };
+}
+
+/// What `get_chunk` returns: at least one row, likewise.
+namespace chunk_column {
+enum : int { number, id, bytes };
+}
+
+/// What `take_due` returns for each request.
+namespace due_column {
+enum : int { id, created_at, route, tries, entity, sequence, head, body };
+}
+
+/// What is said of a kept request.
+namespace kept_column {
+enum : int { id, created_at, route, tries, given_up, due_at, reason };
+}
+
+namespace withdrawn_column {
+enum : int { now, version, id, at };
+}
+
+/// What `withdraw` returns for each note it left, and, without a time, for each record whose request is spared.
+namespace withdraw_column {
+enum : int { id, at };
+}
+
+/// What `reap` returns.
+namespace reap_column {
+enum : int { records, more };
+}
+
+/// What a step of `carry` returns: whether it was done at all, the records that were expired, those carried over.
+namespace carry_column {
+enum : int { done, gone, carried };
+}
+
+/// What a step of `count_open` returns: the records whose outcome is open, and how many of them are unknown outcomes.
+namespace open_column {
+enum : int { open, unknown };
+}
+
+/// What `survey` returns. The counts are of about survey_pages of the pages, drawn by chance.
+namespace survey_column {
+enum : int {
+    number,
+    slot,
+    age_ms,  ///< since the generation began
+    pages,
+    life_ms,  ///< how long nine in ten of its records are to live
+    in_flight,
+    unknown,
+    completed,
+    not_replayable,
+    tombstones,
+    dead,
+};
+}
+
+}  // namespace oncegate::store

@@ -1,0 +1,104 @@
+#include "store/sqlite/listing.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <limits>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "store/record_codec.hpp"
+
+namespace oncegate::store {
+namespace {
+
+/// Some milliseconds' work.
+constexpr std::int64_t rows_a_page = 2000;
+
+/// Where a page begins. A cursor is the place of the last record that was looked at: its rowid, or its id where the
+/// walk goes by ids, because the record itself may be gone by then.
+struct Place {
+    std::int64_t before_rowid = std::numeric_limits<std::int64_t>::max();
+    RecordId behind_id{};
+    RecordId last_id{};
+};
+
+Place place_of(const ListRecords& errand) {
+    Place place;
+    const std::string_view cursor = errand.cursor;
+    if (errand.beginning.empty()) {
+        std::from_chars(cursor.data(), cursor.data() + cursor.size(), place.before_rowid);
+        return place;
+    }
+    place.last_id.fill(0xFF);
+    std::copy(errand.beginning.begin(), errand.beginning.end(), place.behind_id.begin());
+    std::copy(errand.beginning.begin(), errand.beginning.end(), place.last_id.begin());
+    for (std::size_t i = 0; i < place.behind_id.size() && 2 * i + 2 <= cursor.size(); ++i)
+        std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, place.behind_id[i], 16);
+    return place;
+}
+
+}  // namespace
+
+StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) {
+    SqliteListing listing(connection);
+    const std::string select = "SELECT " + std::string(row_columns) + " FROM records WHERE ";
+    auto fault = connection.prepare_all({
+        {&listing.by_age_, select + "rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
+        {&listing.by_id_, select + "id > ?1 AND id <= ?3 ORDER BY id LIMIT ?2"},
+        {&listing.head_, "SELECT head FROM records WHERE rowid = ?1"},
+    });
+    if (fault) return std::move(*fault);
+    return listing;
+}
+
+StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& errand, std::int64_t now_ms) {
+    const auto place = place_of(errand);
+    const bool by_id = !errand.beginning.empty();
+    auto& rows = by_id ? by_id_ : by_age_;
+    const StatementUse use(rows);
+    rows.bind(2, rows_a_page);
+    if (by_id) {
+        rows.bind_blob(1, place.behind_id);
+        rows.bind_blob(3, place.last_id);
+    } else {
+        rows.bind(1, place.before_rowid);
+    }
+    ListRecords::Page page;
+    std::int64_t looked_at = 0;
+    int code = SQLITE_ROW;
+    while (page.records.size() < errand.limit && (code = rows.step()) == SQLITE_ROW) {
+        const auto row = read_row(rows);
+        ++looked_at;
+        page.next = by_id ? base::to_hex(row.id) : std::to_string(row.rowid);
+        auto record = wanted(errand, row, now_ms);
+        if (!record) return record.error();
+        if (*record) page.records.push_back(std::move(**record));
+    }
+    if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->fault(code);
+    const bool is_last = code == SQLITE_DONE && looked_at < rows_a_page;
+    if (is_last) page.next.clear();
+    return page;
+}
+
+StoreResult<std::optional<Record>> SqliteListing::wanted(const ListRecords& errand, const SqliteRow& row,
+                                                         std::int64_t now_ms) {
+    const auto state = judge(row.record, now_ms);
+    const bool fits = state && errand.wants(*state) && (errand.route.empty() || row.record.route == errand.route);
+    if (!fits) return std::optional<Record>();
+    auto record = record_of(row.id, row.record, *state);
+    if (!record) return std::optional<Record>();
+    record->now_ms = now_ms;
+    if (*state != core::State::completed) return record;
+    const StatementUse use(head_);
+    head_.bind(1, row.rowid);
+    if (const int code = head_.step(); code != SQLITE_ROW) return connection_->fault(code);
+    if (auto response = decode_head(head_.bytes(0))) {
+        response->chunks = row.chunks;
+        response->body_bytes = row.body_bytes;
+        record->response = std::make_shared<const core::StoredResponse>(std::move(*response));
+    }
+    return record;
+}
+
+}  // namespace oncegate::store

@@ -1,0 +1,162 @@
+#include "telemetry/otlp/exporter.hpp"
+
+#include <algorithm>
+#include <boost/json/parse.hpp>
+#include <random>
+#include <utility>
+
+#include "http/retry_after.hpp"
+#include "proxy/config_snapshot.hpp"
+
+namespace oncegate::telemetry {
+
+namespace json = boost::json;
+using std::chrono::milliseconds;
+using std::chrono::steady_clock;
+
+namespace {
+
+constexpr milliseconds export_interval{200};
+constexpr milliseconds export_backoff_min{1'000};
+constexpr milliseconds export_backoff_max{15'000};
+constexpr std::chrono::seconds export_retry_timeout{60};  ///< with one batch
+constexpr milliseconds connect_limit{5'000};
+constexpr proxy::SideLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
+
+/// Not all instances at the same moment.
+milliseconds scattered(milliseconds pause) {
+    thread_local std::mt19937 generator{std::random_device{}()};
+    return milliseconds(std::uniform_int_distribution<milliseconds::rep>(pause.count() / 2, pause.count())(generator));
+}
+
+/// A collector may take the request and not all of its spans: `{"partialSuccess": {"rejectedSpans": "5"}}`.
+bool rejects_some(std::string_view body) {
+    boost::system::error_code malformed;
+    const auto answer = json::parse(json::string_view(body.data(), body.size()), malformed);
+    if (malformed || !answer.is_object()) return false;
+    const auto* partial = answer.as_object().if_contains("partialSuccess");
+    if (partial == nullptr || !partial->is_object()) return false;
+    const auto* rejected = partial->as_object().if_contains("rejectedSpans");
+    return rejected != nullptr && *rejected != json::value("0") && *rejected != json::value(0);
+}
+
+}  // namespace
+
+SpanExporter::SpanExporter(Executor executor, SpanBuffer& spans, Metrics& metrics, Logger& log, Resource source)
+    : spans_(spans), metrics_(metrics), log_(log), source_(std::move(source)), wake_(executor), ended_(executor) {}
+
+void SpanExporter::send_to(const std::optional<config::Tracing>& collector) {
+    collector_ = collector;
+    wake_.cancel();
+}
+
+Task<void> SpanExporter::pause(milliseconds time) {
+    wake_.expires_after(time);
+    co_await wake_.async_wait(as_result);
+}
+
+Task<void> SpanExporter::run() {
+    over_ = false;
+    while (!ending_) {
+        if (collector_) {
+            auto collector = *collector_;
+            co_await serve(std::move(collector));
+        } else {
+            co_await pause(std::chrono::hours(1));
+        }
+    }
+    over_ = true;
+    ended_.cancel();
+}
+
+Task<void> SpanExporter::finish(milliseconds limit) {
+    ending_ = true;
+    wake_.cancel();
+    if (over_) co_return;
+    ended_.expires_after(limit);
+    co_await ended_.async_wait(as_result);
+    if (!over_) log_.warning("tracing: the last spans could not be sent in time");
+}
+
+Task<void> SpanExporter::serve(config::Tracing collector) {
+    complaint_.clear();
+    upstream::PoolOptions options;
+    options.servers.push_back(proxy::server_options(collector.server));
+    options.connect = connect_limit;
+    options.max_connections = 1;
+    if (collector.server.scheme == config::UpstreamServer::Scheme::https) {
+        auto tls = net::TlsClient::load({});
+        if (tls.has_error()) {
+            note(tls.error());
+            co_return co_await pause(export_backoff_max);
+        }
+        options.tls = std::move(*tls);
+    }
+    upstream::Pool pool(wake_.get_executor(), std::move(options));
+    for (bool last = false; !last;) {
+        if (wanted(collector)) co_await pause(export_interval);
+        last = !wanted(collector);
+        auto batch = spans_.take();
+        if (batch.spans > 0) co_await deliver(pool, collector, std::move(batch));
+    }
+}
+
+Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
+    const auto body = export_request(batch.text, source_);
+    const auto until = steady_clock::now() + export_retry_timeout;
+    auto sent = Sent::try_again;
+    for (auto next = export_backoff_min;; next = std::min(next * 2, export_backoff_max)) {
+        sent = co_await send(pool, collector, body);
+        const auto wait = std::max<milliseconds>(scattered(next), asked_to_wait_);
+        if (sent != Sent::try_again || !wanted(collector) || steady_clock::now() + wait > until) break;
+        co_await pause(wait);
+    }
+    metrics_.spans(sent == Sent::yes ? Metrics::Spans::sent : Metrics::Spans::dropped, batch.spans);
+}
+
+Task<SpanExporter::Sent> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
+                                            const std::string& body) {
+    asked_to_wait_ = std::chrono::seconds(0);
+    auto connection = co_await pool.take();  // only to hear why there is none
+    if (connection.has_error()) {
+        note(connection.error().text);
+        co_return Sent::try_again;
+    }
+    std::move(*connection).give_back();
+    http::RequestHead head;
+    head.method = "POST";
+    head.target = collector.target;
+    head.fields.add("Content-Type", "application/json");
+    head.fields.add("User-Agent", std::string("oncegate/").append(source_.version));
+    Timings untold;
+    const auto answer = co_await proxy::side_request(pool, std::move(head), limits, untold, body);
+    auto sent = Sent::try_again;
+    std::string complaint(answer.has_error() ? proxy::text_of(answer.error()) : std::string_view());
+    if (answer.has_value()) sent = judge(*answer, complaint);
+    if (!complaint.empty()) complaint.insert(0, std::string(collector.server.authority).append(": "));
+    note(complaint);
+    co_return sent;
+}
+
+/// Which statuses are worth another try is OTLP's own list.
+SpanExporter::Sent SpanExporter::judge(const proxy::SideAnswer& answer, std::string& complaint) {
+    const auto status = answer.head.status;
+    if (status >= 200 && status < 300) {
+        if (rejects_some(answer.body)) complaint = "it rejects some spans";
+        return Sent::yes;
+    }
+    complaint = std::string("status ").append(std::to_string(status));
+    const bool passes = status == 429 || status == 502 || status == 503 || status == 504;
+    if (passes) asked_to_wait_ = http::retry_after(answer.head.fields);
+    return passes ? Sent::try_again : Sent::no;
+}
+
+void SpanExporter::note(const std::string& complaint) {
+    if (complaint == complaint_) return;
+    complaint_ = complaint;
+    if (complaint.empty()) return log_.info("tracing: the collector takes spans again");
+    log_.limited("tracing",
+                 std::string("the collector ").append(complaint).append("; what it does not take is dropped"));
+}
+
+}  // namespace oncegate::telemetry

@@ -1,0 +1,25 @@
+// A route's edits of header fields.
+
+#include "http/routing/header_edits.hpp"
+
+#include "support/catch.hpp"
+
+namespace routing_header_edits_test {
+
+using namespace oncegate::http;
+
+TEST_CASE("edits remove every line of a name and set one in the place of all") {
+    Fields fields{{"Server", "x"}, {"Set-Cookie", "a"}, {"set-cookie", "b"}, {"X-From", "client"}, {"x-from", "other"}};
+    apply({{{"X-From", "edge"}, {"X-New", ""}}, {"SERVER", "Set-Cookie", "X-None"}}, fields);
+    CHECK(fields == Fields{{"X-From", "edge"}, {"X-New", ""}});
+}
+
+TEST_CASE("no edits change nothing") {
+    const Fields before{{"A", "b"}, {"a", "c"}};
+    Fields fields = before;
+    CHECK(HeaderEdits{}.empty());
+    apply(HeaderEdits{}, fields);
+    CHECK(fields == before);
+}
+
+}  // namespace routing_header_edits_test

@@ -1,0 +1,64 @@
+#include "proxy/subrequest.hpp"
+
+#include <boost/asio/io_context.hpp>
+
+#include "support/catch.hpp"
+#include "support/net/ping_peer.hpp"
+#include "support/net/scripted_peer.hpp"
+#include "support/run.hpp"
+
+namespace subrequest_test {
+
+using namespace oncegate;
+using namespace std::chrono_literals;
+using test::Gate;
+using test::RawSocket;
+using test::run;
+using test::ScriptedPeer;
+
+namespace {
+
+http::RequestHead post() {
+    http::RequestHead head;
+    head.method = "POST";
+    head.target = "/v1/traces";
+    return head;
+}
+
+}  // namespace
+
+TEST_CASE("a connection whose request did not go out whole is not used again", "[R130]") {
+    Gate over;
+    ScriptedPeer server([&](RawSocket& proxy) {
+        proxy.read_head();
+        proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");  // and reads no further
+        over.wait();
+    });
+    boost::asio::io_context io;
+    upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
+    telemetry::Timings waits;
+    const std::string large(32U << 20, 'x');  // more than any socket buffer takes
+    const proxy::SideLimits limits{50ms, 10s, 1000};
+    const auto answer = run(io, proxy::side_request(pool, post(), limits, waits, large));
+    over.open();
+    REQUIRE(answer.has_value());
+    CHECK(answer->head.status == 200);
+    CHECK(pool.idle() == 0);
+}
+
+TEST_CASE("a connection whose request and answer were whole is used again", "[R130]") {
+    ScriptedPeer server([](RawSocket& proxy) {
+        proxy.read_message();
+        proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+        proxy.wait_end();
+    });
+    boost::asio::io_context io;
+    upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
+    telemetry::Timings waits;
+    const proxy::SideLimits limits{10s, 10s, 1000};
+    CHECK(run(io, proxy::side_request(pool, post(), limits, waits, "{}")).has_value());
+    CHECK(pool.idle() == 1);
+    pool.shut_down();
+}
+
+}  // namespace subrequest_test

@@ -1,0 +1,34 @@
+// Keys for calls further down are the same whether an upstream asks the database or the proxy for them.
+
+#include <string>
+
+#include "core/record/attempt_token.hpp"
+#include "core/record/derived_key.hpp"
+#include "store/postgres/client/handles.hpp"
+#include "support/catch.hpp"
+#include "support/store/postgres_server.hpp"
+#include "support/store/stores.hpp"
+
+namespace postgres_derived_key_pgtest {
+
+using namespace oncegate;
+
+TEST_CASE("the database derives the keys that core/derived_key does") {
+    const auto store = test::make_store(test::Kind::postgres);
+    test::Client client(store->database());
+    const auto claim = test::claim_of(test::id_of(7));
+    const auto claimed = test::claimed(client.claim(claim));
+    const auto token = core::attempt_token(claim.id, claim.owner, claimed.attempt);
+
+    const store::PgConn session(PQconnectdb(test::PostgresServer::shared().url().c_str()));
+    REQUIRE(PQstatus(session.get()) == CONNECTION_OK);
+    for (const std::string name : {"charge", "", "zahlung-\xC3\xBC", "a longer name, with spaces"}) {
+        auto sql = "SELECT " + store->schema();
+        sql.append(".derived_key('").append(token).append("', '").append(name).append("')");
+        const store::PgResult result(PQexec(session.get(), sql.c_str()));
+        REQUIRE(PQntuples(result.get()) == 1);
+        CHECK(PQgetvalue(result.get(), 0, 0) == core::derived_key(claim.id, claimed.created_ms, name));
+    }
+}
+
+}  // namespace postgres_derived_key_pgtest

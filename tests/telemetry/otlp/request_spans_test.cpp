@@ -1,0 +1,215 @@
+// What a collector is told of a request, checked on the document as OTLP's JSON mapping has it: ids in hex, enumerators
+// as numbers, 64-bit integers as decimal strings, keys in lowerCamelCase.
+
+#include "telemetry/otlp/request_spans.hpp"
+
+#include <boost/json/parse.hpp>
+#include <boost/json/serialize.hpp>
+
+#include "support/catch.hpp"
+#include "telemetry/otlp/encoder.hpp"
+
+namespace otlp_request_spans_test {
+
+using namespace oncegate;
+using namespace std::chrono_literals;
+namespace json = boost::json;
+using telemetry::Outcome;
+
+namespace {
+
+const auto start = std::chrono::steady_clock::time_point(5s);
+constexpr std::int64_t start_ns = 1'700'000'000'000'000'000;
+
+/// A keyed POST that was claimed, forwarded and recorded.
+struct Scene {
+    Scene() {
+        server.host = "10.0.0.5";
+        server.port = 9000;
+        server.authority = "10.0.0.5:9000";
+        head.method = "POST";
+        head.target = "/v1/payments?card=4111";
+        head.fields = {{"Host", "api.example.com:8443"},
+                       {"User-Agent", "shop/1.0"},
+                       {"Idempotency-Key", "a-secret-key"},
+                       {"Authorization", "Bearer a-token"}};
+        config.store.url = "postgresql://oncegate:hunter2@db/oncegate";
+        config::Route route;
+        route.name = "create-payment";
+        std::string why;
+        route.match.path = http::PathPattern::parse("/v1/{what}", why);
+        config.routes.push_back(route);
+        report.route = config.routes.front().name;
+        report.method = head.method;
+        report.path = "/v1/payments";
+        report.outcome = Outcome::forwarded;
+        report.status = 201;
+        report.key_hash = "0123abcd";
+        report.key = "a-secret-key";  // with log.keys: plain
+        report.attempt = 1;
+        report.client = "192.0.2.7";
+        report.total = 30ms;
+        report.tracing.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "aaaaaaaaaaaaaa00");
+        report.tracing.parent = "00f067aa0ba902b7";
+        add(report.store, "claim", 1ms, 2ms);
+        add(report.upstream, "", 3ms, 20ms).status = 201;
+        report.upstream.last().server = &server;
+        add(report.store, "complete", 21ms, 29ms);
+    }
+
+    static telemetry::Timing& add(telemetry::Timings& waits, std::string_view what, std::chrono::milliseconds from,
+                                  std::chrono::milliseconds to) {
+        waits.begin(what);
+        waits.end();
+        waits.last().began = start + from;
+        waits.last().ended = start + to;
+        return waits.last();
+    }
+
+    std::string text() const {
+        std::string spans;
+        const auto epoch = std::chrono::nanoseconds(start_ns) - start.time_since_epoch();
+        telemetry::append_spans(spans, report, {head, "https", config, start, epoch});
+        return telemetry::export_request(spans, {"1.2.3", "oncegate-1"});
+    }
+
+    json::array spans() const {
+        const auto document = json::parse(text());
+        return document.at("resourceSpans").at(0).at("scopeSpans").at(0).at("spans").as_array();
+    }
+
+    base::Endpoint server;
+    http::RequestHead head;
+    config::Config config;
+    telemetry::RequestInfo report;
+};
+
+/// The attribute's value with its type, `{"stringValue":"POST"}`; "" when there is none.
+std::string attribute(const json::value& owner, const char* key) {
+    for (const auto& one : owner.at("attributes").as_array()) {
+        if (one.at("key") == key) return json::serialize(one.at("value"));
+    }
+    return {};
+}
+
+std::string text_value(std::string_view value) {
+    return json::serialize(json::object{{"stringValue", json::string_view(value.data(), value.size())}});
+}
+
+}  // namespace
+
+TEST_CASE("the document names its source and holds the spans in one scope") {
+    const auto document = json::parse(Scene().text());
+    const auto& source = document.at("resourceSpans").at(0).at("resource");
+    CHECK(attribute(source, "service.name") == text_value("oncegate"));
+    CHECK(attribute(source, "service.version") == text_value("1.2.3"));
+    CHECK(attribute(source, "service.instance.id") == text_value("oncegate-1"));
+    CHECK(document.at("resourceSpans").at(0).at("scopeSpans").at(0).at("scope").at("name") == "oncegate");
+}
+
+TEST_CASE("the request's span follows the conventions for HTTP servers") {
+    const auto span = Scene().spans().at(0);
+    CHECK(span.at("traceId") == "4bf92f3577b34da6a3ce929d0e0e4736");
+    CHECK(span.at("spanId") == "aaaaaaaaaaaaaa00");
+    CHECK(span.at("parentSpanId") == "00f067aa0ba902b7");
+    CHECK(span.at("name") == "POST /v1/{what}");
+    CHECK(span.at("kind") == 2);  // SPAN_KIND_SERVER
+    CHECK(span.at("startTimeUnixNano") == "1700000000000000000");
+    CHECK(span.at("endTimeUnixNano") == "1700000000030000000");
+    CHECK(attribute(span, "http.request.method") == text_value("POST"));
+    CHECK(attribute(span, "http.response.status_code") == R"({"intValue":"201"})");
+    CHECK(attribute(span, "http.route") == text_value("/v1/{what}"));
+    CHECK(attribute(span, "url.path") == text_value("/v1/payments"));
+    CHECK(attribute(span, "url.scheme") == text_value("https"));
+    CHECK(attribute(span, "server.address") == text_value("api.example.com"));
+    CHECK(attribute(span, "server.port") == R"({"intValue":"8443"})");
+    CHECK(attribute(span, "client.address") == text_value("192.0.2.7"));
+    CHECK(attribute(span, "user_agent.original") == text_value("shop/1.0"));
+    CHECK(attribute(span, "oncegate.outcome") == text_value("forwarded"));
+    CHECK(attribute(span, "oncegate.key_hash") == text_value("0123abcd"));
+    CHECK_FALSE(span.as_object().contains("status"));  // unset: it ended well
+    CHECK_FALSE(span.as_object().contains("links"));
+}
+
+TEST_CASE("store and upstream have spans below it, named as the upstream was told") {
+    const Scene scene;
+    const auto spans = scene.spans();
+    REQUIRE(spans.size() == 4);
+    CHECK(telemetry::span_count(scene.report) == 4);
+    for (std::size_t i = 1; i < spans.size(); ++i) CHECK(spans.at(i).at("parentSpanId") == "aaaaaaaaaaaaaa00");
+    CHECK(spans.at(1).at("name") == "claim");
+    CHECK(spans.at(1).at("kind") == 3);  // SPAN_KIND_CLIENT
+    CHECK(attribute(spans.at(1), "db.system.name") == text_value("postgresql"));
+    CHECK(attribute(spans.at(1), "db.operation.name") == text_value("claim"));
+    CHECK(spans.at(2).at("name") == "complete");
+    CHECK(spans.at(2).at("endTimeUnixNano") == "1700000000029000000");
+    const auto& upstream = spans.at(3);
+    CHECK(upstream.at("name") == "POST");
+    CHECK(upstream.at("kind") == 3);
+    CHECK(upstream.at("startTimeUnixNano") == "1700000000003000000");
+    CHECK(attribute(upstream, "url.full") == text_value("http://10.0.0.5:9000/v1/payments"));
+    CHECK(attribute(upstream, "server.address") == text_value("10.0.0.5"));
+    CHECK(attribute(upstream, "server.port") == R"({"intValue":"9000"})");
+    http::Fields told;
+    telemetry::inject_trace({scene.report.tracing.span, {}, {}, telemetry::Tracing::Telling::told},
+                            telemetry::child_number(telemetry::Dependency::upstream, 0), told);
+    CHECK(telemetry::read_traceparent(*told.find("traceparent"))->span ==
+          std::string(upstream.at("spanId").as_string()));
+}
+
+TEST_CASE("no key, query, credential or password is in a span", "[R40]") {
+    const auto text = Scene().text();
+    for (const auto* secret : {"a-secret-key", "4111", "a-token", "hunter2"}) {
+        CAPTURE(secret);
+        CHECK(text.find(secret) == std::string::npos);
+    }
+}
+
+TEST_CASE("a replay leads to the span that its answer was recorded in") {
+    Scene scene;
+    scene.report.tracing.original = http::SpanContext("11111111111111111111111111111111", "2222222222222200");
+    const auto links = scene.spans().at(0).at("links").as_array();
+    REQUIRE(links.size() == 1);
+    CHECK(links.at(0).at("traceId") == "11111111111111111111111111111111");
+    CHECK(links.at(0).at("spanId") == "2222222222222200");
+    scene.report.tracing.original = http::SpanContext("11111111111111111111111111111111", {});
+    CHECK_FALSE(scene.spans().at(0).as_object().contains("links"));  // it was not traced
+}
+
+TEST_CASE("a status is an error of the side that the conventions say") {
+    Scene scene;
+    scene.report.status = scene.report.upstream.last().status = 404;
+    CHECK_FALSE(scene.spans().at(0).as_object().contains("status"));
+    CHECK(scene.spans().at(3).at("status").at("code") == 2);  // STATUS_CODE_ERROR
+    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("404"));
+    scene.report.status = 502;
+    scene.report.outcome = Outcome::bad_gateway;
+    scene.report.upstream.last().status = 0;
+    CHECK(attribute(scene.spans().at(0), "error.type") == text_value("502"));
+    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_answer"));
+    scene.report.upstream.last().server = nullptr;
+    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_connection"));
+    scene.report.store.last().fault = "timeout";
+    CHECK(attribute(scene.spans().at(2), "error.type") == text_value("timeout"));
+}
+
+TEST_CASE("methods of a client's own making share a name") {
+    Scene scene;
+    scene.report.method = scene.head.method = "BREW";
+    const auto span = scene.spans().at(0);
+    CHECK(span.at("name") == "HTTP /v1/{what}");
+    CHECK(attribute(span, "http.request.method") == text_value("_OTHER"));
+    CHECK(attribute(span, "http.request.method_original") == text_value("BREW"));
+}
+
+TEST_CASE("of many waits the last is kept, under its own number") {
+    Scene scene;
+    for (int i = 0; i < 9; ++i) Scene::add(scene.report.upstream, "", 20ms, 21ms).status = 200 + i;
+    const auto spans = scene.spans();
+    REQUIRE(spans.size() == 3 + telemetry::Timings::kept_max);
+    CHECK(spans.back().at("spanId") == "aaaaaaaaaaaaaa29");
+    CHECK(attribute(spans.back(), "http.response.status_code") == R"({"intValue":"208"})");
+    CHECK(attribute(spans.back(), "http.request.resend_count") == R"({"intValue":"9"})");
+}
+
+}  // namespace otlp_request_spans_test
