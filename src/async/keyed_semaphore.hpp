@@ -1,63 +1,34 @@
 #pragma once
-// Queues by name, each with so many places at its head: who comes first goes first. They keep the requests that the
-// proxy sends by itself from taking an upstream's connections from clients, and the messages about one thing in a row.
+// One semaphore for each key that is in use.
 
-#include <atomic>
-#include <cstddef>
-#include <list>
 #include <map>
-#include <optional>
 #include <string>
-#include <utility>
 
-#include "async/one_shot.hpp"
-#include "async/task.hpp"
+#include "async/semaphore.hpp"
 
 namespace oncegate::async {
 
-/// Not thread-safe. Must outlive its places and the waits under way.
+/// It belongs to one event loop and must outlive its permits and waits.
 class KeyedSemaphore {
-    struct Granted {};
-    struct Lane {
-        std::size_t taken = 0;
-        std::list<async::OneShot<Granted>> waiting{};
-    };
-    using Entry = std::map<std::string, Lane>::iterator;
-
  public:
-    /// Once `draining`, nobody is let in who has to wait.
-    KeyedSemaphore(Executor executor, const std::atomic<bool>& draining)
-        : executor_(std::move(executor)), draining_(draining) {}
-
-    /// At the head of a lane; the next one follows when this goes.
-    class Place {
-     public:
-        Place(Place&& other) noexcept : lanes_(std::exchange(other.lanes_, nullptr)), lane_(other.lane_) {}
-        Place& operator=(Place&&) = delete;
-        ~Place() {
-            if (lanes_ != nullptr) lanes_->leave(lane_);
-        }
-
-     private:
-        friend class KeyedSemaphore;
-        Place(KeyedSemaphore* lanes, Entry lane) : lanes_(lanes), lane_(lane) {}
-        KeyedSemaphore* lanes_;
-        Entry lane_;
+    struct Permit {
+        std::shared_ptr<Semaphore> semaphore;
+        Semaphore::Permit permit;
     };
 
-    /// Waits for one of the `places` of the lane `name`. Nothing: the drain began first.
-    Task<std::optional<Place>> enter(std::string name, std::size_t places);
+    KeyedSemaphore(Executor executor, Event& interrupt) : executor_(std::move(executor)), interrupt_(interrupt) {}
 
-    /// How many lanes are in use.
-    std::size_t size() const { return lanes_.size(); }
+    /// Waits for one of the `capacity` permits of `key`. Returns nullopt if the queue is full, the interrupt is set
+    /// first, or a day passes.
+    Task<std::optional<Permit>> acquire(std::string key, std::size_t capacity);
+    /// Returns the number of keys in use.
+    std::size_t size() const { return semaphores_.size(); }
 
  private:
-    class Waiting;
-    void leave(Entry lane);
-
     Executor executor_;
-    const std::atomic<bool>& draining_;
-    std::map<std::string, Lane> lanes_;
+    Event& interrupt_;
+    /// The capacity is part of the key, so that a changed limit applies even if the queue never becomes empty.
+    std::map<std::pair<std::string, std::size_t>, std::weak_ptr<Semaphore>> semaphores_;
 };
 
 }  // namespace oncegate::async

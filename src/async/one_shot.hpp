@@ -6,7 +6,7 @@
 #include <optional>
 #include <utility>
 
-#include "async/task.hpp"
+#include "async/event.hpp"
 
 namespace oncegate::async {
 
@@ -35,11 +35,15 @@ class OneShot {
         while (!value_) co_await wake_.async_wait(as_result);
     }
 
-    /// The value, or nothing when `limit` passed first (the value may still come; get() may be called again).
-    Task<std::optional<T>> get_within(std::chrono::milliseconds limit) {
+    /// Returns the value, or nullopt if `limit` expires or `interrupt` is set first. The caller may then wait again.
+    Task<std::optional<T>> get_within(std::chrono::milliseconds limit, Event* interrupt = nullptr) {
         if (!value_) {
             wake_.expires_after(limit);
-            co_await wake_.async_wait(as_result);
+            if (interrupt != nullptr) {
+                co_await interrupt->wait(wake_);
+            } else {
+                co_await wake_.async_wait(as_result);
+            }
             wake_.expires_at(Timer::time_point::max());
         }
         if (!value_) co_return std::nullopt;

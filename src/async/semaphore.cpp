@@ -4,61 +4,41 @@
 
 namespace oncegate::async {
 
-namespace {
-
-/// More than this waiting are turned away at once.
-constexpr std::size_t waiting_max = 4096;
-
-}  // namespace
-
-/// A place in the queue, left however the coroutine ends; a slot granted and not taken up goes to the next.
-class Semaphore::Place {
- public:
-    explicit Place(Semaphore& slots)
-        : slots_(slots), at_(slots.waiting_.emplace(slots.waiting_.end(), slots.executor_)) {}
-    ~Place() {
-        const bool unclaimed = at_->is_set() && !claimed_;
-        slots_.waiting_.erase(at_);
-        if (unclaimed) slots_.free();
-    }
-    Place(const Place&) = delete;
-    Place& operator=(const Place&) = delete;
-
-    Task<bool> granted(std::chrono::milliseconds limit) {
-        co_await at_->get_within(limit);
-        claimed_ = at_->is_set();
-        co_return claimed_;
+/// If the waiting coroutine is cancelled after a permit was granted, destroying `permit` passes it to the next waiter.
+struct Semaphore::Waiter {
+    explicit Waiter(Semaphore& owner) : queue(owner.queue_), permit(owner.executor_), position(queue.insert(queue.end(), this)) {}
+    ~Waiter() {
+        if (!permit.is_set()) queue.erase(position);
     }
 
- private:
-    Semaphore& slots_;
-    std::list<Waiter>::iterator at_;
-    bool claimed_ = false;
+    std::list<Waiter*>& queue;
+    OneShot<Permit> permit;
+    std::list<Waiter*>::iterator position;
 };
 
-Semaphore::Semaphore(Executor executor, std::size_t max)
-    : executor_(std::move(executor)), max_(std::max<std::size_t>(max, 1)) {}
+Semaphore::Semaphore(Executor executor, std::size_t capacity) : executor_(std::move(executor)), capacity_(std::max<std::size_t>(capacity, 1)) {}
 
-bool Semaphore::try_get() {
-    if (in_use_ >= max_) return false;
+Semaphore::Permit Semaphore::try_acquire() {
+    if (in_use_ >= capacity_) return nullptr;
     ++in_use_;
-    return true;
+    return Permit(this);
 }
 
-Task<bool> Semaphore::get_within(std::chrono::milliseconds limit) {
-    if (try_get()) co_return true;
-    if (waiting_.size() >= waiting_max) co_return false;
-    Place place(*this);
-    co_return co_await place.granted(limit);
+Task<Semaphore::Permit> Semaphore::acquire(std::chrono::milliseconds timeout, Event* interrupt) {
+    constexpr std::size_t max_waiters = 4096;
+    if (in_use_ < capacity_ || queue_.size() >= max_waiters) co_return try_acquire();
+    Waiter waiter(*this);
+    auto permit = co_await waiter.permit.get_within(timeout, interrupt);
+    co_return std::move(permit).value_or(nullptr);
 }
 
-void Semaphore::free() {
-    for (auto& waiter : waiting_) {
-        if (waiter.is_set()) continue;
-        waiter.set(Granted{});  // the slot changes hands and stays counted
+void Semaphore::release() {
+    if (queue_.empty()) {
+        --in_use_;
         return;
     }
-    --in_use_;
+    queue_.front()->permit.set(Permit(this));
+    queue_.pop_front();
 }
 
 }  // namespace oncegate::async

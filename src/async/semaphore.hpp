@@ -1,60 +1,41 @@
 #pragma once
-// How many connections of one pool may be in use at a time, and who waits for one: in the order of asking, for a
-// limited time, in a bounded queue.
+// A counting semaphore with a bounded first-in, first-out queue.
 
-#include <cstddef>
 #include <list>
-#include <utility>
+#include <memory>
 
 #include "async/one_shot.hpp"
-#include "async/task.hpp"
-#include "net/stream.hpp"
 
 namespace oncegate::async {
 
-/// Not thread-safe; must outlive its slots and the waits under way.
+/// It belongs to one event loop and must outlive its permits and waits.
 class Semaphore {
+    struct Release {
+        void operator()(Semaphore* semaphore) const { semaphore->release(); }
+    };
+
  public:
-    Semaphore(Executor executor, std::size_t max);
+    /// Holds one unit of the capacity until it is destroyed. A null permit means that the acquisition failed.
+    using Permit = std::unique_ptr<Semaphore, Release>;
+
+    /// A capacity of zero is treated as one.
+    Semaphore(Executor executor, std::size_t capacity);
 
     std::size_t in_use() const { return in_use_; }
-    std::size_t max() const { return max_; }
+    std::size_t capacity() const { return capacity_; }
 
-    /// Gets a slot unless all are in use.
-    bool try_get();
-
-    /// Gets a slot, perhaps after waiting; false when none came free within `limit` or too many wait already.
-    Task<bool> get_within(std::chrono::milliseconds limit);
-
-    /// The slot goes to whoever waits longest.
-    void free();
+    Permit try_acquire();
+    /// Waits for a permit. Fails if the queue is full, `timeout` expires or `interrupt` is set.
+    Task<Permit> acquire(std::chrono::milliseconds timeout, Event* interrupt = nullptr);
 
  private:
-    struct Granted {};
-    using Waiter = async::OneShot<Granted>;
-    class Place;
+    struct Waiter;
+    void release();
 
     Executor executor_;
-    std::size_t max_;
+    std::size_t capacity_;
     std::size_t in_use_ = 0;
-    std::list<Waiter> waiting_;
-};
-
-/// A slot that was got, freed when this goes unless it is kept.
-class HeldSlot {
- public:
-    explicit HeldSlot(Semaphore& slots) : slots_(&slots) {}
-    ~HeldSlot() {
-        if (slots_ != nullptr) slots_->free();
-    }
-    HeldSlot(const HeldSlot&) = delete;
-    HeldSlot& operator=(const HeldSlot&) = delete;
-
-    /// Somebody else frees it.
-    void keep() { slots_ = nullptr; }
-
- private:
-    Semaphore* slots_;
+    std::list<Waiter*> queue_;
 };
 
 }  // namespace oncegate::async

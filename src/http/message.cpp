@@ -1,5 +1,7 @@
 #include "http/message.hpp"
 
+#include "http/status.hpp"
+
 namespace oncegate::http {
 
 void Fields::add(std::string_view name, std::string_view value) {
@@ -47,5 +49,9 @@ std::optional<std::string> Fields::combined(std::string_view name) const {
 }
 
 bool operator==(const Fields& a, const Fields& b) { return std::equal(a.begin(), a.end(), b.begin(), b.end()); }
+
+ResponseHead response_head(int status, Fields fields) {
+    return {HttpVersion::http11, status, std::string(reason_phrase(status)), std::move(fields)};
+}
 
 }  // namespace oncegate::http

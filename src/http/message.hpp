@@ -88,6 +88,8 @@ class Fields {
     std::size_t size() const { return lines_.size(); }
     /// What the lines take in memory beside the object itself.
     std::size_t memory_bytes() const { return text_.capacity() + lines_.capacity() * sizeof(Line); }
+    /// Returns an upper bound for the total size of all names and values.
+    std::size_t text_bytes() const { return text_.size(); }
     bool empty() const { return lines_.empty(); }
     FieldView operator[](std::size_t index) const { return view(lines_[index]); }
     const_iterator begin() const { return const_iterator(this, 0); }
@@ -123,6 +125,16 @@ struct ResponseHead {
     int status = 0;
     std::string reason;
     Fields fields;
+};
+
+/// Returns a head with `status`, its standard reason phrase and `fields`.
+ResponseHead response_head(int status, Fields fields = {});
+
+/// What a client knows about a request that got no complete response.
+enum class SendState : std::uint8_t {
+    not_sent,         ///< The server cannot have received the request.
+    refused,          ///< The protocol guarantees that the server did not process it (RFC 9113, section 8.7).
+    maybe_processed,
 };
 
 }  // namespace oncegate::http

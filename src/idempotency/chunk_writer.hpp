@@ -1,70 +1,53 @@
 #pragma once
-// A large body on its way into the store: gathered into chunks of one size, up to the policy's limit, so that memory
-// stays bounded. When the store fails on the way, the rest goes to a temporary file and is stored later: the client
-// does not wait for it.
+// Stores a large response body in chunks, in bounded memory. If the store fails, the rest goes to a temporary file and
+// is stored later, so that the client does not wait.
 
-#include <cstdint>
-#include <memory>
-#include <string>
-#include <string_view>
-
-#include "async/task.hpp"
 #include "net/spool.hpp"
+#include "proxy/request_context.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::idempotency {
 
 inline constexpr std::size_t chunk_bytes = 256U << 10;
 
-/// What of a body the store does not have yet.
+/// The part of a body that the store does not have yet.
 struct PendingBody {
     net::Spool bytes{0};
-    std::uint64_t stored = 0;      ///< of `bytes`
-    std::uint32_t next_chunk = 0;  ///< number of the chunk that begins there
+    std::uint64_t offset = 0;      ///< The position of the next chunk in `bytes`.
+    std::uint32_t next_chunk = 0;  ///< The index of that chunk in the whole body.
 };
 
-/// Stores what is late, as far as the store allows; goes on from there when called again.
-Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken hold,
-                                                           PendingBody& late);
+/// Stores the remaining chunks. After an error, another call resumes where this one stopped.
+Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token, PendingBody& body);
 
 class ChunkWriter {
  public:
-    enum class State : std::uint8_t {
-        writing,
-        late,      ///< the store failed: the rest is kept for later
-        dropping,  ///< nothing is kept: the limit is passed, the record is not ours any more, or nobody wants it
-    };
+    ChunkWriter(const proxy::RequestContext& request, store::Store& store, const store::FencingToken& token)
+        : request_(request), store_(store), token_(token) {}
 
-    ChunkWriter(store::Store& store, const store::FencingToken& hold, std::uint64_t limit)
-        : store_(store), hold_(hold), limit_(limit) {}
+    /// Appends `data` and stores each chunk that becomes full.
+    Task<void> add(std::string_view data);
+    /// Stores the last chunk.
+    Task<void> flush();
+    /// Stops storing. This also happens if the body exceeds `record.body_limit` or the claim is superseded.
+    void discard();
 
-    /// Takes a piece; stores chunks as they fill.
-    Task<void> add(std::string_view piece);
-    /// Stores what is left. No add() after it.
-    Task<void> finish();
-
-    /// Nothing is kept from now on.
-    void drop();
-
-    State state() const { return state_; }
-    /// Of the whole body, late ones included.
-    std::uint32_t chunks() const;
+    bool is_discarded() const { return discarded_; }
     std::uint64_t bytes() const { return bytes_; }
-    /// With State::late, after finish().
-    std::unique_ptr<PendingBody> take_late() { return std::move(late_); }
+    /// Returns the number of chunks, including pending ones.
+    std::uint32_t count() const { return static_cast<std::uint32_t>((bytes_ + chunk_bytes - 1) / chunk_bytes); }
+    /// Returns null unless the store failed.
+    std::unique_ptr<PendingBody> take_pending() { return std::move(pending_); }
 
  private:
-    Task<void> store_gathered();
-    void keep_late(std::string_view piece);
-
+    const proxy::RequestContext& request_;
     store::Store& store_;
-    store::FencingToken hold_;
-    std::uint64_t limit_;
-    State state_ = State::writing;
-    std::string gathered_;
-    std::uint32_t chunks_ = 0;
+    store::FencingToken token_;
+    std::string buffer_;
+    std::uint32_t next_chunk_ = 0;
     std::uint64_t bytes_ = 0;
-    std::unique_ptr<PendingBody> late_;
+    std::unique_ptr<PendingBody> pending_;
+    bool discarded_ = false;
 };
 
 }  // namespace oncegate::idempotency

@@ -1,102 +1,220 @@
 #include "idempotency/execute.hpp"
 
+#include <fmt/format.h>
+
 #include "core/record/attempt_token.hpp"
-#include "proxy/attempt.hpp"
+#include "http/field_list.hpp"
+#include "http/retry_after.hpp"
+#include "http/routing/rewrite.hpp"
+#include "idempotency/store_call.hpp"
+#include "proxy/date.hpp"
 
 namespace oncegate::idempotency {
 
 namespace {
 
-using Clock = std::chrono::steady_clock;
+/// A body up to this size is stored in the record itself.
+constexpr std::uint64_t max_inline_body = 256U << 10;
 
-constexpr std::string_view lease_passed = "a lease passed before its request could be sent; nothing was sent";
-constexpr std::string_view no_recovery_point =
-    "the store could not say how far an earlier attempt had come; nothing was sent";
-
-/// Where the lease may have passed the store has the last word: it renews what nobody has taken. But for messages that
-/// have an order: their turn passes with the lease, and a newer one may have been delivered meanwhile.
-Task<bool> still_held(const proxy::RequestContext& request, const ActiveClaim& held) {
-    if (held.delivered) co_return held.lease.never_lapsed();
-    if (held.lease.stands()) co_return true;
-    const auto lease = request.route.policy->lease;
-    const store::Renew renewal{held.hold, lease};
-    const auto asked = Clock::now();
-    const auto renewed = co_await request.worker.store->renew(renewal);
-    if (renewed.has_error() || *renewed != store::WriteResult::applied) co_return false;
-    co_return Clock::now() < asked + lease - lease / 10;
-}
-
-void name_attempt(http::RequestHead& head, const core::Policy& policy, const store::FencingToken& hold) {
-    if (hold.attempt > 1) head.fields.set("Idempotency-Attempt", std::to_string(hold.attempt));
-    if (!policy.expose_token) return;
-    head.fields.set("Idempotency-Token", core::attempt_token(hold.id, hold.owner, hold.attempt));
-}
-
-/// Only who has a token can have recorded how far it came.
-bool may_have_come_far(const core::Policy& policy, const store::FencingToken& hold) {
-    return policy.expose_token && hold.attempt > 1;
-}
-
-/// Tells the upstream how far an earlier attempt came. False when the store cannot say: an upstream that is not told
-/// would begin from the start, and repeat what it has done.
-Task<bool> add_recovery_point(const proxy::RequestContext& request, const ActiveClaim& held, http::RequestHead& head) {
-    store::GetCheckpoint wanted;
-    wanted.id = held.hold.id;
-    wanted.created_ms = held.created_ms;
-    const auto point = co_await request.worker.store->ask(wanted);
-    if (point.has_error()) {
-        request.worker.shared.log.limited("store", point.error().detail);
-        co_return false;
-    }
-    if (*point) head.fields.set("Idempotency-Recovery-Point", (*point)->name);
-    co_return true;
-}
-
-Task<void> run(proxy::RequestContext& request, const RequestIdentity& ticket, proxy::Attempt& attempt, ActiveClaim held,
-               Outgoing message, AttemptResult& ending) {
-    proxy::Reached<http::ResponseHead> answer = core::Failure{core::Failure::Cause::unreachable, 0};
-    std::string_view obstacle;
-    const auto& policy = *request.route.policy;
-    name_attempt(message.head, policy, held.hold);
-    bool informed = true;
-    if (may_have_come_far(policy, held.hold)) informed = co_await add_recovery_point(request, held, message.head);
-    if (informed) {
-        const telemetry::ScopedTimer watch(request.report.upstream);
-        const bool connected = co_await attempt.connect();
-        // A connection can be long in coming, and this process can have been stopped or cut off from the store
-        // meanwhile: the key may be in other hands.
-        bool ours = false;
-        if (connected) ours = co_await still_held(request, held);
-        if (connected && !ours) obstacle = lease_passed;
-        if (ours) {
-            answer = co_await attempt.forward(std::move(message.head), message.framing, message.body,
-                                              std::move(message.trailers));
-        }
-    } else {
-        obstacle = no_recovery_point;
-    }
-    Recorder recording(request, ticket, std::move(held));
-    if (!obstacle.empty()) {
-        co_await recording.settle_as_unsent(obstacle);
-    } else {
-        request.note_upstream_answer();
-        if (answer.has_error()) {
-            co_await recording.broken_off(answer.error());
-        } else {
-            co_await recording.deliver(attempt, std::move(*answer));
-        }
-    }
-    ending = recording.ending();
+core::Storability storability_of(const core::Policy& policy, const http::Fields& fields) {
+    auto storability = core::Storability::replayable;
+    if (!policy.record.respect_no_store) return storability;
+    http::for_each_element(fields.combined("Cache-Control").value_or(""), [&](std::string_view directive) {
+        if (base::iequals(directive, "no-store")) storability = core::Storability::no_store;
+    });
+    return storability;
 }
 
 }  // namespace
 
-Task<AttemptResult> attempt_held(proxy::RequestContext& request, const RequestIdentity& ticket, ActiveClaim held,
-                                 Outgoing message) {
-    proxy::Attempt attempt(request);
-    AttemptResult ending;
-    co_await proxy::joined(attempt, run(request, ticket, attempt, std::move(held), std::move(message), ending));
-    co_return ending;
+Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
+    if (token_.attempt > 1) head.fields.set("Idempotency-Attempt", std::to_string(token_.attempt));
+    if (policy_.expose_token) head.fields.set("Idempotency-Token", core::attempt_token(token_.id, token_.owner, token_.attempt));
+    if (policy_.expose_token && token_.attempt > 1) {
+        // Without its recovery point, the upstream would repeat the steps of the earlier attempt.
+        const auto checkpoint = co_await get_checkpoint(request_, store_, token_);
+        if (!checkpoint) co_return co_await record_unsent("the store could not say how far an earlier attempt had come");
+        if (*checkpoint) head.fields.set("Idempotency-Recovery-Point", (*checkpoint)->name);
+    }
+
+    const auto connected = co_await upstream_.connect();
+    if (!connected) co_return co_await record_failure(connected.error());
+    // The process may have been paused or cut off from the store, so this check directly precedes the first write.
+    const bool owns_claim = co_await confirm_lease();
+    if (!owns_claim) co_return co_await record_unsent("a lease passed before its request could be sent");
+    const auto response = co_await upstream_.send(std::move(head), std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
+    if (!response) co_return co_await record_failure(response.error());
+    co_return co_await receive(*response);
+}
+
+Task<bool> Execution::confirm_lease() {
+    const auto& claim = recorder_.claim();
+    // An entity lock ends with the lease, so a newer message may have been delivered during any gap.
+    if (claim.sequence) co_return claim.lease.never_expired();
+    if (claim.lease.is_valid()) co_return true;
+    const store::Renew renewal{token_, policy_.lease};
+    const auto valid_until = std::chrono::steady_clock::now() + policy_.lease - policy_.lease / 10;
+    const auto renewed = co_await timed(request_, "renew", store_.renew(renewal));
+    co_return renewed.has_value() && *renewed == store::WriteResult::applied && std::chrono::steady_clock::now() < valid_until;
+}
+
+Task<Reply> Execution::record_unsent(std::string_view cause) {
+    co_await upstream_.finish();
+    request_.warn("route", fmt::format("{}; nothing was sent", cause));
+    const core::UpstreamOutcome outcome = core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
+    co_await recorder_.record(classify(outcome), outcome, nullptr);
+    co_return proxy::rejection(core::ProblemKind::overloaded, "The request could not be sent while its key was held for it. It was not sent: retry with the same key.");
+}
+
+Task<Reply> Execution::record_failure(core::Failure failure) {
+    co_await upstream_.finish();
+    const core::UpstreamOutcome outcome = failure;
+    const auto disposition = classify(outcome);
+    auto error = proxy::rejection(proxy::problem_kind(failure));
+    if (disposition == core::Disposition::complete_failure) {
+        auto response = proxy::render(error.problem, &request_.route, request_.client);
+        response.head.fields.add("Date", proxy::http_date_now());
+        co_return co_await record_buffered(disposition, outcome, std::move(response.head), std::move(response.body));
+    }
+    co_await recorder_.record(disposition, outcome, nullptr);
+    if (upstream_committed()) co_return co_await committed_reply(nullptr);
+    co_return std::move(error);
+}
+
+Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
+    core::UpstreamResponse outcome{response.head.status, storability_of(policy_, response.head.fields), {}};
+    if (response.body.size() > policy_.record.body_limit) outcome.storability = core::Storability::too_large;
+    const bool replayable = outcome.storability == core::Storability::replayable;
+    return record_buffered(replayable ? core::Disposition::complete : core::Disposition::complete_unreplayable, outcome,
+                           http::for_client(response.head, proxy::http_date_now()), std::move(response.body));
+}
+
+Task<Reply> Execution::receive(const http::ResponseHead& received) {
+    const auto outcome_field = received.fields.combined("Idempotency-Outcome").value_or("");
+    const core::UpstreamResponse outcome{received.status, storability_of(policy_, received.fields), outcome_field, http::retry_after(received.fields)};
+    auto head = http::for_client(received, proxy::http_date_now());
+    const bool streaming = is_streaming(head);
+    std::string body;
+    for (auto part = upstream_.read_available();;) {
+        if (!part) co_return co_await record_failure(part.error());
+        body.append(part->data);
+        if (streaming || body.size() > std::min(max_inline_body, policy_.record.body_limit)) {
+            co_return co_await receive_stream(std::move(head), outcome, std::move(body), part->last);
+        }
+        if (part->last) break;
+        part = co_await upstream_.read();
+    }
+    co_await upstream_.finish();
+    co_return co_await record_buffered(classify(outcome), outcome, std::move(head), std::move(body));
+}
+
+Task<Reply> Execution::record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head, std::string body) {
+    auto response = stored_head(head);
+    response->body_bytes = body.size();
+    response->body = std::move(body);
+    co_await recorder_.record(disposition, outcome, response);
+
+    const auto* failure = std::get_if<core::Failure>(&outcome);
+    const auto* received = failure == nullptr ? response.get() : nullptr;
+    if (upstream_committed()) co_return co_await committed_reply(received);
+    if (recorder_.result().write != AttemptResult::Write::applied && !transparent_) request_.response_fields.add("Idempotency-Recorded", "false");
+    FirstResponse reply{std::move(head), std::move(response)};
+    if (failure != nullptr) reply.outcome = proxy::outcome_of(proxy::problem_kind(*failure));
+    co_return std::move(reply);
+}
+
+Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld, bool last) {
+    auto response = stored_head(head);
+    const auto length = upstream_.stream().declared_length();
+    std::shared_ptr<const core::Record> committed;
+    if (policy_.expose_token && !transparent_) committed = co_await recorder_.find_committed();
+    if (committed) {
+        co_await upstream_.finish();
+        response->body_bytes = length.value_or(committed->response->body_bytes);
+        matches_committed(*response, committed.get());
+        co_return Committed{std::move(committed)};
+    }
+
+    ChunkWriter chunks(request_, store_, token_);
+    const bool recordable = classify(outcome) == core::Disposition::complete;
+    if (!recordable) chunks.discard();
+    const bool streaming = is_streaming(head);
+    auto& client = request_.client;
+    request_.edit_response(head);
+    request_.info.outcome = telemetry::Outcome::forwarded;
+    client.start_response(std::move(head), length);
+    co_await chunks.add(withheld);
+    while (!last) {
+        if (streaming) {
+            co_await client.write(withheld);
+            withheld.clear();
+        }
+        if (chunks.is_discarded() && client.disconnected()) break;  // The response might never end.
+        const auto part = co_await upstream_.read();
+        if (!part) {
+            client.stream().reset();  // The client must not wait for the store to see the failure.
+            request_.info.outcome = proxy::outcome_of(proxy::problem_kind(part.error()));
+            co_await record_failure(part.error());
+            co_return StreamEnd();
+        }
+        last = part->last;
+        if (part->data.empty()) continue;
+        if (!withheld.empty()) co_await client.write(withheld);
+        withheld = part->data;
+        co_await chunks.add(withheld);
+    }
+    co_await upstream_.finish();
+    co_await chunks.flush();
+
+    if (recordable && chunks.is_discarded()) outcome.storability = core::Storability::too_large;
+    response->chunks = chunks.count();
+    response->body_bytes = chunks.bytes();
+    co_await recorder_.record(classify(outcome), outcome, response, chunks.take_pending());
+    if (upstream_committed()) {
+        committed = co_await recorder_.find_committed();
+        if (!matches_committed(*response, committed.get())) co_return StreamEnd();
+    }
+    co_return StreamEnd{std::move(withheld)};
+}
+
+/// The committed response takes precedence over `received`, because every retry will get it.
+Task<Reply> Execution::committed_reply(const core::StoredResponse* received) {
+    auto committed = co_await recorder_.find_committed();
+    if (!committed) {
+        co_return proxy::rejection(core::ProblemKind::store_unavailable, "The request was executed, and its answer is recorded. It cannot be read just now: retry with the same key.");
+    }
+    if (received != nullptr) matches_committed(*received, committed.get());
+    co_return Committed{std::move(committed)};
+}
+
+/// Compares status, length and in-memory bodies, and logs a mismatch. Fields differ because web servers add their own.
+bool Execution::matches_committed(const core::StoredResponse& received, const core::Record* committed) const {
+    if (committed != nullptr) {
+        const auto& stored = *committed->response;
+        const bool comparable = stored.chunks == 0 && received.body.size() == received.body_bytes;
+        const bool same_body = received.body_bytes == stored.body_bytes && (!comparable || received.body == stored.body);
+        if (received.status == stored.status && same_body) return true;
+    }
+    ++request_.metrics().response_mismatches;
+    const auto status = committed != nullptr ? fmt::format(", {}", committed->response->status) : "";
+    request_.warn("route", fmt::format("the upstream answered {} and had recorded another answer{}; the recorded one stands: key_hash {}", received.status, status, request_.info.key_hash));
+    return false;
+}
+
+std::shared_ptr<core::StoredResponse> Execution::stored_head(const http::ResponseHead& head) const {
+    auto response = std::make_shared<core::StoredResponse>();
+    response->status = head.status;
+    response->reason = head.reason;
+    response->fields = head.fields;
+    response->span = request_.info.tracing.span;
+    for (const auto& name : policy_.record.exclude_headers) response->fields.remove(name);
+    return response;
+}
+
+/// Returns true if each part must reach the client as soon as it arrives.
+bool Execution::is_streaming(const http::ResponseHead& head) const {
+    constexpr std::string_view event_stream = "text/event-stream";
+    return transparent_ || base::iequals(head.fields.find("Content-Type").value_or("").substr(0, event_stream.size()), event_stream);
 }
 
 }  // namespace oncegate::idempotency

@@ -1,28 +1,54 @@
 #pragma once
-// One attempt at a claimed key: its request goes to the upstream, and what comes back to the record and to the client.
-// The same for a client that waits and for nobody (delivery.hpp).
+// Executes a claimed request and records its response.
+//
+// A small response is recorded before any of it is sent. A large one streams to the client while its chunks are stored,
+// and its last part is withheld until the record is complete. A client therefore never has a complete response that a
+// retry could not get, unless the store has failed.
 
-#include "async/task.hpp"
-#include "http/framing.hpp"
-#include "http/message.hpp"
-#include "idempotency/identity.hpp"
 #include "idempotency/recorder.hpp"
-#include "net/spool.hpp"
-#include "proxy/request_context.hpp"
+#include "idempotency/reply.hpp"
+#include "proxy/upstream_request.hpp"
 
 namespace oncegate::idempotency {
 
-/// What goes to the upstream, but for what names the attempt.
-struct Outgoing {
-    http::RequestHead head;
-    http::Framing framing;
-    const net::Spool& body;
-    http::Fields trailers = {};
-};
+/// Each public function ends the recorder's claim and returns what remains to be sent to the client.
+class Execution {
+ public:
+    Execution(store::Store& store, proxy::RequestContext& request, Recorder& recorder)
+        : store_(store), request_(request), recorder_(recorder), token_(recorder.claim().token), upstream_(request) {}
 
-/// Sends `message` under the claim, at most once, and settles the record. What became of it is for callers that send
-/// again by themselves.
-Task<AttemptResult> attempt_held(proxy::RequestContext& request, const RequestIdentity& ticket, ActiveClaim held,
-                                 Outgoing message);
+    /// Forwards the request at most once.
+    Task<Reply> forward(http::RequestHead head, proxy::RequestBody body) {
+        return upstream_.run(send(std::move(head), std::move(body)));
+    }
+    /// Records `failure` as the policy requires, without forwarding.
+    Task<Reply> record_failure(core::Failure failure);
+    /// Records the response to an outcome probe as the result of the original request.
+    Task<Reply> record_probe_response(codec::BufferedResponse response);
+
+ private:
+    Task<Reply> send(http::RequestHead head, proxy::RequestBody body);
+    Task<bool> confirm_lease();
+    Task<Reply> record_unsent(std::string_view cause);
+    Task<Reply> receive(const http::ResponseHead& received);
+    Task<Reply> receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld, bool last);
+    Task<Reply> record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head, std::string body);
+    Task<Reply> committed_reply(const core::StoredResponse* received);
+    bool matches_committed(const core::StoredResponse& received, const core::Record* committed) const;
+
+    std::shared_ptr<core::StoredResponse> stored_head(const http::ResponseHead& head) const;
+    core::Disposition classify(const core::UpstreamOutcome& outcome) const { return core::classify(policy_, outcome, token_.attempt); }
+    bool is_streaming(const http::ResponseHead& head) const;
+    bool upstream_committed() const { return !transparent_ && recorder_.result().write == AttemptResult::Write::committed; }
+
+    store::Store& store_;
+    proxy::RequestContext& request_;
+    const core::Policy& policy_ = *request_.route.policy;
+    /// In shadow mode the client gets the upstream's response unchanged and without delay.
+    const bool transparent_ = policy_.mode == core::Mode::shadow;
+    Recorder& recorder_;
+    store::FencingToken token_;
+    proxy::UpstreamRequest upstream_;
+};
 
 }  // namespace oncegate::idempotency

@@ -1,178 +1,102 @@
 #include "idempotency/finalizer.hpp"
 
-#include <algorithm>
-#include <array>
-#include <boost/asio/this_coro.hpp>
-
-#include "base/crypto/sha256.hpp"
+#include "async/reservation.hpp"
 
 namespace oncegate::idempotency {
 
-using std::chrono::milliseconds;
-using Settling = store::StoreResult<store::WriteResult>;
-
 namespace {
 
-constexpr std::size_t waiting_max = 10'000;
-constexpr std::uint64_t memory_bytes_max = 64ULL << 20;
-constexpr std::uint64_t file_bytes_max = 4ULL << 30;
-constexpr milliseconds write_backoff_min{100};
-constexpr milliseconds write_backoff_max{2'000};
-constexpr std::chrono::hours write_retry_timeout{1};
-constexpr std::array<milliseconds, 3> pauses_of_insistence{milliseconds(0), milliseconds(2'000), milliseconds(10'000)};
-constexpr milliseconds drain_check{200};
+constexpr std::uint64_t max_pending_writes = 10'000;
+constexpr std::uint64_t max_pending_memory = 64ULL << 20;
+constexpr std::uint64_t max_pending_file_bytes = 4ULL << 30;
 
-std::uint64_t memory_of(const PendingWrite& unsettled) {
-    const auto* complete = std::get_if<store::Complete>(&unsettled.settlement);
-    return complete != nullptr && complete->response ? complete->response->body.size() : 0;
-}
+class Backoff {
+ public:
+    bool expired() const { return std::chrono::steady_clock::now() >= deadline_; }
 
-std::uint64_t file_of(const PendingWrite& unsettled) {
-    return unsettled.late_body ? unsettled.late_body->bytes.size() : 0;
-}
+    Task<void> wait() {
+        Timer timer(co_await asio::this_coro::executor, delay_);
+        delay_ = std::min(delay_ * 2, std::chrono::milliseconds(2'000));
+        co_await timer.async_wait(as_result);
+    }
 
-/// False when the task is to end.
-Task<bool> paused(milliseconds pause) {
-    Timer timer(co_await asio::this_coro::executor, pause);
-    const auto [stopped] = co_await timer.async_wait(as_result);
-    co_return !stopped;
+ private:
+    std::chrono::steady_clock::time_point deadline_ = std::chrono::steady_clock::now() + std::chrono::hours(1);
+    std::chrono::milliseconds delay_{100};
+};
+
+/// The sequence number goes first, so that a crash cannot leave a delivered message without it.
+Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& store, const store::AdvanceSequence& sequence, const store::Complete& complete) {
+    const auto advanced = co_await store.execute(sequence);
+    if (!advanced) co_return advanced.error();
+    co_return co_await store.complete(complete);
 }
 
 }  // namespace
 
-std::string_view name_of(const FinalWrite& settlement) {
-    if (std::holds_alternative<store::Complete>(settlement)) return "complete";
-    return std::holds_alternative<store::Release>(settlement) ? "release" : "mark_unknown";
-}
-
-Task<Settling> settle(store::Store& store, FinalWrite settlement, std::optional<store::AdvanceSequence> delivered) {
-    if (delivered) {
-        const auto noted = co_await store.ask(std::move(*delivered));
-        if (noted.has_error()) co_return noted.error();
+Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write, const ActiveClaim& claim) {
+    if (const auto* complete = std::get_if<store::Complete>(&write)) {
+        return claim.sequence ? advance_and_complete(store, *claim.sequence, *complete) : store.complete(*complete);
     }
-    if (auto* complete = std::get_if<store::Complete>(&settlement)) co_return co_await store.complete(*complete);
-    if (auto* release = std::get_if<store::Release>(&settlement)) co_return co_await store.release(*release);
-    co_return co_await store.mark_unknown(std::get<store::MarkUnknown>(settlement));
+    if (const auto* release = std::get_if<store::Release>(&write)) return store.release(*release);
+    return store.mark_unknown(std::get<store::MarkUnknown>(write));
 }
 
-void note_late_answer(telemetry::Logger& log, telemetry::Metrics::Route& route, const std::string& key_hash) {
-    telemetry::Metrics::stale_completion(route);
-    std::string text = "an answer came after its key had moved on: the request may have been executed twice; record ";
-    log.limited("late answers", text.append(key_hash));
+void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
+    ++route.stale_completions;
+    process.log.warn_throttled("late answers", "an answer came after its key had moved on: the request may have been executed twice; record " + process.log_ids.of_record(id));
 }
 
-class Finalizer::Waiting {
- public:
-    Waiting(Finalizer& settler, std::uint64_t memory_bytes, std::uint64_t file_bytes)
-        : settler_(settler), memory_bytes_(memory_bytes), file_bytes_(file_bytes) {
-        ++settler_.waiting_;
-        settler_.memory_bytes_ += memory_bytes_;
-        settler_.file_bytes_ += file_bytes_;
+Task<void> Finalizer::retry_write(PendingWrite pending) {
+    const auto* complete = std::get_if<store::Complete>(&pending.write);
+    async::Reservation slot(pending_);
+    async::Reservation memory(memory_bytes_);
+    async::Reservation file(file_bytes_);
+    const auto inline_bytes = complete != nullptr && complete->response ? complete->response->body.size() : 0;
+    if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) || !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
+        co_return process_.log.error("too many records wait for the store: one outcome is left to become unknown");
     }
-    ~Waiting() {
-        --settler_.waiting_;
-        settler_.memory_bytes_ -= memory_bytes_;
-        settler_.file_bytes_ -= file_bytes_;
+    for (Backoff backoff; !backoff.expired();) {
+        co_await backoff.wait();
+        store::StoreResult<store::WriteResult> result = store::WriteResult::applied;
+        if (pending.body) result = co_await flush_pending(store_, pending.claim.token, *pending.body);
+        if (result && *result != store::WriteResult::stale) result = co_await apply_write(store_, pending.write, pending.claim);
+        if (!result) continue;
+        if (complete != nullptr && *result == store::WriteResult::stale) log_stale_completion(process_, pending.route, pending.claim.token.id);
+        co_return;
     }
-    Waiting(const Waiting&) = delete;
-    Waiting& operator=(const Waiting&) = delete;
-
- private:
-    Finalizer& settler_;
-    std::uint64_t memory_bytes_;
-    std::uint64_t file_bytes_;
-};
-
-bool Finalizer::full(std::uint64_t memory_bytes, std::uint64_t file_bytes) const {
-    return waiting_ >= waiting_max || memory_bytes_ + memory_bytes > memory_bytes_max ||
-           file_bytes_ + file_bytes > file_bytes_max;
 }
 
-void Finalizer::later(PendingWrite unsettled) {
-    if (full(memory_of(unsettled), file_of(unsettled))) {
-        log_.error("too many records wait for the store: one outcome is left to become unknown");
-        return;
+Task<void> Finalizer::retry_reschedule(store::Reschedule command) {
+    async::Reservation slot(pending_);
+    if (!slot.grow_to(1, max_pending_writes)) {
+        co_return process_.log.error("too many records wait for the store: one stored request was not rescheduled");
     }
-    tasks_.spawn(settle_later(std::move(unsettled)));
-}
-
-void Finalizer::later(store::Reschedule postponement) {
-    if (full(0, 0)) {
-        log_.error("too many records wait for the store: what becomes of one kept request is left untold");
-        return;
+    for (Backoff backoff; !backoff.expired();) {
+        co_await backoff.wait();
+        const auto result = co_await store_.execute(command);
+        if (result) co_return;
     }
-    tasks_.spawn(postpone_later(std::move(postponement)));
 }
 
-void Finalizer::let_go(const core::RecordId& id, const core::OwnerToken& owner) {
-    if (full(0, 0)) return;
-    tasks_.spawn(insist(id, owner));
-}
-
-Task<Settling> Finalizer::try_once(PendingWrite& unsettled) {
-    if (unsettled.late_body) {
-        const auto hold = std::get<store::Complete>(unsettled.settlement).hold;
-        const auto stored = co_await flush_pending(store_, hold, *unsettled.late_body);
-        if (stored.has_error() || *stored == store::WriteResult::stale) co_return stored;
-    }
-    co_return co_await settle(store_, unsettled.settlement, unsettled.delivered);
-}
-
-Task<void> Finalizer::settle_later(PendingWrite unsettled) {
-    PendingWrite held(std::move(unsettled));
-    const Waiting counted(*this, memory_of(held), file_of(held));
-    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
-    auto next_pause = write_backoff_min;
-    while (std::chrono::steady_clock::now() < until) {
-        if (!co_await paused(next_pause)) co_return;
-        const auto settled = co_await try_once(held);
-        if (settled.has_value()) {
-            const auto* completion = std::get_if<store::Complete>(&held.settlement);
-            if (completion != nullptr && *settled == store::WriteResult::stale) {
-                note_late_answer(log_, *held.route, log_names_.of_record(completion->hold.id));
-            }
-            co_return;
+Task<void> Finalizer::retry_release(core::RecordId id, core::OwnerToken owner) {
+    async::Reservation slot(pending_);
+    if (!slot.grow_to(1, max_pending_writes)) co_return;
+    const store::Release first_attempt{{id, owner, 1, 0, true}};
+    const store::MarkUnknown takeover{{id, owner, 0}, "the store broke off while the key was being claimed"};
+    // A stalled database may apply the claim after the release, so the release is repeated.
+    constexpr std::array delay_seconds{0, 2, 10};
+    Timer timer(co_await asio::this_coro::executor);
+    for (const int delay : delay_seconds) {
+        timer.expires_after(std::chrono::seconds(delay));
+        co_await draining_.wait(timer);
+        for (Backoff backoff; !backoff.expired();) {
+            co_await backoff.wait();
+            auto result = co_await store_.release(first_attempt);
+            if (result && *result == store::WriteResult::stale) result = co_await store_.mark_unknown(takeover);
+            if (result) break;
         }
-        next_pause = std::min(next_pause * 2, write_backoff_max);
-    }
-}
-
-Task<void> Finalizer::postpone_later(store::Reschedule postponement) {
-    const Waiting counted(*this, 0, 0);
-    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
-    auto next_pause = write_backoff_min;
-    while (std::chrono::steady_clock::now() < until) {
-        if (!co_await paused(next_pause)) co_return;
-        const auto heard = co_await store_.ask(postponement);
-        if (heard.has_value()) co_return;
-        next_pause = std::min(next_pause * 2, write_backoff_max);
-    }
-}
-
-Task<void> Finalizer::insist(core::RecordId id, core::OwnerToken owner) {
-    const Waiting counted(*this, 0, 0);
-    for (const auto pause : pauses_of_insistence) {
-        for (auto left = pause; left > milliseconds(0) && !draining_; left -= drain_check) {
-            if (!co_await paused(std::min(left, drain_check))) co_return;
-        }
-        co_await let_go_once(id, owner);
-        if (draining_) co_return;
-    }
-}
-
-Task<void> Finalizer::let_go_once(core::RecordId id, core::OwnerToken owner) {
-    const store::Release first_attempt{store::FencingToken{id, owner, 1, 0, true}};
-    const store::MarkUnknown any_attempt{store::FencingToken{id, owner, 0},
-                                         "the store broke off while the key was being claimed"};
-    const auto until = std::chrono::steady_clock::now() + write_retry_timeout;
-    auto next_pause = write_backoff_min;
-    while (std::chrono::steady_clock::now() < until) {
-        if (!co_await paused(next_pause)) co_return;
-        auto settled = co_await store_.release(first_attempt);
-        if (settled.has_value() && *settled == store::WriteResult::stale)
-            settled = co_await store_.mark_unknown(any_attempt);
-        if (settled.has_value()) co_return;
-        next_pause = std::min(next_pause * 2, write_backoff_max);
+        if (draining_.is_set()) co_return;
     }
 }
 

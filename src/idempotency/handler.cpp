@@ -1,514 +1,368 @@
 #include "idempotency/handler.hpp"
 
-#include "config/units.hpp"
-#include "idempotency/claim.hpp"
-#include "idempotency/delivery/job.hpp"
+#include <fmt/format.h>
+
+#include "base/assert.hpp"
+#include "core/record/decide.hpp"
 #include "idempotency/execute.hpp"
-#include "idempotency/replay.hpp"
+#include "idempotency/probe.hpp"
+#include "idempotency/store_call.hpp"
 #include "idempotency/stored_request.hpp"
 #include "proxy/filters/forward_auth.hpp"
+#include "proxy/passthrough.hpp"
 
 namespace oncegate::idempotency {
 
-using core::Action;
-using core::ProblemKind;
-using std::chrono::milliseconds;
-
 namespace {
 
-/// Between two looks at a key that runs on another instance: with the look itself a waiter learns within 50 ms.
-constexpr milliseconds first_look{10};
-constexpr milliseconds longest_look{40};
+using core::ProblemKind;
+using std::chrono::milliseconds;
+using std::chrono::steady_clock;
 
-/// A waiter on the same instance is woken; but a drain wakes nobody.
-constexpr milliseconds waiter_drain_poll{200};
+/// The bounds of the polling interval for a key that is in flight on another instance.
+constexpr milliseconds min_poll_interval{10};
+constexpr milliseconds max_poll_interval{40};
+/// An operator must resolve a held record, so quick retries are useless.
+constexpr milliseconds held_retry_after{30'000};
+/// A key whose owner changes this often during one request is reported as in flight.
+constexpr int max_rounds = 100;
 
-/// Where an unknown outcome is held somebody has to find it out: a retry a second later is only one request more.
-constexpr std::chrono::seconds held_retry_after{30};
+/// The state of the key has changed, and the handler must decide again.
+struct DecideAgain {};
+/// The request is forwarded without a record.
+struct Bypass {};
+using Next = std::variant<DecideAgain, Bypass, Reply>;
 
-/// A key that changes hands more often than this while one request looks at it is busy, whatever it is.
-constexpr int looks_max = 100;
+class Handler {
+ public:
+    Handler(Engine& engine, proxy::RequestContext& request) : engine_(engine), request_(request), body_(request) {}
 
-bool finished(const core::Record& record) {
-    return record.state == core::State::completed || record.state == core::State::not_replayable;
-}
+    Task<Next> run() {
+        auto identity = co_await identify(request_, body_);
+        if (!identity) co_return reject(std::move(identity).error());
+        if (!*identity) co_return Bypass();
+        identity_ = std::move(**identity);
+        if (auto read = co_await body_.read(); !read) co_return reject(std::move(read).error());
+        auto fingerprint = body_.fingerprint(policy_.fingerprint);
+        if (!fingerprint) co_return reject(std::move(fingerprint).error());
+        fingerprint_ = std::move(*fingerprint);
+        request_.info.fingerprint = request_.process.log_ids.of_fingerprint(fingerprint_.digest);
+        if (policy_.in_flight.action == core::InFlightRule::Action::wait) wait_until_ = steady_clock::now() + policy_.in_flight.wait;
 
-/// What a request would have got, for shadow mode. Nothing: it is forwarded in either mode.
-std::optional<telemetry::Outcome> would_be(const Action& action, const core::Policy& policy) {
-    if (std::holds_alternative<core::Replay>(action)) {
-        const bool refreshes = policy.replay.mode == core::ReplayRule::Content::refresh;
-        return refreshes ? telemetry::Outcome::refreshed : telemetry::Outcome::replayed;
+        for (int round = 0; round < max_rounds; ++round) {
+            if (std::exchange(waited_, false)) {
+                round = 0;
+                if (auto allowed = co_await reauthorize(); !allowed) co_return Reply(std::move(allowed).error());
+            }
+            if (!existing_) existing_ = engine_.store.peek(identity_.id);
+            if (!existing_) {
+                if (auto found = co_await claim_or_follow(); !found) co_return std::move(found).error();
+            }
+            const auto input = decision_input();
+            if (!input) co_return reject(input.error());
+            auto step = std::visit([this](auto action) { return on(action); }, core::decide(policy_, existing_.get(), *input));
+            auto next = co_await std::move(step);
+            if (!std::holds_alternative<DecideAgain>(next)) co_return next;
+            leave_single_flight();
+        }
+        co_return reject(ProblemKind::in_flight);
     }
-    if (const auto* refused = std::get_if<core::Reject>(&action)) return proxy::outcome_of(refused->kind);
-    if (std::holds_alternative<core::Wait>(action)) return telemetry::Outcome::in_flight;
-    if (std::holds_alternative<core::Probe>(action)) return telemetry::Outcome::outcome_unknown;
-    if (std::holds_alternative<core::RecordFailure>(action)) return telemetry::Outcome::bad_gateway;
-    return std::nullopt;
-}
+
+    /// Passes a finished record to the followers of this request. Without one, they query the store themselves.
+    void leave_single_flight() {
+        const bool finished = existing_ && (existing_->state == core::State::completed || existing_->state == core::State::not_replayable);
+        if (leader_ && finished) leader_->finish(existing_);
+        leader_.reset();
+        follower_.reset();
+    }
+
+    Task<void> bypass() {
+        if (!body_.is_read()) co_return co_await proxy::passthrough(request_);
+        const auto body = body_.to_forward();
+        co_await proxy::passthrough(request_, &body);
+    }
+
+ private:
+    /// Only one request per key and process queries the store. The others follow it.
+    Task<Result<void, Next>> claim_or_follow() {
+        auto role = engine_.shared.single_flight.join(identity_.id, fingerprint_, engine_.executor);
+        if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
+            leader_.emplace(std::move(*leader));
+            return claim(request_.info.tracing.span);
+        }
+        follower_.emplace(std::get<SingleFlight::Follower>(std::move(role)));
+        return follow();
+    }
+
+    Task<Result<void, Next>> follow() {
+        if (follower_->phase() == SingleFlight::Phase::claiming) {
+            existing_ = co_await follower_->wait(request_.config().store.timeout * 2);
+        } else {
+            auto running = std::make_shared<core::Record>();
+            running->state = core::State::in_flight;
+            running->fingerprint = follower_->fingerprint();
+            existing_ = std::move(running);
+        }
+        co_return Result<void, Next>();
+    }
+
+    /// Claims the key, or takes over `existing_` if that is set. It sets `claim_`, or else replaces `existing_`.
+    Task<Result<void, Next>> claim(http::SpanContext trace) {
+        base::require(leader_.has_value(), "only the leader may claim a key");
+        if (policy_.keeps_requests() && !stored_request_) {
+            auto stored = make_stored_request(request_, upstream_head(), identity_, body_);
+            if (!stored) co_return reject(std::move(stored).error());
+            stored_request_ = std::move(*stored);
+        }
+        const PendingClaim pending(request_.route, identity_.id);
+        // The store compares fingerprints as bytes, and an existing one may follow an earlier specification.
+        auto operation = pending.operation(existing_ ? existing_->fingerprint : fingerprint_);
+        operation.trace = trace;
+        operation.request = stored_request_;
+        operation.take_over_unknown = existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
+        auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
+        if (!result) co_return claim_failed(result.error(), pending.owner());
+
+        if (const auto* granted = std::get_if<store::Claimed>(&*result)) {
+            granted_ = *granted;
+            leader_->mark_running();
+            claim_.emplace(pending.activate(engine_, std::move(*leader_), granted_));
+            existing_.reset();
+        } else {
+            existing_ = std::make_shared<const core::Record>(std::get<core::Record>(std::move(*result)));
+        }
+        co_return Result<void, Next>();
+    }
+
+    Next claim_failed(const store::StoreError& error, const core::OwnerToken& owner) {
+        // A message that may have been stored must stay, because its duplicates are already being acknowledged.
+        if (error.certainty == store::StoreError::Certainty::uncertain && !is_async()) engine_.finalizer.abandon_claim(identity_.id, owner);
+        const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
+        if (policy_.store_down != core::StoreDown::pass || record_exists || shadow_) return reject(ProblemKind::store_unavailable);
+        ++request_.metrics().unrecorded;
+        request_.response_fields.add("Idempotency-Recorded", "false");
+        return Bypass();
+    }
+
+    Result<core::DecisionInput, proxy::Rejection> decision_input() {
+        core::DecisionInput input;
+        if (!existing_) return input;
+        // A policy change must not turn a retry into a different request, so the record's specification applies.
+        const auto& stored = existing_->fingerprint;
+        if (comparable_fingerprint().recipe != stored.recipe) {
+            if (const auto rule = core::rule_of(stored.recipe)) {
+                auto recomputed = body_.fingerprint(*rule);
+                if (!recomputed) return recomputed.error();
+                recomputed_ = std::move(*recomputed);
+            }
+        }
+        input.fingerprint_matches = comparable_fingerprint().digest == stored.digest && comparable_fingerprint().recipe == stored.recipe;
+        input.may_wait = existing_->state == core::State::in_flight && !shadow_ && remaining_wait() > milliseconds(0);
+        return input;
+    }
+
+    // One overload for each result of core::decide().
+
+    Task<Next> on(core::Forward) {
+        existing_.reset();
+        if (!claim_) co_return DecideAgain();
+        log_claim();
+        if (is_async()) {
+            engine_.deliveries->enqueue({request_.route.name, fingerprint_, std::move(*claim_), stored_request_});
+            co_return Reply(Acknowledged());
+        }
+        request_.info.attempt = granted_.attempt;
+        auto recorder = take_claim();
+        Execution execution(engine_.store, request_, recorder);
+        co_return co_await execution.forward(upstream_head(), body_.to_forward());
+    }
+
+    Task<Next> on(core::Replay) {
+        if (!shadow_) co_return Reply(Replayed{existing_});
+        const bool refreshes = policy_.replay.mode == core::ReplayRule::Content::refresh;
+        co_return shadow(refreshes ? telemetry::Outcome::refreshed : telemetry::Outcome::replayed);
+    }
+
+    Task<Next> on(core::Accept) { co_return Reply(Acknowledged()); }
+
+    Task<Next> on(core::Reject action) { co_return reject(action.kind); }
+
+    Task<Next> on(core::Wait) {
+        waited_ = true;
+        if (!follower_) co_return co_await poll_store();
+        if (!follower_->reserve(policy_.in_flight.waiters)) co_return reject(ProblemKind::in_flight);
+        existing_ = co_await follower_->wait(remaining_wait(), &engine_.draining);
+        co_return DecideAgain();
+    }
+
+    Task<Next> on(core::TakeOver) {
+        if (auto claimed = co_await claim(request_.info.tracing.span); !claimed) co_return std::move(claimed).error();
+        co_return co_await forward();
+    }
+
+    Task<Next> on(core::RecordFailure) {
+        if (shadow_) co_return shadow(telemetry::Outcome::bad_gateway);
+        if (auto claimed = co_await claim(existing_->trace); !claimed) co_return std::move(claimed).error();
+        if (!claim_ || !granted_.took_over) co_return co_await forward();
+        auto recorder = take_claim();
+        Execution execution(engine_.store, request_, recorder);
+        const core::Failure failure{core::Failure::Cause::broken, http::SendState::maybe_processed};
+        co_return co_await execution.record_failure(failure);
+    }
+
+    /// The probe runs under a claim, so that no other request probes or forwards at the same time.
+    Task<Next> on(core::Probe) {
+        if (shadow_) co_return shadow(telemetry::Outcome::outcome_unknown);
+        const auto unknown = existing_;
+        if (auto claimed = co_await claim(unknown->trace); !claimed) co_return std::move(claimed).error();
+        if (!claim_ || !granted_.took_over) co_return co_await forward();
+
+        auto recorder = take_claim();
+        auto probe = co_await probe_outcome(request_, identity_.key, milliseconds(unknown->now_ms - unknown->created_ms));
+        if (probe.result == core::ProbeResult::done) {
+            Execution execution(engine_.store, request_, recorder);
+            co_return co_await execution.record_probe_response(std::move(probe.response));
+        }
+        const bool not_done = probe.result == core::ProbeResult::not_done;
+        FinalWrite write = store::Release{recorder.claim().token};
+        if (!not_done) {
+            // The record returns to the earlier attempt, which may still complete it.
+            const auto* reason = probe.result == core::ProbeResult::not_yet ? "the upstream says that it was not done, and may still be at it" : "the upstream did not say whether it was done";
+            write = store::MarkUnknown{recorder.claim().token, reason, store::fencing_token(*unknown)};
+        }
+        co_await recorder.finalize(std::move(write));
+        if (!not_done || recorder.result().write != AttemptResult::Write::applied) co_return reject(ProblemKind::outcome_unknown);
+        ++request_.metrics().takeovers;
+        co_return DecideAgain();
+    }
+
+    Task<Next> forward() { return on(core::Forward()); }
+
+    /// Waits for a request that is in flight on another instance.
+    Task<Next> poll_store() {
+        leader_->mark_running();
+        Timer timer(engine_.executor);
+        auto last_poll = steady_clock::now();
+        for (auto interval = min_poll_interval;; interval = std::min(interval * 2, max_poll_interval)) {
+            const auto earliest = steady_clock::now() + std::min(min_poll_interval, remaining_wait());
+            timer.expires_at(std::max(last_poll + std::min(interval, remaining_wait()), earliest));
+            co_await engine_.draining.wait(timer);
+            last_poll = steady_clock::now();
+            auto found = co_await lookup(request_, engine_.store, identity_.id);
+            if (!found) co_return reject(ProblemKind::store_unavailable);
+            if (*found && (*found)->state == core::State::in_flight && remaining_wait() > milliseconds(0)) continue;
+            // A free key and an unknown outcome both need a new claim.
+            const bool decisive = *found && (*found)->state != core::State::unknown;
+            existing_ = decisive ? std::make_shared<const core::Record>(std::move(**found)) : nullptr;
+            co_return DecideAgain();
+        }
+    }
+
+    /// Access may have been revoked, or the identity may have changed, while the request was waiting.
+    Task<Result<void, proxy::Rejection>> reauthorize() {
+        auto authorized = co_await proxy::authorize(request_);
+        stored_request_.reset();  // It contains the earlier authorization fields.
+        if (!authorized || !request_.authorization || core::still_holds(policy_.scope, identity_.scope, *request_.authorization)) co_return authorized;
+        auto changed = proxy::rejection(ProblemKind::in_flight, "The authenticated identity changed while the request was waiting. Retry the request.");
+        changed.problem.retry_after = policy_.in_flight.retry_after;
+        co_return changed;
+    }
+
+    Next reject(ProblemKind kind) {
+        auto error = proxy::rejection(kind);
+        auto& problem = error.problem;
+        if (kind == ProblemKind::key_reused) {
+            problem.status = policy_.fingerprint.mismatch_status;
+            const auto part = core::differing_part(existing_->fingerprint, comparable_fingerprint());
+            if (!part.empty()) problem.detail = fmt::format("The key was used before for a request whose {} differs.", part);
+        } else if (kind == ProblemKind::in_flight || kind == ProblemKind::outcome_unknown) {
+            const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
+            problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
+        }
+        return reject(std::move(error));
+    }
+
+    /// Shadow mode suppresses the policy's rejections, but not those of a malformed or oversized request.
+    Next reject(proxy::Rejection error) {
+        const auto outcome = proxy::outcome_of(error.problem.kind);
+        if (shadow_ && outcome != telemetry::Outcome::rejected) return shadow(outcome);
+        return Reply(std::move(error));
+    }
+
+    Next shadow(telemetry::Outcome would_be) {
+        request_.info.would_be = would_be;
+        ++request_.metrics().shadowed[would_be];
+        return Bypass();
+    }
+
+    void log_claim() {
+        const auto& route = request_.route.name;
+        if (granted_.took_over) ++request_.metrics().takeovers;
+        if (granted_.after_expiry) {
+            ++request_.metrics().expired_key_retries;
+            request_.warn("expired keys of", fmt::format("route {}: a key was used again after its ttl, and its request is executed as a new one: key_hash {}", route, request_.info.key_hash));
+        }
+        if (granted_.took_over || policy_.suspect_window.count() == 0) return;
+        const auto content_id = core::make_record_id(identity_.scope, std::string(fingerprint_.digest.begin(), fingerprint_.digest.end()));
+        const auto earlier = engine_.shared.duplicates.detect(content_id, identity_.id, policy_.suspect_window);
+        if (!earlier) return;
+        ++request_.metrics().suspected_duplicates;
+        request_.warn("suspected duplicates of", fmt::format("route {}: a request equal to a recent one came with another key: key_hash {}, before it {}", route, request_.info.key_hash, request_.process.log_ids.of_record(*earlier)));
+        if (shadow_) request_.response_fields.add("Idempotency-Suspected", "true");
+    }
+
+    http::RequestHead upstream_head() const {
+        auto head = request_.upstream_head();
+        head.fields.remove("Upgrade");
+        if (policy_.record.accept_encoding == core::AcceptEncoding::identity && !shadow_) head.fields.set("Accept-Encoding", "identity");
+        return head;
+    }
+
+    Recorder take_claim() {
+        auto taken = std::move(*claim_);
+        claim_.reset();
+        return {engine_, request_, fingerprint_, std::move(taken)};
+    }
+
+    /// A drain ends all waits, so that clients retry on another instance.
+    milliseconds remaining_wait() const {
+        if (engine_.draining.is_set()) return milliseconds(0);
+        return std::max(std::chrono::floor<milliseconds>(wait_until_ - steady_clock::now()), milliseconds(0));
+    }
+
+    const core::Fingerprint& comparable_fingerprint() const { return recomputed_ ? *recomputed_ : fingerprint_; }
+    bool is_async() const { return policy_.delivery == core::Delivery::async; }
+
+    Engine& engine_;
+    proxy::RequestContext& request_;
+    const core::Policy& policy_ = *request_.route.policy;
+    const bool shadow_ = policy_.mode == core::Mode::shadow;
+    proxy::BufferedBody body_;
+    RequestIdentity identity_;
+    core::Fingerprint fingerprint_;
+    std::optional<core::Fingerprint> recomputed_;  ///< It follows the specification of `existing_`.
+    std::shared_ptr<const store::StoredRequest> stored_request_;
+    steady_clock::time_point wait_until_{};
+    bool waited_ = false;
+
+    // What the current round knows about the key.
+    std::optional<SingleFlight::Leader> leader_;
+    std::optional<SingleFlight::Follower> follower_;
+    std::shared_ptr<const core::Record> existing_;
+    std::optional<ActiveClaim> claim_;
+    store::Claimed granted_;
+};
 
 }  // namespace
 
-Task<void> Handler::run() {
-    bool unreadable = false;
-    try {
-        co_await look();
-    } catch (const proxy::UnreadableContent& fault) {
-        request_.worker.shared.log.limited("kept bodies", fault.what());
-        unreadable = true;
-    }
-    if (!unreadable) co_return;
-    // The content is looked into before anything is answered, and before anything is claimed.
-    auto problem = core::problem_of(ProblemKind::overloaded, "There is no room to look into the request body.");
-    problem.retry_after = std::chrono::seconds(1);
-    co_await request_.refuse(std::move(problem), telemetry::Outcome::rejected);
-}
-
-Task<void> Handler::look() {
-    const bool named = co_await find_ticket();
-    if (!named) co_return;
-    wait_until_ = Clock::now() + policy_.in_flight.wait;
-    auto progress = Progress::look_again;
-    for (int looks = 0; progress == Progress::look_again; ++looks) {
-        if (looks == looks_max) co_return co_await reject(ProblemKind::in_flight, nullptr);
-        if (waited_) looks = 0;  // whose turn it was is nothing that this request did
-        const bool allowed = co_await still_allowed();
-        if (!allowed) co_return;
-        if (const auto known = request_.worker.store->peek(ticket_->id)) co_return co_await answer_from(*known);
-        auto entered =
-            request_.worker.shared.in_flight.enter(ticket_->id, ticket_->fingerprint, request_.worker.executor);
-        if (auto* permit = std::get_if<SingleFlight::Permit>(&entered)) {
-            progress = co_await with_permit(std::move(*permit));
-        } else {
-            progress = co_await with_watch(std::move(std::get<SingleFlight::Watch>(entered)));
-        }
-    }
-}
-
-/// False when the request goes no further here: it has its answer.
-Task<bool> Handler::find_ticket() {
-    auto reading = co_await find_key(request_, content_);
-    if (std::holds_alternative<NoKeyNeeded>(reading)) co_await pass_on(proxy::Mark::none);
-    if (auto* refusal = std::get_if<proxy::Rejection>(&reading)) co_await turn_away(std::move(*refusal));
-    auto* found = std::get_if<KeyFound>(&reading);
-    if (found == nullptr) co_return false;
-    const bool whole = co_await content_.read();
-    if (!whole) co_return false;
-    ticket_.emplace(make_ticket(request_, std::move(*found), content_));
-    if (!takes_in() || content_.body().size() <= kept_content_max) co_return true;
-    co_await refuse_to_keep();
-    co_return false;
-}
-
-/// What is acknowledged must lie in the store.
-Task<void> Handler::refuse_to_keep() {
-    auto problem = core::problem_of(ProblemKind::body_too_large);
-    problem.detail = "This service takes at most " + config::size_text(kept_content_max) + " at a time.";
-    co_await request_.refuse(std::move(problem), telemetry::Outcome::rejected);
-}
-
-Task<Handler::Progress> Handler::with_permit(SingleFlight::Permit permit) {
-    auto claim = new_claim(ticket_->fingerprint);
-    const auto owner = claim.owner;
-    store::StoreResult<store::ClaimOutcome> seen = store::StoreError{};
-    {
-        const telemetry::ScopedTimer watch(request_.report.store, "claim");
-        claim_sent_ = Clock::now();
-        seen = co_await request_.worker.store->claim(std::move(claim));
-    }
-    if (seen.has_error()) request_.report.store.last().fault = telemetry::name_of(seen.error().kind);
-    if (seen.has_error()) {
-        const bool unreadable = seen.error().kind == store::StoreError::Kind::unreadable;
-        const auto stands = unreadable ? Stands::surely : Stands::perhaps;
-        co_return co_await store_is_down(std::move(permit), seen.error(), owner, stands);
-    }
-    if (const auto* claimed = std::get_if<store::Claimed>(&*seen)) {
-        const auto ours = *claimed;
-        co_await forward(std::move(permit), ours, owner);
-        co_return Progress::answered;
-    }
-    auto standing = std::make_shared<const core::Record>(std::get<core::Record>(std::move(*seen)));
-    co_return co_await act_on(std::move(permit), std::move(standing));
-}
-
-Task<Handler::Progress> Handler::act_on(SingleFlight::Permit permit, std::shared_ptr<const core::Record> standing) {
-    const Action action = core::decide(policy_, standing.get(), facts_about(standing->fingerprint));
-    if (std::holds_alternative<core::Forward>(action)) co_return Progress::look_again;  // nothing stands: claim anew
-    const auto instead = would_be(action, policy_);
-    if (shadows() && instead) {
-        permit.leave(finished(*standing) ? standing : nullptr);
-        co_await pass_over(*instead);
-        co_return Progress::answered;
-    }
-    if (std::holds_alternative<core::Accept>(action)) {
-        permit.leave(finished(*standing) ? standing : nullptr);
-        co_await accept();
-        co_return Progress::answered;
-    }
-    if (std::holds_alternative<core::Wait>(action)) co_return co_await wait_elsewhere(std::move(permit));
-    if (const auto* refused = std::get_if<core::Reject>(&action)) {
-        permit.leave(finished(*standing) ? standing : nullptr);
-        co_await reject(refused->kind, &standing->fingerprint);
-        co_return Progress::answered;
-    }
-    if (std::holds_alternative<core::Replay>(action)) {
-        permit.leave(standing);
-        co_await give(*standing);
-        co_return Progress::answered;
-    }
-    co_return co_await take_over(std::move(permit), *standing, action);
-}
-
-Task<Handler::Progress> Handler::store_is_down(SingleFlight::Permit permit, store::StoreError fault,
-                                               core::OwnerToken owner, Stands stands) {
-    request_.worker.shared.log.limited("store", fault.detail);
-    // The claim may stand although nothing is recorded for it: it is let go as soon as that can be said. A message that
-    // may have been taken in stays: its duplicates are acknowledged meanwhile.
-    if (fault.certainty == store::StoreError::Certainty::uncertain && !takes_in()) {
-        request_.worker.settler.let_go(ticket_->id, owner);
-    }
-    permit.leave(nullptr);  // duplicates have the store's word on their own, however long this request runs
-    // Where there is a record its request was executed, or is, or may have been.
-    if (policy_.store_down == core::StoreDown::pass && stands == Stands::perhaps && !shadows()) {
-        telemetry::Metrics::unrecorded(request_.counts());
-        co_await pass_on(proxy::Mark::unrecorded);
-    } else {
-        co_await reject(ProblemKind::store_unavailable, nullptr);
-    }
-    co_return Progress::answered;
-}
-
-Task<Handler::Progress> Handler::with_watch(SingleFlight::Watch watch) {
-    std::optional<SingleFlight::News> news;
-    if (watch.phase() == SingleFlight::Phase::looking) {
-        news = co_await watch.news(request_.generation.config().store.timeout * 2);
-    } else {
-        core::Record running;
-        running.state = core::State::in_flight;
-        auto facts = facts_about(watch.fingerprint());
-        if (shadows()) facts.patience = core::Patience::exhausted;
-        Action action = core::decide(policy_, &running, facts);
-        if (std::holds_alternative<core::Wait>(action) && !watch.take_place(policy_.in_flight.waiters)) {
-            facts.patience = core::Patience::exhausted;
-            action = core::decide(policy_, &running, facts);
-        }
-        if (const auto* refused = std::get_if<core::Reject>(&action)) {
-            co_await reject(refused->kind, &watch.fingerprint());
-            co_return Progress::answered;
-        }
-        if (std::holds_alternative<core::Accept>(action)) {
-            co_await accept();
-            co_return Progress::answered;
-        }
-        do {
-            news = co_await watch.news(std::min(patience_left(), waiter_drain_poll));
-        } while (!news && patience_left() > milliseconds(0));
-        waited_ = true;
-    }
-    if (!news || !news->over || !news->record) co_return Progress::look_again;
-    co_await answer_from(*news->record);
-    co_return Progress::answered;
-}
-
-Task<void> Handler::answer_from(const core::Record& record) {
-    const Action action = core::decide(policy_, &record, facts_about(record.fingerprint));
-    const auto instead = would_be(action, policy_);
-    if (shadows() && instead) co_return co_await pass_over(*instead);
-    if (std::holds_alternative<core::Replay>(action)) co_return co_await give(record);
-    if (std::holds_alternative<core::Accept>(action)) co_return co_await accept();
-    const auto* refused = std::get_if<core::Reject>(&action);
-    co_await reject(refused != nullptr ? refused->kind : ProblemKind::in_flight, &record.fingerprint);
-}
-
-Task<Handler::Progress> Handler::wait_elsewhere(SingleFlight::Permit permit) {
-    permit.running();  // duplicates here wait for us instead of asking the store as well
-    Timer pause(request_.worker.executor);
-    auto looked = Clock::now();  // a store that takes its time does not make the looks rarer
-    store::Lookup lookup;
-    lookup.id = ticket_->id;
-    for (auto next = first_look;; next = std::min(next * 2, longest_look)) {
-        const auto earliest = Clock::now() + std::min(first_look, patience_left());
-        pause.expires_at(std::max(looked + std::min(next, patience_left()), earliest));
-        co_await pause.async_wait(as_result);
-        looked = Clock::now();
-        waited_ = true;
-        auto seen = co_await request_.worker.store->lookup(lookup);
-        if (seen.has_error()) {
-            request_.worker.shared.log.limited("store", seen.error().detail);
-            co_await reject(ProblemKind::store_unavailable, nullptr);
-            co_return Progress::answered;
-        }
-        if (!*seen) co_return Progress::look_again;  // freed: our turn, with a fresh claim
-        const bool patient = patience_left() > milliseconds(0);
-        if ((*seen)->state == core::State::in_flight && patient) continue;
-        if ((*seen)->state == core::State::unknown) co_return Progress::look_again;
-        auto standing = std::make_shared<const core::Record>(std::move(**seen));
-        co_return co_await act_on(std::move(permit), std::move(standing));
-    }
-}
-
-/// The same answer each time, whatever became of the message: its sender is done with it.
-Task<void> Handler::accept() {
-    request_.report.outcome = telemetry::Outcome::accepted;
-    http::ResponseHead head;
-    head.status = policy_.accepted.status;
-    head.reason = http::reason_phrase(head.status);
-    if (!policy_.accepted.body.empty()) head.fields.add("Content-Type", policy_.accepted.content_type);
-    co_await request_.client.send(std::move(head), policy_.accepted.body);
-}
-
-/// Whoever waited is asked about once more: access may have been withdrawn meanwhile, and the contract has it
-/// authorised before every replay. Somebody else by now has no part in the record that was waited for, neither to read
-/// nor to make it. False: the request has its answer.
-Task<bool> Handler::still_allowed() {
-    if (!std::exchange(waited_, false)) co_return true;
-    const bool allowed = co_await proxy::authorize(request_);
-    if (!allowed) co_return false;
-    kept_.reset();  // it tells who asked
-    if (!request_.authorization || core::still_holds(policy_.scope, ticket_->scope, *request_.authorization))
-        co_return true;
-    proxy::Rejection refusal{problem_of(ProblemKind::in_flight, nullptr), telemetry::Outcome::in_flight};
-    refusal.problem.detail = "While this request waited its caller became somebody else: it has to be sent again.";
-    co_await turn_away(std::move(refusal));
-    co_return false;
-}
-
-Task<void> Handler::give(const core::Record& record) {
-    const bool allowed = co_await still_allowed();
-    if (allowed) co_await replay(request_, record);
-}
-
-/// A refusal, or in shadow mode what is noted in its place.
-Task<void> Handler::turn_away(proxy::Rejection refusal) {
-    if (shadows()) co_return co_await pass_over(refusal.outcome);
-    co_await request_.refuse(std::move(refusal.problem), refusal.outcome);
-}
-
-Task<void> Handler::reject(ProblemKind kind, const core::Fingerprint* standing) {
-    proxy::Rejection refusal{problem_of(kind, standing), proxy::outcome_of(kind)};
-    co_await turn_away(std::move(refusal));
-}
-
-Task<void> Handler::pass_over(telemetry::Outcome would_be) {
-    request_.report.would_be = would_be;
-    request_.worker.shared.metrics.shadowed(request_.counts(), would_be);
-    co_await pass_on(proxy::Mark::none);
-}
-
-Task<void> Handler::pass_on(proxy::Mark mark) {
-    request_.report.outcome = telemetry::Outcome::passthrough;
-    if (content_.is_read()) co_return co_await proxy::relay_kept(request_, content_, mark);
-    co_await proxy::relay(request_);
-}
-
-core::Problem Handler::problem_of(ProblemKind kind, const core::Fingerprint* standing) const {
-    core::Problem problem;
-    problem.kind = kind;
-    if (kind == ProblemKind::key_reused) {
-        problem.status = policy_.fingerprint.mismatch_status;
-        const auto part = standing == nullptr ? std::string() : core::differing_part(*standing, as_of(*standing));
-        if (!part.empty()) problem.detail = "The key was used before for a request whose " + part + " differs.";
-    }
-    if (kind == ProblemKind::in_flight || kind == ProblemKind::outcome_unknown) {
-        const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
-        problem.retry_after =
-            std::max<milliseconds>(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
-    }
-    if (kind == ProblemKind::store_unavailable) problem.retry_after = std::chrono::seconds(1);
-    return problem;
-}
-
-/// By the rules of the record's day: a policy that has changed since must not make another request of this one (R51).
-const core::Fingerprint& Handler::as_of(const core::Fingerprint& standing) const {
-    if (standing.recipe == ticket_->fingerprint.recipe) return ticket_->fingerprint;
-    if (of_old_ && of_old_->recipe == standing.recipe) return *of_old_;
-    const auto rule = core::rule_of(standing.recipe);
-    if (!rule) return ticket_->fingerprint;
-    of_old_ = content_.fingerprint(*rule);
-    return *of_old_;
-}
-
-core::DecisionInput Handler::facts_about(const core::Fingerprint& standing) const {
-    core::DecisionInput facts;
-    const auto& ours = as_of(standing);
-    const bool same = ours.digest == standing.digest && ours.recipe == standing.recipe;
-    facts.fingerprint = same ? core::Sameness::same : core::Sameness::differs;
-    facts.patience = patience_left() > milliseconds(0) ? core::Patience::fresh : core::Patience::exhausted;
-    return facts;
-}
-
-/// Whoever waits at a drain is told that the first request runs, and takes its retry elsewhere (R148).
-milliseconds Handler::patience_left() const {
-    if (request_.worker.shared.draining) return milliseconds(0);
-    const auto left = std::chrono::duration_cast<milliseconds>(wait_until_ - Clock::now());
-    return std::max(left, milliseconds(0));
-}
-
-using core::Action;
-using core::ProblemKind;
-
-/// Takes the request along where the policy keeps requests.
-store::Claim Handler::new_claim(const core::Fingerprint& fingerprint) {
-    auto claim = claim_of(policy_, request_.route.name, ticket_->id, fingerprint);
-    claim.trace = request_.report.tracing.span;
-    // A message that was taken in is the proxy's own to send, not its duplicates'.
-    claim.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !takes_in();
-    if (!policy_.keeps_requests()) return claim;
-    if (content_.body().size() > kept_content_max) {
-        request_.worker.shared.log.limited(std::string("route ").append(request_.route.name),
-                                           "a request is too large to be kept: only its client can send it again");
-        return claim;
-    }
-    if (!kept_) kept_ = keep_request(request_, message_head(), *ticket_, content_);
-    claim.request = kept_;
-    return claim;
-}
-
-ActiveClaim Handler::held_of(SingleFlight::Permit permit, const store::Claimed& claimed,
-                             const core::OwnerToken& owner) const {
-    const ClaimOwner claimant{ticket_->id, owner, claim_sent_};
-    return held_by(request_.worker, policy_, std::move(permit), claimant, claimed);
-}
-
-Task<Handler::Progress> Handler::take_over(SingleFlight::Permit permit, const core::Record& standing, Action action) {
-    // Under the record's own fingerprint, which decide() has compared by the rules of its day: the store compares bytes
-    // (R51).
-    auto claim = new_claim(standing.fingerprint);
-    claim.take_over_unknown = true;
-    // Who only asks what became of an attempt leaves the way to it.
-    if (!std::holds_alternative<core::TakeOver>(action)) claim.trace = standing.trace;
-    const auto owner = claim.owner;
-    claim_sent_ = Clock::now();
-    auto seen = co_await request_.worker.store->claim(std::move(claim));
-    if (seen.has_error()) co_return co_await store_is_down(std::move(permit), seen.error(), owner, Stands::surely);
-    const auto* claimed = std::get_if<store::Claimed>(&*seen);
-    if (claimed == nullptr) co_return Progress::look_again;  // someone was quicker
-    const auto ours = *claimed;
-    // A key that was free by now is an ordinary first claim, whatever was meant before.
-    if (!ours.took_over || std::holds_alternative<core::TakeOver>(action)) {
-        co_await forward(std::move(permit), ours, owner);
-        co_return Progress::answered;
-    }
-    auto held = held_of(std::move(permit), ours, owner);
-    const core::milliseconds age(standing.now_ms - standing.created_ms);
-    if (std::holds_alternative<core::Probe>(action))
-        co_return co_await ask(std::move(held), store::fencing_token(standing), age);
-    Recorder recording(request_, *ticket_, std::move(held));
-    co_await recording.settle_as_failed();
-    co_return Progress::answered;
-}
-
-void Handler::note_question(std::string_view what) const {
-    request_.worker.shared.log.limited("questions to upstream " + request_.upstream().name,
-                                       std::string("asked about an unknown outcome: ").append(what));
-}
-
-/// Nothing: there is no answer, and the log says why. The caller gets what it brings, so that its own GET must be
-/// permitted where it has a route.
-Task<std::optional<proxy::SideAnswer>> Handler::ask_upstream() {
-    const auto target = core::probe_target(policy_.ask, ticket_->key);
-    if (!target) {
-        note_question("not sent, for the key could be read as another path; in the query of ask.get it could not");
-        co_return std::nullopt;
-    }
-    auto question = proxy::question_of(request_, *target);
-    if (auto get = proxy::own_get(request_, *target)) {
-        const bool allowed = co_await proxy::permits(*get, *target);
-        if (!allowed) {
-            note_question("not sent, for the authorisation service does not let the caller GET it");
-            co_return std::nullopt;
-        }
-        get->put_authorized(question.fields);
-    }
-    const auto& server = request_.server();
-    const proxy::SideLimits limits{server.timeouts.write_idle, request_.upstream().timeouts.response,
-                                   static_cast<std::size_t>(server.limits.memory_body)};
-    auto answer = co_await proxy::side_request(request_.pool(), std::move(question), limits, request_.report.upstream);
-    if (answer.has_value()) co_return std::move(*answer);
-    note_question(proxy::text_of(answer.error()));
-    co_return std::nullopt;
-}
-
-/// Nobody else asks or forwards meanwhile: the record is ours, and in flight for everyone.
-Task<Handler::Progress> Handler::ask(ActiveClaim held, store::FencingToken asked_about, core::milliseconds age) {
-    held.permit.running();
-    Recorder recording(request_, *ticket_, std::move(held));
-    auto answer = co_await ask_upstream();
-    const auto status = answer ? std::optional(answer->head.status) : std::nullopt;
-    switch (core::read_reply(policy_.ask, status, age)) {
-        case core::ProbeResult::done:
-            co_await recording.settle_as_done(std::move(answer->head), std::move(answer->body));
-            co_return Progress::answered;
-        case core::ProbeResult::not_done: {
-            const auto freed = co_await recording.settle_as_not_done();
-            if (freed != Recorder::Settled::yes) break;
-            telemetry::Metrics::takeover(
-                request_.counts());  // what is forwarded now is a second attempt, whatever its number says
-            co_return Progress::look_again;
-        }
-        case core::ProbeResult::not_yet:
-            co_await recording.settle_as_unclear("the upstream says that it was not done, and may still be at it",
-                                                 asked_about);
-            break;
-        case core::ProbeResult::unclear:
-            if (status) note_question("status " + std::to_string(*status));
-            co_await recording.settle_as_unclear("the upstream did not say whether it was done", asked_about);
-            break;
-    }
-    co_await reject(ProblemKind::outcome_unknown, nullptr);
-    co_return Progress::answered;
-}
-
-Task<void> Handler::forward(SingleFlight::Permit permit, store::Claimed claimed, core::OwnerToken owner) {
-    permit.running();
-    if (claimed.took_over) telemetry::Metrics::takeover(request_.counts());
-    if (claimed.after_expiry) note_late_use();
-    if (!claimed.took_over) look_for_suspects();
-
-    auto held = held_of(std::move(permit), claimed, owner);
-    if (takes_in()) {
-        request_.worker.deliverer.begin(QueuedRequest{request_.route.name, *ticket_, std::move(held), kept_});
-        co_return co_await accept();
-    }
-    request_.report.attempt = claimed.attempt;
-    Outgoing message{message_head(), content_.framing(), content_.body(), content_.trailers()};
-    co_await attempt_held(request_, *ticket_, std::move(held), std::move(message));
-}
-
-void Handler::note_late_use() {
-    telemetry::Metrics::expired_key_retry(request_.counts());
-    std::string text = "route ";
-    text.append(request_.route.name)
-        .append(": a key was used again after its ttl, and its request is executed as a new one: key_hash ")
-        .append(request_.report.key_hash);
-    request_.worker.shared.log.limited("expired keys of " + request_.route.name, text);
-}
-
-void Handler::look_for_suspects() {
-    if (policy_.suspect_window.count() == 0) return;
-    const auto& digest = ticket_->fingerprint.digest;
-    const auto what =
-        core::make_record_id(ticket_->scope, {reinterpret_cast<const char*>(digest.data()), digest.size()});
-    auto& shared = request_.worker.shared;
-    const auto earlier = shared.suspects.note(what, ticket_->id, policy_.suspect_window);
-    if (!earlier) return;
-    telemetry::Metrics::suspected_duplicate(request_.counts());
-    std::string text = "route ";
-    text.append(request_.route.name)
-        .append(": a request equal to a recent one came with another key: key_hash ")
-        .append(request_.report.key_hash)
-        .append(", before it ")
-        .append(shared.log_names.of_record(*earlier));
-    shared.log.limited("suspected duplicates of " + request_.route.name, text);
-    if (shadows()) request_.own_fields.add("Idempotency-Suspected", "true");
-}
-
-http::RequestHead Handler::message_head() const {
-    auto head = request_.upstream_head();
-    head.fields.remove("Upgrade");
-    if (policy_.record.accept_encoding == core::AcceptEncoding::identity && !shadows()) {
-        head.fields.set("Accept-Encoding", "identity");
-    }
-    return head;
+Task<void> handle(Engine& engine, proxy::RequestContext& request) {
+    request.info.outcome = telemetry::Outcome::rejected;  // It is logged if a drain aborts the request early.
+    Handler handler(engine, request);
+    auto next = co_await handler.run();
+    handler.leave_single_flight();  // Duplicates must not wait for a slow client.
+    auto* reply = std::get_if<Reply>(&next);
+    auto response = reply != nullptr ? send_reply(request, engine.store, *reply) : handler.bypass();
+    co_await std::move(response);
 }
 
 }  // namespace oncegate::idempotency

@@ -1,6 +1,6 @@
 #include "idempotency/identity.hpp"
 
-#include <chrono>
+#include <fmt/format.h>
 
 #include "config/units.hpp"
 #include "core/key/key.hpp"
@@ -8,94 +8,64 @@
 
 namespace oncegate::idempotency {
 
-using core::ProblemKind;
-
 namespace {
 
-proxy::Rejection refusal_of(ProblemKind kind, std::string detail) {
-    proxy::Rejection refusal;
-    refusal.problem.kind = kind;
-    refusal.problem.detail = std::move(detail);
-    refusal.outcome = proxy::outcome_of(kind);
-    return refusal;
-}
+using Identified = Result<std::optional<RequestIdentity>, proxy::Rejection>;
 
-std::chrono::sys_seconds now() { return std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()); }
-
-/// A request without a key: may it go on?
-KeyReading without_key(const proxy::RequestContext& request, std::string what_is_missing) {
-    switch (core::when_missing(request.route.policy->key, now())) {
-        case core::Keyless::refused: return refusal_of(ProblemKind::key_missing, std::move(what_is_missing));
+Identified without_key(const proxy::RequestContext& request, const core::KeyError& error) {
+    if (error.kind != core::KeyError::Kind::missing) return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
+    const auto& rule = request.route.policy->key;
+    switch (core::when_missing(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
+        case core::Keyless::refused: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
         case core::Keyless::forwarded: break;
         case core::Keyless::announced:
-            request.worker.shared.log.limited(std::string("route ").append(request.route.name),
-                                              std::string("a request without an idempotency key was forwarded; from ")
-                                                  .append(config::date_text(request.route.policy->key.required_from))
-                                                  .append(" on it will be refused (key.required)"));
+            request.warn("route", fmt::format("a request without an idempotency key was forwarded; from {} on it will be refused (key.required)", config::date_text(rule.required_from)));
             break;
     }
-    telemetry::Metrics::keyless(request.counts());
-    return NoKeyNeeded{};
+    ++request.metrics().keyless;
+    return std::nullopt;
 }
 
-Result<std::vector<core::ScopeValue>, std::string> scope_of(const proxy::RequestContext& request,
-                                                            const proxy::JwtResult& token) {
-    std::string shown;
-    core::ScopeSource source{request.route.name, request.head(), request.report.client};
-    if (const auto* proof = request.client.certificate()) {
-        shown = http::certificate_identity(proof->subject, proof->names, proof->fingerprint);
-        source.client_cert = shown;
+Identified with_scope(const proxy::RequestContext& request, std::string key, const std::optional<boost::json::object>& claims) {
+    core::ScopeSource source{request.route.name, request.head(), request.info.client};
+    std::string subject;
+    if (const auto* certificate = request.client.stream().peer().certificate) {
+        subject = core::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);
+        source.client_cert = subject;
     }
-    if (token.claims) source.claims = &*token.claims;
+    if (claims) source.claims = &*claims;
     if (request.authorization) source.authorization = &*request.authorization;
-    return core::read_scope(request.route.policy->scope, source);
+    auto scope = core::read_scope(request.route.policy->scope, source);
+    if (!scope) {
+        constexpr std::string_view prefix = "auth:";
+        const auto missing = scope.error().message;
+        if (missing.starts_with(prefix)) request.warn("route", "the answer of the authorisation service lacks " + missing.substr(prefix.size()));
+        return proxy::rejection(core::ProblemKind::principal_missing, fmt::format("The request lacks {}, which says whose key it is.", missing));
+    }
+    const auto id = core::make_record_id(*scope, key);
+    request.info.key_hash = request.process.log_ids.of_record(id);
+    if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
+    return RequestIdentity{id, std::move(key), std::move(*scope)};
 }
 
 }  // namespace
 
-Task<KeyReading> find_key(proxy::RequestContext& request, proxy::BufferedBody& content) {
-    const core::Policy& policy = *request.route.policy;
-    auto token = proxy::read_token(request);
-    if (token.refusal) co_return std::move(*token.refusal);  // before the body costs anything
-    net::MappedBytes pages;
-    std::string_view bytes;
-    if (core::reads_content(policy.key)) {
-        const bool whole = co_await content.read();
-        if (!whole) co_return Over{};
-        bytes = content.bytes(pages);
-    }
-    auto key = core::read_key(policy.key, request.head(), bytes);
-    if (key.has_error()) {
-        auto fault = key.error();
-        if (fault.kind == core::KeyError::Kind::missing) co_return without_key(request, std::move(fault.detail));
-        co_return refusal_of(ProblemKind::key_invalid, std::move(fault.detail));
-    }
-    auto scope = scope_of(request, token);
-    if (scope.has_error()) {
-        if (scope.error().starts_with("auth:")) {
-            request.worker.shared.log.limited(std::string("route ").append(request.route.name),
-                                              std::string("the answer of the authorisation service lacks ")
-                                                  .append(scope.error().substr(sizeof "auth:" - 1)));
-        }
-        co_return refusal_of(
-            ProblemKind::principal_missing,
-            std::string("The request lacks ").append(scope.error()).append(", which says whose key it is."));
-    }
-    KeyFound found{std::move(*key), std::move(*scope), {}};
-    found.id = core::make_record_id(found.scope, found.key);
-    request.report.key_hash = request.worker.shared.log_names.of_record(found.id);
-    if (request.generation.config().log.keys == config::Log::Keys::plain) request.report.key = found.key;
-    co_return std::move(found);
-}
+Task<Identified> identify(proxy::RequestContext& request, proxy::BufferedBody& body) {
+    const auto claims = proxy::verify_jwt(request);
+    if (!claims) co_return claims.error();
 
-RequestIdentity make_ticket(const proxy::RequestContext& request, KeyFound found, const proxy::BufferedBody& content) {
-    RequestIdentity ticket;
-    ticket.id = found.id;
-    ticket.key = std::move(found.key);
-    ticket.scope = std::move(found.scope);
-    ticket.fingerprint = content.fingerprint(request.route.policy->fingerprint);
-    request.report.fingerprint = request.worker.shared.log_names.of_fingerprint(ticket.fingerprint.digest);
-    return ticket;
+    const auto& rule = request.route.policy->key;
+    net::MappedBytes mapping;
+    Result<std::string_view, proxy::Rejection> content;
+    if (core::reads_content(rule)) {
+        const auto read = co_await body.read();
+        if (!read) co_return read.error();
+        content = body.bytes(mapping);
+        if (!content) co_return content.error();
+    }
+    auto key = core::read_key(rule, request.head(), *content);
+    if (!key) co_return without_key(request, key.error());
+    co_return with_scope(request, std::move(*key), *claims);
 }
 
 }  // namespace oncegate::idempotency

@@ -1,5 +1,7 @@
 #include "idempotency/refresh.hpp"
 
+#include <fmt/format.h>
+
 #include "core/record/replay_headers.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
@@ -12,14 +14,9 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// Where the recorded answer says that its resource is; nothing when it is not at this upstream.
-std::optional<std::string> place_of(const proxy::RequestContext& request, const core::StoredResponse& stored) {
-    constexpr int no_content = 204;
-    constexpr int reset_content = 205;
-    const bool create =
-        stored.status >= 200 && stored.status < 300 && stored.status != no_content && stored.status != reset_content;
+std::optional<std::string> created_resource(const proxy::RequestContext& request, const core::StoredResponse& stored) {
     const auto location = stored.fields.find("Location");
-    if (!create || !location) return std::nullopt;
+    if (!location || stored.status / 100 != 2 || stored.status == 204 || stored.status == 205) return std::nullopt;
     std::vector<std::string> authorities{std::string(http::effective_host(request.head()))};
     for (const auto& server : request.upstream().servers) authorities.push_back(server.authority);
     return http::local_target(*location, http::split_target(request.head().target).path, authorities);
@@ -27,34 +24,26 @@ std::optional<std::string> place_of(const proxy::RequestContext& request, const 
 
 }  // namespace
 
-Task<std::optional<CurrentState>> current_state(const proxy::RequestContext& request, const core::Record& record) {
-    const core::StoredResponse& stored = *record.response;
-    auto target = place_of(request, stored);
-    if (!target) co_return std::nullopt;
-    auto get = proxy::own_get(request, *target);
+Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::RequestContext& request, const core::Record& record) {
+    const auto target = created_resource(request, *record.response);
+    auto get = target ? proxy::route_subrequest(request, *target) : std::nullopt;
     if (!get) co_return std::nullopt;
-    const bool allowed = co_await proxy::permits(*get, *target);
-    if (!allowed) co_return std::nullopt;
-    const auto& server = request.server();
-    const proxy::SideLimits limits{server.timeouts.write_idle, request.upstream().timeouts.response,
-                                   static_cast<std::size_t>(server.limits.memory_body)};
-    auto question = proxy::question_of(*get, std::move(*target));
-    auto answer = co_await proxy::side_request(request.pool(), std::move(question), limits, request.report.upstream);
-    if (answer.has_error() || answer->head.status != 200) {
-        std::string text = "a replay could not be refreshed: ";
-        text.append(answer.has_error() ? std::string(proxy::text_of(answer.error()))
-                                       : "status " + std::to_string(answer->head.status));
-        request.worker.shared.log.limited("upstream " + request.upstream().name, text);
+    const auto authorized = co_await proxy::authorize(*get, *target);
+    if (!authorized) co_return std::nullopt;
+
+    auto response = co_await proxy::subrequest(request, proxy::make_subrequest(*get, *target));
+    if (!response || response->head.status != 200) {
+        const auto cause = response ? fmt::format("status {}", response->head.status) : response.error().message;
+        request.process.log.warn_throttled("upstream " + request.upstream().name, "a replay could not be refreshed: " + cause);
         co_return std::nullopt;
     }
-
-    auto head = http::for_client(answer->head, proxy::http_date_now());
-    if (&get->route != &request.route) get->edit(head);  // else its edits are still to come
-    head.status = stored.status;
+    auto& head = response->head;
+    head = http::for_client(head, proxy::http_date_now());
+    if (&get->route != &request.route) get->edit_response(head);  // The caller applies the edits of its own route.
+    head.status = record.response->status;
     head.reason = core::recorded_reason(record);
-    head.fields.remove("Location");
-    head.fields.add("Location", *stored.fields.find("Location"));
-    co_return CurrentState{std::move(head), std::move(answer->body)};
+    head.fields.set("Location", *record.response->fields.find("Location"));
+    co_return std::move(*response);
 }
 
 }  // namespace oncegate::idempotency

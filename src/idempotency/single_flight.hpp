@@ -1,117 +1,94 @@
 #pragma once
-// The keys that this process is busy with. A duplicate that arrives here costs no query and is woken, not polled
-// (design §5). It only ever saves work: who may forward is decided by the store's claim alone.
+// The keys that this process is handling. A local duplicate needs no store query and is notified instead of polling.
+// This only saves work: the store's claim alone decides which request is forwarded.
 
 #include <array>
-#include <chrono>
-#include <memory>
 #include <mutex>
-#include <optional>
 #include <unordered_map>
 #include <variant>
 #include <vector>
 
 #include "async/one_shot.hpp"
-#include "async/task.hpp"
 #include "core/record/record.hpp"
 
 namespace oncegate::idempotency {
 
-/// Thread-safe; one for the process. Must outlive its permits and watches.
+/// Thread-safe. It must outlive its leaders and followers.
 class SingleFlight {
+    struct Waiter;
+    struct Shard;
+
  public:
+    using RecordPtr = std::shared_ptr<const core::Record>;
     enum class Phase : std::uint8_t {
-        looking,  ///< the store is being asked: nothing is known yet
-        running,  ///< a request with this key is being forwarded, here or elsewhere
+        claiming,  ///< The leader is querying the store.
+        running,   ///< A request with this key is in flight, here or on another instance.
     };
 
-    /// What a watcher learns.
-    struct News {
-        Phase phase = Phase::running;
-        bool over = false;                           ///< the permit was given up
-        std::shared_ptr<const core::Record> record;  ///< with `over`: what stands now; null: look again
-    };
-
-    /// Held by the one exchange that talks to the store about a key. Given up by leave() or by destruction. Any thread.
-    class Permit {
+    /// The one request of this process that queries the store about a key.
+    class Leader {
      public:
-        Permit(Permit&& other) noexcept : owner_(std::exchange(other.owner_, nullptr)), id_(other.id_) {}
-        Permit& operator=(Permit&&) = delete;
-        ~Permit() { leave(nullptr); }
+        Leader(Shard& shard, const core::RecordId& id) : shard_(&shard), id_(id) {}
+        Leader(Leader&& other) noexcept : shard_(std::exchange(other.shard_, nullptr)), id_(other.id_) {}
+        ~Leader() { finish(nullptr); }
 
-        /// The key is now known to be running: those who came in while it was being looked up hear of it.
-        void running();
-
-        /// Whether anybody waits for what becomes of it. Who comes after the answer finds no record left behind, and
-        /// looks.
-        bool watched() const;
-
-        /// Gives the key up. `record`: a finished record that duplicates may answer from; null when they must look
-        /// again.
-        void leave(std::shared_ptr<const core::Record> record);
+        /// Enters the running phase and wakes the current followers.
+        void mark_running();
+        bool has_followers() const;
+        /// Frees the key and passes `record`, which is finished or null, to the followers. Later calls do nothing.
+        void finish(const RecordPtr& record);
 
      private:
-        friend class SingleFlight;
-        Permit(SingleFlight* owner, const core::RecordId& id) : owner_(owner), id_(id) {}
-        SingleFlight* owner_;
+        Shard* shard_;
         core::RecordId id_;
     };
 
-    /// Someone else holds the permit.
-    class Watch {
+    class Follower {
      public:
-        Watch(Watch&&) noexcept = default;
-        Watch& operator=(Watch&&) = delete;
-        ~Watch();
+        Follower(Shard& shard, const core::RecordId& id, std::shared_ptr<Waiter> waiter) : shard_(shard), id_(id), waiter_(std::move(waiter)) {}
+        Follower(Follower&&) noexcept = default;
+        ~Follower();
 
-        Phase phase() const { return phase_; }
-        /// To wait, not only to hear: false when `places` others wait for this key already. The place is given back by
-        /// destruction, and whoever is being refused never had one.
-        bool take_place(std::size_t places);
-        /// Of the request that holds the permit.
-        const core::Fingerprint& fingerprint() const { return fingerprint_; }
-
-        /// The next change, or nothing within `limit`: it may then be asked for again.
-        Task<std::optional<News>> news(std::chrono::milliseconds limit);
+        /// Returns the leader's phase at the time of joining.
+        Phase phase() const { return waiter_->phase; }
+        /// Returns the fingerprint of the leader's request.
+        const core::Fingerprint& fingerprint() const { return waiter_->fingerprint; }
+        /// Counts this follower as a waiting request. Returns false if `limit` others are already counted.
+        bool reserve(std::size_t limit);
+        /// Waits for the end of the phase. Returns the finished record, or null if the caller must join again.
+        Task<RecordPtr> wait(std::chrono::milliseconds timeout, async::Event* interrupt = nullptr);
 
      private:
-        friend class SingleFlight;
-        struct Waiter;
-        Watch(SingleFlight* owner, const core::RecordId& id) : owner_(owner), id_(id) {}
-        SingleFlight* owner_;
+        Shard& shard_;
         core::RecordId id_;
-        Phase phase_ = Phase::looking;
-        core::Fingerprint fingerprint_;
         std::shared_ptr<Waiter> waiter_;
     };
 
-    using Entered = std::variant<Permit, Watch>;
-
-    /// `executor`: of the calling exchange, where a watcher is woken.
-    Entered enter(const core::RecordId& id, const core::Fingerprint& fingerprint, const Executor& executor);
-
-    /// Keys held now.
+    /// Makes the caller the leader of `id` if there is none. A follower is notified on `executor`.
+    std::variant<Leader, Follower> join(const core::RecordId& id, const core::Fingerprint& fingerprint, const Executor& executor);
+    /// Returns the number of keys that have a leader.
     std::size_t size() const;
 
  private:
-    struct Entry {
-        Phase phase = Phase::looking;
+    /// It is shared with the notification, which another thread may post while the follower is being destroyed.
+    struct Waiter {
+        Executor executor;
+        Phase phase;
         core::Fingerprint fingerprint;
-        std::vector<std::shared_ptr<Watch::Waiter>> waiters;
-        std::size_t places_taken = 0;  ///< by so many of them
+        async::OneShot<RecordPtr> result{executor};
+        bool reserved = false;  ///< The shard's mutex guards it.
+    };
+    struct Entry {
+        Phase phase = Phase::claiming;
+        core::Fingerprint fingerprint;
+        std::vector<std::shared_ptr<Waiter>> waiters;
+
+        void notify(const RecordPtr& record);
     };
     struct Shard {
         mutable std::mutex mutex;
         std::unordered_map<core::RecordId, Entry, core::RecordIdHash> entries;
     };
-
-    Shard& shard_of(const core::RecordId& id) { return shards_[id[31] % shards_.size()]; }
-    const Shard& shard_of(const core::RecordId& id) const { return shards_[id[31] % shards_.size()]; }
-    void mark_running(const core::RecordId& id);
-    bool is_watched(const core::RecordId& id) const;
-    void end(const core::RecordId& id, std::shared_ptr<const core::Record> record);
-    bool take_place(const core::RecordId& id, const std::shared_ptr<Watch::Waiter>& waiter, std::size_t places);
-    void forget(const core::RecordId& id, const std::shared_ptr<Watch::Waiter>& waiter);
 
     std::array<Shard, 32> shards_;
 };

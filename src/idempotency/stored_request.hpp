@@ -1,35 +1,16 @@
 #pragma once
-// A request as it is kept beside its record (`completer`, `delivery: async`), and what of it goes to the upstream when
-// it is sent without its client.
+// Requests that are stored with their records, so that the proxy can send them later (`completer`, `delivery: async`).
 
-#include <cstdint>
-#include <memory>
-#include <optional>
-
-#include "http/framing.hpp"
-#include "http/message.hpp"
 #include "idempotency/identity.hpp"
-#include "proxy/buffered_body.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::idempotency {
 
-/// Content of more bytes is not kept: it would pass through the database with others in one commit.
-inline constexpr std::uint64_t kept_content_max = 8ULL << 20;
+/// A larger body would delay the other operations in its database transaction.
+inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
 
-/// `head` goes to the upstream but for what names the attempt. `content` is read, and no larger than may be. Throws
-/// UnreadableContent.
-std::shared_ptr<const store::StoredRequest> keep_request(const proxy::RequestContext& request, http::RequestHead head,
-                                                         const RequestIdentity& ticket,
-                                                         const proxy::BufferedBody& content);
-
-/// How a kept request begins.
-struct StoredRequestHead {
-    http::RequestHead head;
-    http::Framing framing;
-};
-
-/// Nothing when the bytes are not what keep_request() wrote.
-std::optional<StoredRequestHead> read_kept_head(const store::StoredRequest& kept);
+/// Encodes the request to forward. Returns null if the body is too large and the client can still retry by itself. A
+/// message that would be acknowledged is rejected instead.
+Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity, const proxy::BufferedBody& body);
 
 }  // namespace oncegate::idempotency

@@ -39,12 +39,6 @@ void BufferRecycler::operator()(char* bytes) const {
 
 void BufferedStream::consume(std::size_t bytes) { start_ += std::min(bytes, end_ - start_); }
 
-std::string_view BufferedStream::joined(std::string_view first, std::string_view second) {
-    const auto end = static_cast<std::size_t>(first.data() - buffer_.get()) + first.size();
-    std::memmove(buffer_.get() + end, second.data(), second.size());
-    return {first.data(), first.size() + second.size()};
-}
-
 void BufferedStream::trim() {
     if (start_ != end_ || !buffer_) return;
     buffer_.reset();

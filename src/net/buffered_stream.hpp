@@ -34,9 +34,8 @@ class BufferedStream {
     std::string_view buffered() const { return {buffer_.get() + start_, end_ - start_}; }
     void consume(std::size_t bytes);
 
-    /// Two parts of what was consumed since the last fill(), `second` behind `first`, as one: what lay between them is
-    /// gone.
-    std::string_view joined(std::string_view first, std::string_view second);
+    /// Returns the same bytes as buffered(), for decoding in place.
+    std::span<char> mutable_buffered() { return {buffer_.get() + start_, end_ - start_}; }
 
     /// Reads once and appends; at most `limit` bytes are held in all (no_buffer_space beyond).
     Task<IoResult> fill(std::size_t limit);

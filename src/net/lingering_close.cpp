@@ -4,13 +4,13 @@
 
 namespace oncegate::net {
 
-Task<void> lingering_close(BufferedStream& connection, Lingering limits) {
+Task<void> lingering_close(BufferedStream& connection, const Lingering& limits) {
     using clock = std::chrono::steady_clock;
     constexpr std::size_t one_read = 16U << 10;
     connection.stream().close_sending();
-    const auto end = clock::now() + limits.whole;
+    const auto start = clock::now();
     for (auto left = limits.whole; left.count() > 0;
-         left = std::chrono::duration_cast<milliseconds>(end - clock::now())) {
+         left = std::chrono::duration_cast<milliseconds>(start + limits.whole - clock::now())) {
         connection.consume(connection.buffered().size());
         connection.stream().deadline(std::min(left, limits.quiet));
         const IoResult read = co_await connection.fill(one_read);

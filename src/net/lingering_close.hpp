@@ -14,7 +14,8 @@ struct Lingering {
     milliseconds whole;
 };
 
-/// Ends our side, reads and drops what still comes until the peer closes or the time is over; then closes.
-Task<void> lingering_close(BufferedStream& connection, Lingering limits);
+/// Half-closes, discards input until the peer closes or a limit expires, and then closes. The caller may shorten
+/// `limits` in the meantime.
+Task<void> lingering_close(BufferedStream& connection, const Lingering& limits);
 
 }  // namespace oncegate::net

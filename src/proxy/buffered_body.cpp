@@ -1,94 +1,49 @@
 #include "proxy/buffered_body.hpp"
 
-#include "http/routing/rewrite.hpp"
-
 namespace oncegate::proxy {
 
-using core::problem_of;
-using core::ProblemKind;
-
-namespace {
-
-/// Nothing for a client that is gone.
-std::optional<core::Problem> problem_of(const codec::BodyFault& fault) {
-    switch (fault.kind) {
-        case codec::BodyFault::Kind::malformed:
-            return problem_of(ProblemKind::bad_request, "The request body's framing is malformed.");
-        case codec::BodyFault::Kind::timed_out:
-            return problem_of(ProblemKind::bad_request, "The request body did not arrive in time.", 408);
-        case codec::BodyFault::Kind::cut_off: return std::nullopt;
-    }
-    std::abort();
-}
-
-}  // namespace
-
-Task<bool> BufferedBody::read() {
-    if (is_read_) co_return true;
-    const auto limit = request_.server().limits.request_body;
-    const auto framing = request_.client.request_framing();
-    const bool announced_too_large = framing.kind == http::Framing::Kind::length && framing.bytes > limit;
-    if (!announced_too_large) co_await request_.client.invite_body();
+Task<Result<void, Rejection>> BufferedBody::read() {
+    const auto& limits = request_.server().limits;
     base::Sha256 hash;
-    while (!announced_too_large) {
-        const auto piece = co_await request_.client.body().next();
-        if (piece.has_error()) {
-            request_.client.close_after();
-            request_.report.outcome = telemetry::Outcome::rejected;
-            auto problem = problem_of(piece.error());
-            if (problem) co_await request_.refuse(std::move(*problem), telemetry::Outcome::rejected);
-            co_return false;
+    while (!digest_) {
+        auto part = co_await request_.client.read();
+        if (!part) co_return std::move(part).error();
+        const auto size = spool_.size() + part->data.size();
+        const bool within_limit = size <= limits.memory_body || spooled_bytes_.grow_to(size, limits.spool);
+        if (!within_limit || spool_.append(part->data)) {
+            request_.process.log.warn_throttled("spool", within_limit ? "a request body could not be written to a temporary file" : "buffered request bodies exceed server.limits.spool");
+            request_.client.stream().close_after_response();
+            co_return rejection(core::ProblemKind::overloaded, "There is no space to buffer the request body.");
         }
-        if (piece->empty()) {
-            digest_ = hash.finish();
-            is_read_ = true;
-            co_return true;
-        }
-        request_.client.count_in(piece->size());
-        if (body_.size() + piece->size() > limit) break;
-        hash.update(*piece);
-        const bool kept = co_await keep(*piece);
-        if (!kept) co_return false;
+        hash.update(part->data);
+        if (part->last) digest_ = hash.finish();
     }
-    request_.client.close_after();
-    co_await request_.refuse(problem_of(ProblemKind::body_too_large), telemetry::Outcome::rejected);
-    co_return false;
+    co_return Result<void, Rejection>();
 }
 
-Task<bool> BufferedBody::keep(std::string_view piece) {
-    if (!body_.append(piece)) co_return true;
-    request_.worker.shared.log.error("a request body could not be written to a temporary file");
-    request_.client.close_after();
-    auto problem = problem_of(ProblemKind::overloaded, "There is no room to keep the request body.");
-    problem.retry_after = std::chrono::seconds(1);
-    co_await request_.refuse(std::move(problem), telemetry::Outcome::rejected);
-    co_return false;
+Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mapping) const {
+    const auto whole = spool_.whole(mapping);
+    if (whole) return *whole;
+    request_.process.log.warn_throttled("spool", "a request body cannot be mapped: " + whole.error().message());
+    return rejection(core::ProblemKind::overloaded, "There is not enough memory to inspect the request body.");
 }
 
-std::string_view BufferedBody::bytes(net::MappedBytes& pages) const {
-    const auto whole = body_.whole(pages);
-    if (whole.has_error()) throw UnreadableContent("a kept request body cannot be mapped: " + whole.error().message());
-    return *whole;
-}
-
-core::Fingerprint BufferedBody::fingerprint(const core::FingerprintRule& rule) const {
-    net::MappedBytes pages;
-    core::Content content{digest_, {}};
-    if (core::reads_content(rule)) content.bytes = bytes(pages);
+Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::FingerprintRule& rule) const {
+    net::MappedBytes mapping;
+    core::Content content{*digest_, {}};
+    if (core::reads_content(rule)) {
+        const auto whole = bytes(mapping);
+        if (!whole) return whole.error();
+        content.bytes = *whole;
+    }
     return core::fingerprint(rule, request_.head(), content);
 }
 
-http::Framing BufferedBody::framing() const {
-    if (request_.client.request_framing().kind == http::Framing::Kind::none) return {};
-    if (!trailers().empty()) return {http::Framing::Kind::chunked, 0};
-    return {http::Framing::Kind::length, body_.size()};
-}
-
-http::Fields BufferedBody::trailers() const {
-    if (request_.route.policy->mode != core::Mode::shadow) return {};
-    auto trailers = http::forwarded_trailers(request_.client.body().trailers(), request_.head().fields);
-    request_.drop_overruled(trailers);
-    return trailers;
+RequestBody BufferedBody::to_forward() const {
+    RequestBody body{spool_.size(), {spool_.memory(), spool_.in_memory()}, &spool_};
+    if (request_.route.policy->mode == core::Mode::shadow) body.trailers = request_.upstream_trailers();
+    if (!body.trailers.empty()) body.length = std::nullopt;
+    return body;
 }
 
 }  // namespace oncegate::proxy

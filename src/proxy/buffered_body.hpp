@@ -1,52 +1,34 @@
 #pragma once
-// The content of a keyed request, read whole before anything else happens (R65, R69): hashed on the way, kept for
-// sending, and looked into where a rule of the policy asks for it.
+// The body of a keyed request. It is read completely before the claim, so that an incomplete request is never forwarded.
 
-#include <stdexcept>
-
-#include "async/task.hpp"
+#include "async/reservation.hpp"
 #include "core/key/fingerprint.hpp"
-#include "net/spool.hpp"
-#include "proxy/request_context.hpp"
+#include "proxy/upstream_request.hpp"
 
 namespace oncegate::proxy {
 
-/// A kept body cannot be looked into: its file cannot be mapped.
-struct UnreadableContent : std::runtime_error {
-    using std::runtime_error::runtime_error;
-};
-
-/// Lives in its exchange's frame.
+/// Keeps up to `limits.memory_body` in memory, and a larger body in a temporary file that counts toward `limits.spool`.
 class BufferedBody {
  public:
-    explicit BufferedBody(RequestContext& request) : request_(request), body_(request.server().limits.memory_body) {}
+    explicit BufferedBody(RequestContext& request)
+        : request_(request), spool_(request.server().limits.memory_body), spooled_bytes_(request.process.spooled_bytes) {}
 
-    /// Reads it, the first time. False when the request is over: it was answered, or the client broke off.
-    Task<bool> read();
+    /// Reads and hashes the body, unless that has been done. The functions below is_read() require it.
+    Task<Result<void, Rejection>> read();
+    bool is_read() const { return digest_.has_value(); }
 
-    bool is_read() const { return is_read_; }
-    const net::Spool& body() const { return body_; }
-    const base::Digest& digest() const { return digest_; }
-
-    /// All bytes in one piece; `pages` holds on to them. Throws UnreadableContent.
-    std::string_view bytes(net::MappedBytes& pages) const;
-
-    /// The request's fingerprint by `rule`. Throws as bytes() does.
-    core::Fingerprint fingerprint(const core::FingerprintRule& rule) const;
-
-    /// How the body goes to the upstream.
-    http::Framing framing() const;
-
-    /// What goes behind it: in shadow mode what came; else nothing, for no fingerprint tells requests apart by it.
-    http::Fields trailers() const;
+    std::uint64_t size() const { return spool_.size(); }
+    /// Returns the whole body. A spooled body is mapped into memory for as long as `mapping` exists.
+    Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
+    Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
+    /// Returns the body to forward. Fingerprints do not cover trailers, so only shadow mode forwards them.
+    RequestBody to_forward() const;
 
  private:
-    Task<bool> keep(std::string_view piece);
-
     RequestContext& request_;
-    net::Spool body_;
-    base::Digest digest_{};
-    bool is_read_ = false;
+    net::Spool spool_;
+    async::Reservation spooled_bytes_;
+    std::optional<base::Digest> digest_;
 };
 
 }  // namespace oncegate::proxy

@@ -1,106 +1,96 @@
 #include "proxy/passthrough.hpp"
 
-#include "proxy/attempt.hpp"
-#include "proxy/passage.hpp"
-#include "proxy/response_pump.hpp"
+#include "http/routing/rewrite.hpp"
+#include "proxy/date.hpp"
+#include "proxy/tunnel.hpp"
 
 namespace oncegate::proxy {
 
-using core::ProblemKind;
-
 namespace {
 
-/// Only what brings no content can turn into a tunnel: the content would have to end first.
-http::Upgrade upgrade_of(const RequestContext& request) {
-    const bool passed_on =
-        request.route.upgrade && http::wants_upgrade(request.head()) && !has_content(request.client.request_framing());
-    return passed_on ? http::Upgrade::keep : http::Upgrade::drop;
+/// RFC 9110, section 9.2.1.
+bool is_safe(std::string_view method) {
+    return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
 }
 
-/// Further tries: for what changes nothing, and is there as a whole (RFC 9110 §9.2.1, §9.2.2).
-unsigned retries_of(const RequestContext& request, http::Upgrade upgrade) {
-    const auto& method = request.head().method;
-    const bool safe = method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
-    const bool eligible = safe && upgrade == http::Upgrade::drop && !has_content(request.client.request_framing());
-    return eligible ? request.route.retries : 0;
+/// Relays the response. It returns an error only if nothing has been sent to the client.
+Task<Result<void, core::Failure>> relay_response(RequestContext& request, UpstreamRequest& upstream, const http::ResponseHead& received) {
+    auto& client = request.client;
+    auto part = upstream.read_available();
+    if (!part) co_return part.error();
+
+    const bool upgrades = received.status == 101;
+    auto head = http::for_client(received, upgrades ? std::string_view() : http_date_now(), request.route.upgrade ? http::Upgrade::keep : http::Upgrade::drop);
+    request.edit_response(head);
+    client.start_response(std::move(head), upstream.stream().declared_length());
+    while (part && !part->last) {
+        co_await client.write(part->data);
+        if (client.disconnected()) break;
+        part = co_await upstream.read();
+    }
+    if (!part) {
+        request.info.outcome = outcome_of(problem_kind(part.error()));
+        client.stream().reset();
+    } else if (part->last) {
+        const auto& trailers = upstream.stream().trailers();
+        if (!trailers.empty()) client.stream().set_trailers(http::forwarded_trailers(trailers, received.fields));
+        co_await client.finish(part->data);
+    }
+    if (upgrades && !client.disconnected()) co_await tunnel(client, upstream.stream().upgraded(), request.upstream().timeouts.idle);
+    co_return Result<void, core::Failure>();
+}
+
+struct ForwardOptions {
+    http::Upgrade upgrade = http::Upgrade::drop;
+    UpstreamRequest::OnDisconnect on_disconnect = UpstreamRequest::OnDisconnect::proceed;
+    unsigned retries = 0;
+};
+
+Task<Result<void, core::Failure>> forward_once(RequestContext& request, UpstreamRequest& upstream, const RequestBody& body, ForwardOptions options) {
+    auto result = co_await upstream.connect();
+    if (!result) co_return result;
+    const auto response = co_await upstream.send(request.upstream_head(options.upgrade), body, options.on_disconnect);
+    if (response) {
+        result = co_await relay_response(request, upstream, *response);
+    } else {
+        result = response.error();
+    }
+    co_await upstream.finish();
+    co_return result;
 }
 
 }  // namespace
 
-Task<void> relay(RequestContext& request) {
-    const auto framing = request.client.request_framing();
-    if (framing.kind == http::Framing::Kind::length && framing.bytes > request.server().limits.request_body) {
-        request.client.close_after();
-        co_return co_await refuse(request, ProblemKind::body_too_large);
+Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
+    request.info.outcome = telemetry::Outcome::passthrough;
+    RequestBody body{request.client.stream().declared_length(), {{}, true}};
+    ForwardOptions options;
+    if (buffered == nullptr) options.on_disconnect = UpstreamRequest::OnDisconnect::cancel;
+    if (buffered != nullptr) {
+        body = *buffered;
+    } else if (body.length != 0U) {
+        // A slow client must not hold an upstream connection, so a small body is read completely first.
+        const std::size_t wanted = body.length <= UpstreamRequest::max_inline_bytes ? body.length.value_or(1) : 1;
+        auto first = co_await request.client.read(wanted);
+        if (!first) co_return co_await request.reject(std::move(first).error());
+        body.first = *first;
+        body.trailers = request.upstream_trailers();
+    } else if (request.route.upgrade && http::wants_upgrade(request.head())) {
+        options.upgrade = http::Upgrade::keep;
+    } else if (is_safe(request.head().method)) {
+        options.retries = request.route.retries;
     }
-    const bool sendable = co_await await_content(request);
-    if (!sendable) co_return;
-    const auto upgrade = upgrade_of(request);
-    for (unsigned retries = retries_of(request, upgrade);; --retries) {
-        request.report.upstream.begin();
-        auto upstream = request.pool().try_take();
-        if (!upstream) {
-            auto made = co_await request.pool().take();
-            if (made.has_error()) {
-                request.report.upstream.end();
-                request.note_upstream_failure(telemetry::Metrics::Failure::connect, made.error().text);
-                co_return co_await refuse(request, ProblemKind::upstream_unreachable);
-            }
-            upstream.emplace(std::move(*made));
-        }
 
-        Passage passage(request, std::move(*upstream), upgrade);
-        const auto repeat = retries > 0 ? Passage::Repeat::allowed : Passage::Repeat::forbidden;
-        auto end = Passage::End::over;
-        std::exception_ptr escaped;
-        try {
-            end = co_await passage.run(repeat);
-        } catch (...) {
-            escaped = std::current_exception();
-        }
-        if (escaped) {
-            // The upload uses what lives in this frame: it has to end first, also when this coroutine is being
-            // cancelled.
-            co_await asio::this_coro::throw_if_cancelled(false);
-            co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-            co_await passage.join();
-            std::rethrow_exception(escaped);
-        }
-        if (end == Passage::End::over) co_return;
+    for (unsigned attempt = 0;; ++attempt) {
+        UpstreamRequest upstream(request);
+        const auto result = co_await upstream.run(forward_once(request, upstream, body, options));
+        if (result || request.client.disconnected()) co_return;
+        // After a failure to connect, the pool has already tried every server.
+        const bool retryable = result.error().cause != core::Failure::Cause::unreachable && !upstream.response_started();
+        if (retryable && attempt < options.retries) continue;
+        auto error = upstream.client_error().value_or(rejection(problem_kind(result.error())));
+        co_return co_await request.reject(std::move(error));
     }
-}
-
-namespace {
-
-Task<void> relay_by(RequestContext& request, Attempt& attempt, const BufferedBody& content, Mark mark) {
-    Reached<http::ResponseHead> answer = core::Failure{core::Failure::Cause::unreachable, 0};
-    {
-        const telemetry::ScopedTimer watch(request.report.upstream);
-        const bool connected = co_await attempt.connect();
-        if (connected) {
-            answer = co_await attempt.forward(request.upstream_head(), content.framing(), content.body(),
-                                              content.trailers());
-        }
-    }
-    if (answer.has_error()) {
-        const auto& failure = answer.error();
-        const bool late = failure.cause == core::Failure::Cause::timeout;
-        const auto broken = late ? ProblemKind::upstream_timeout : ProblemKind::upstream_failed;
-        co_return co_await refuse(request, failure.bytes_sent == 0 ? ProblemKind::upstream_unreachable : broken);
-    }
-    request.report.outcome = telemetry::Outcome::passthrough;
-    auto down = down_of(request, *answer, attempt.response_framing(), attempt.server());
-    if (mark == Mark::unrecorded) down.head.fields.add("Idempotency-Recorded", "false");
-    const auto pending = pending_on(attempt.connection());
-    const bool whole = co_await stream_down(request, attempt.body(), std::move(down), answer->fields, pending);
-    if (whole) co_await attempt.finish();
-}
-
-}  // namespace
-
-Task<void> relay_kept(RequestContext& request, const BufferedBody& content, Mark mark) {
-    Attempt attempt(request);
-    co_await joined(attempt, relay_by(request, attempt, content, mark));
 }
 
 }  // namespace oncegate::proxy

@@ -1,7 +1,7 @@
 #pragma once
-// Why a request gets no further, as a value: whoever holds the request says it to the client, or, in shadow mode, only
-// counts it.
+// The error type of request handling: the response that the client gets instead of the upstream's.
 
+#include "codec/fetch.hpp"
 #include "core/policy/problem.hpp"
 #include "telemetry/request_info.hpp"
 
@@ -9,7 +9,14 @@ namespace oncegate::proxy {
 
 struct Rejection {
     core::Problem problem;
-    telemetry::Outcome outcome = telemetry::Outcome::rejected;
+    /// The authorization service's own response. If present, it is sent instead of the problem.
+    std::optional<codec::BufferedResponse> response = std::nullopt;
 };
+
+/// Returns a rejection with a problem of `kind`. Overload and store errors ask the client to retry after one second.
+Rejection rejection(core::ProblemKind kind, std::string_view detail = {}, std::optional<int> status = std::nullopt);
+
+/// Returns the label under which metrics and logs count a problem.
+telemetry::Outcome outcome_of(core::ProblemKind kind);
 
 }  // namespace oncegate::proxy

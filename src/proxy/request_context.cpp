@@ -1,14 +1,16 @@
 #include "proxy/request_context.hpp"
 
+#include <fmt/format.h>
+
+#include "http/routing/header_edits.hpp"
 #include "http/routing/rewrite.hpp"
-#include "http/target.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
 
-/// A client that names the key's field in Connection does not take the key from the upstream (R121).
-void keep_key_fields(http::Fields& out, const http::Fields& received, const core::KeyRule& rule) {
+/// A client must not be able to hide the key from the upstream by naming its field in Connection.
+void restore_key_fields(http::Fields& out, const http::Fields& received, const core::KeyRule& rule) {
     for (const auto& alternative : rule.from) {
         for (const auto& location : alternative) {
             if (location.kind != core::KeyLocation::Kind::header || out.contains(location.name)) continue;
@@ -19,56 +21,35 @@ void keep_key_fields(http::Fields& out, const http::Fields& received, const core
     }
 }
 
-void drop(std::string_view name, http::Fields& fields) {
+void strip(std::string_view name, http::Fields& fields) {
     fields.remove_if([&](const http::FieldView& field) { return base::cgi_name_equals(field.name, name); });
 }
 
-/// A client is not believed under the names of an authorisation service: not even where the service says nothing.
-void drop_authorized(const config::Route& route, http::Fields& fields) {
+void strip_auth_headers(const config::Route& route, http::Fields& fields) {
     if (!route.authorize) return;
-    for (const auto& name : route.authorize->forward) drop(name, fields);
+    for (const auto& name : route.authorize->forward) strip(name, fields);
+}
+
+/// Removes the client's values for the fields that the route or its authorization service sets.
+void strip_managed_headers(const config::Route& route, http::Fields& fields) {
+    strip_auth_headers(route, fields);
+    for (const auto& name : route.request_headers.remove) strip(name, fields);
+    for (const auto& [name, value] : route.request_headers.set) strip(name, fields);
 }
 
 }  // namespace
 
-std::string built_in_policy_page(const Downstream& client) {
-    constexpr std::string_view path = "/.well-known/idempotency";
-    const auto host = http::effective_host(client.request());
-    if (host.empty()) return std::string(path);
-    return std::string(client.scheme()).append("://").append(host).append(path);
+Task<void> RequestContext::reject(Rejection rejection) const {
+    info.outcome = outcome_of(rejection.problem.kind);
+    info.rejection = rejection.problem.detail;
+    return client.reject(std::move(rejection), &route);
 }
 
-namespace {
-
-std::string policy_page_of(const config::Route* route, const Downstream& client) {
-    if (route != nullptr && route->policy && !route->policy->documentation.empty()) return route->policy->documentation;
-    return built_in_policy_page(client);
+void RequestContext::warn(std::string_view subject, std::string_view message) const {
+    process.log.warn_throttled(fmt::format("{} {}", subject, route.name), message);
 }
 
-}  // namespace
-
-core::ProblemResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client) {
-    const auto page = policy_page_of(route, client);
-    const bool own_format = route != nullptr && route->policy && route->policy->mode != core::Mode::off;
-    return own_format ? core::render(problem, page, route->policy->errors) : core::render(problem, page);
-}
-
-core::ProblemResponse RequestContext::render(const core::Problem& problem) const {
-    return proxy::render(problem, &route, client);
-}
-
-Task<void> RequestContext::refuse(core::Problem problem, telemetry::Outcome outcome) {
-    report.outcome = outcome;
-    report.refusal = problem.detail;
-    co_await client.refuse(render(problem));
-}
-
-void RequestContext::note_upstream_failure(telemetry::Metrics::Failure kind, std::string_view what) const {
-    telemetry::Metrics::upstream_failed(*generation.shared().upstream(route.upstream).counts, kind);
-    worker.shared.log.limited("upstream " + upstream().name, what);
-}
-
-http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Sender sender) const {
+http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin origin) const {
     http::ForwardingRule rule;
     rule.upgrade = upgrade;
     switch (route.host.kind) {
@@ -76,21 +57,29 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Sender se
         case config::HostRule::Kind::upstream: rule.host = std::string_view(); break;
         case config::HostRule::Kind::name: rule.host = route.host.name; break;
     }
-    auto out = http::for_upstream(head(), client.peer(), worker.shared.pseudonym, rule);
-    if (route.policy) keep_key_fields(out.fields, head().fields, route.policy->key);
-    telemetry::inject_trace(
-        report.tracing, telemetry::child_number(telemetry::Dependency::upstream, report.upstream.count()), out.fields);
-    drop_overruled(out.fields);
-    if (sender == Sender::proxy) {
-        for (const auto& any : generation.config().routes) drop_authorized(any, out.fields);
+    auto out = http::for_upstream(head(), client.peer(), process.pseudonym, rule);
+    if (route.policy) restore_key_fields(out.fields, head().fields, route.policy->key);
+    inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
+    strip_managed_headers(route, out.fields);
+    if (origin == Origin::subrequest) {
+        for (const auto& other : config().routes) strip_auth_headers(other, out.fields);
     }
-    put_authorized(out.fields);
+    add_auth_headers(out.fields);
     http::apply(route.request_headers, out.fields);
+    // Some servers require a length for POST even if the body is empty. The stream sets the actual value.
+    const bool declares_body = !client.stream().declared_length() || head().fields.contains("Content-Length");
+    if (declares_body) out.fields.add("Content-Length", "0");
     return out;
 }
 
-void RequestContext::put_authorized(http::Fields& fields) const {
-    drop_authorized(route, fields);
+http::Fields RequestContext::upstream_trailers() const {
+    auto trailers = http::forwarded_trailers(client.stream().trailers(), head().fields);
+    strip_managed_headers(route, trailers);
+    return trailers;
+}
+
+void RequestContext::add_auth_headers(http::Fields& fields) const {
+    strip_auth_headers(route, fields);
     if (!route.authorize || !authorization) return;
     for (const auto& name : route.authorize->forward) {
         for (const auto field : *authorization) {
@@ -99,46 +88,9 @@ void RequestContext::put_authorized(http::Fields& fields) const {
     }
 }
 
-void RequestContext::drop_overruled(http::Fields& fields) const {
-    drop_authorized(route, fields);
-    for (const auto& name : route.request_headers.remove) drop(name, fields);
-    for (const auto& [name, value] : route.request_headers.set) drop(name, fields);
-}
-
-http::RequestHead addressed_to(http::RequestHead head, const base::Endpoint& server) {
-    if (!head.fields.contains("Host")) head.fields.add("Host", server.authority);
-    return head;
-}
-
-telemetry::Outcome outcome_of(core::ProblemKind kind) {
-    using Kind = core::ProblemKind;
-    switch (kind) {
-        case Kind::key_missing: return telemetry::Outcome::key_missing;
-        case Kind::key_invalid: return telemetry::Outcome::key_invalid;
-        case Kind::principal_missing: return telemetry::Outcome::principal_missing;
-        case Kind::key_reused: return telemetry::Outcome::key_reused;
-        case Kind::in_flight: return telemetry::Outcome::in_flight;
-        case Kind::outcome_unknown: return telemetry::Outcome::outcome_unknown;
-        case Kind::not_replayable: return telemetry::Outcome::not_replayable;
-        case Kind::key_expired: return telemetry::Outcome::key_expired;
-        case Kind::store_unavailable: return telemetry::Outcome::store_unavailable;
-        case Kind::upstream_unreachable:
-        case Kind::upstream_failed: return telemetry::Outcome::bad_gateway;
-        case Kind::upstream_timeout: return telemetry::Outcome::timeout;
-        case Kind::unauthorized: return telemetry::Outcome::unauthorized;
-        case Kind::body_too_large:
-        case Kind::head_too_large:
-        case Kind::overloaded:
-        case Kind::no_route:
-        case Kind::bad_request: return telemetry::Outcome::rejected;
-    }
-    std::abort();
-}
-
-Task<void> refuse(RequestContext& request, core::ProblemKind kind) {
-    core::Problem problem;
-    problem.kind = kind;
-    co_await request.refuse(std::move(problem), outcome_of(kind));
+void RequestContext::edit_response(http::ResponseHead& response) const {
+    http::apply(route.response_headers, response.fields);
+    for (const auto field : response_fields) response.fields.set(field.name, field.value);
 }
 
 }  // namespace oncegate::proxy

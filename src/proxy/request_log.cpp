@@ -1,9 +1,8 @@
 #include "proxy/request_log.hpp"
 
-#include <algorithm>
-#include <vector>
+#include <fmt/format.h>
+#include <map>
 
-#include "base/text/json_append.hpp"
 #include "http/target.hpp"
 #include "telemetry/otlp/request_spans.hpp"
 
@@ -11,87 +10,71 @@ namespace oncegate::proxy {
 
 namespace {
 
-void append_duration(std::string& out, std::chrono::nanoseconds duration) {
-    base::append_milliseconds(out, duration);
-    out.append(" ms");
+double in_milliseconds(std::chrono::nanoseconds time) { return std::chrono::duration<double, std::milli>(time).count(); }
+
+std::string describe_request(std::string_view route, const http::RequestHead& head) {
+    return fmt::format("route {}: {} {:?}", route.empty() ? "-" : route, head.method, http::split_target(head.target).path);
 }
 
-void append_request(std::string& out, std::string_view route, std::string_view method, std::string_view path) {
-    out.append("route ").append(route.empty() ? "-" : route).append(": ").append(method).append(" ");
-    base::append_quoted(out, path);
+std::string describe_call(std::string_view dependency, const telemetry::Timing& call) {
+    auto text = fmt::format("; {}", dependency);
+    if (!call.operation.empty()) text += fmt::format(" {}", call.operation);
+    if (call.server != nullptr) text += fmt::format(" {}", call.server->authority);
+    if (call.status > 0) text += fmt::format(" answered {}", call.status);
+    if (!call.error.empty()) text += fmt::format(" failed: {}", call.error);
+    return text + fmt::format(", {:.3f} ms", in_milliseconds(call.end - call.start));
 }
 
-/// "store claim 0.812 ms", "upstream 127.0.0.1:9000 answered 201, 12.001 ms"
-void append_wait(std::string& out, const telemetry::Timing& wait, std::string_view party) {
-    out.append("; ").append(party);
-    if (!wait.what.empty()) out.append(" ").append(wait.what);
-    if (wait.server != nullptr) out.append(" ").append(wait.server->authority);
-    if (wait.status > 0) {
-        out.append(" answered ");
-        base::append_digits(out, static_cast<std::uint64_t>(wait.status));
-    }
-    if (!wait.fault.empty()) out.append(" failed: ").append(wait.fault);
-    out.append(", ");
-    append_duration(out, wait.ended - wait.began);
-}
+/// The summary omits the key, the query and the body, which may hold secrets.
+std::string summarize(const http::RequestHead& head, const telemetry::RequestInfo& info) {
+    auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status, name_of(info.outcome), in_milliseconds(info.total));
+    if (info.would_be) text += fmt::format("; would have been {}", name_of(*info.would_be));
+    if (!info.rejection.empty()) text += fmt::format("; told: {}", info.rejection);
+    if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 
-void append_waits(std::string& out, const telemetry::RequestInfo& report) {
-    struct Of {
-        const telemetry::Timing* wait;
-        std::string_view party;
+    std::multimap<std::chrono::steady_clock::time_point, std::string> calls;
+    const auto add = [&calls](std::string_view dependency, const telemetry::Timings& timings) {
+        for (std::size_t i = 0; i < timings.size(); ++i) calls.emplace(timings[i].start, describe_call(dependency, timings[i]));
     };
-    std::vector<Of> all;
-    const auto add = [&all](const telemetry::Timings& waits, std::string_view party) {
-        for (std::size_t i = 0; i < waits.kept(); ++i) all.push_back({&waits[i], party});
-    };
-    add(report.authorization, "authorize");
-    add(report.store, "store");
-    add(report.upstream, "upstream");
-    std::stable_sort(all.begin(), all.end(), [](const Of& a, const Of& b) { return a.wait->began < b.wait->began; });
-    for (const auto& [wait, party] : all) append_wait(out, *wait, party);
+    add("authorize", info.authorization);
+    add("store", info.store);
+    add("upstream", info.upstream);
+    for (const auto& [start, call] : calls) text += call;
+
+    if (!info.key_hash.empty()) text += fmt::format("; key_hash {}", info.key_hash);
+    return text + fmt::format("; trace_id {}", info.tracing.span.trace());
 }
 
 }  // namespace
 
-std::string summarize(const telemetry::RequestInfo& report) {
-    std::string out;
-    append_request(out, report.route, report.method, report.path);
-    out.append(": ");
-    base::append_digits(out, static_cast<std::uint64_t>(report.status));
-    out.append(" ").append(telemetry::name_of(report.outcome)).append(" in ");
-    append_duration(out, report.total);
-    if (report.would_be) out.append("; would have been ").append(telemetry::name_of(*report.would_be));
-    if (!report.refusal.empty()) out.append("; told: ").append(report.refusal);
-    if (report.attempt > 0) {
-        out.append("; attempt ");
-        base::append_digits(out, report.attempt);
+void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info) {
+    if (!process.log.watches(info.route)) return;
+    process.log.detail(fmt::format("{} begins; client {}; trace_id {}", describe_request(info.route, head), info.client, info.tracing.span.trace()));
+}
+
+void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client, telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start) {
+    const auto& head = client.request();
+    info.method = head.method;
+    info.path = http::split_target(head.target).path;
+    info.status = client.status();
+    info.bytes_in = client.bytes_received();
+    info.bytes_out = client.stream().bytes_sent();
+    info.total = std::chrono::steady_clock::now() - start;
+    process.access_log.write(info);
+
+    if (process.log.watches(info.route)) process.log.detail(summarize(head, info));
+    const bool slow = config.log.slow.count() > 0 && info.total >= config.log.slow && info.status != 101;
+    if (slow) process.log.warn_throttled("slow requests", summarize(head, info));
+
+    if (info.tracing.sampling != telemetry::Tracing::Sampling::sampled) return;
+    if (!process.spans.has_room()) {
+        process.metrics.spans_dropped += span_count(info);
+        return;
     }
-    append_waits(out, report);
-    if (!report.key_hash.empty()) out.append("; key_hash ").append(report.key_hash);
-    return out.append("; trace_id ").append(report.tracing.span.trace());
-}
-
-void note_begin(ProcessContext& shared, const http::RequestHead& head, const telemetry::RequestInfo& report) {
-    std::string line;
-    append_request(line, report.route, head.method, http::split_target(head.target).path);
-    line.append(" begins; client ").append(report.client);
-    shared.log.detail(line.append("; trace_id ").append(report.tracing.span.trace()));
-}
-
-void note_end(ProcessContext& shared, const config::Config& config, const Downstream& client,
-              const telemetry::RequestInfo& report, std::chrono::steady_clock::time_point began) {
-    if (shared.log.watches(report.route)) shared.log.detail(summarize(report));
-    // A tunnel and its like are open for as long as somebody wants them to be.
-    const bool slow = config.log.slow.count() > 0 && report.total >= config.log.slow && report.status != 101;
-    if (slow) shared.log.limited("slow requests", summarize(report));
-    if (report.tracing.telling != telemetry::Tracing::Telling::told) return;
-    if (!shared.spans.has_room())
-        return shared.metrics.spans(telemetry::Metrics::Spans::dropped, telemetry::span_count(report));
     thread_local std::string spans;
     spans.clear();
-    telemetry::append_spans(spans, report,
-                            {client.request(), client.scheme(), config, began, telemetry::steady_epoch()});
-    shared.spans.put(spans, telemetry::span_count(report));
+    append_spans(spans, info, {head, client.scheme(), config, start, telemetry::steady_epoch()});
+    process.spans.put(spans, span_count(info));
 }
 
 }  // namespace oncegate::proxy

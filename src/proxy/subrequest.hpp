@@ -1,49 +1,24 @@
 #pragma once
-// A request of the proxy's own beside the client's, whose answer is read whole. Used to ask about an unknown outcome,
-// to refresh a replay, for authorisation, and to hand spans to a collector.
+// GET requests that the proxy makes on behalf of a client: authorization, outcome probes and refreshed replays.
 
-#include <chrono>
-#include <cstdint>
-#include <string>
-
-#include "async/task.hpp"
-#include "base/result.hpp"
-#include "http/message.hpp"
 #include "proxy/request_context.hpp"
-#include "upstream/pool.hpp"
+#include "upstream/fetch.hpp"
 
 namespace oncegate::proxy {
 
-struct SideAnswer {
-    http::ResponseHead head;  ///< final, as received
-    std::string body;
-};
+using SubrequestResult = Result<codec::BufferedResponse, upstream::FetchError>;
 
-/// Why there is no whole answer.
-enum class SideFault : std::uint8_t {
-    unreachable,  ///< no connection
-    broken,       ///< it broke off or was malformed
-    timed_out,
-    too_large,  ///< the body is over the limit
-};
+/// Returns a GET of `target` with the client's end-to-end fields, including its credentials, but without the fields
+/// that describe its body or set conditions.
+http::RequestHead make_subrequest(const RequestContext& request, std::string target);
 
-/// For the operator's log.
-std::string_view text_of(SideFault fault);
+/// Returns the context that the client's own GET of `target` would have, or nullopt unless a route of the same upstream
+/// matches. A subrequest must not reveal more than that request would.
+std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
-struct SideLimits {
-    std::chrono::milliseconds write_idle{};
-    std::chrono::milliseconds answer{};  ///< from the request's last byte to the answer's last byte
-    std::size_t body_bytes = 0;
-};
-
-/// What is asked on behalf of `request`: GET `target` with the client's end-to-end fields, its credentials among them,
-/// as the upstream would get them; without those that describe its content or set conditions.
-http::RequestHead question_of(const RequestContext& request, std::string target);
-
-/// Sends `head`, a GET or the POST of `content`, on a connection of `pool` and reads the answer. A kept connection that
-/// the server has left is followed by another one, so that what is asked must bear being sent twice. Host is added
-/// where it is missing. Interim responses are passed over. `waits` is told; `content` must outlive the call.
-Task<Result<SideAnswer, SideFault>> side_request(upstream::Pool& pool, http::RequestHead head, SideLimits limits,
-                                                 telemetry::Timings& waits, std::string_view content = {});
+/// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.
+Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head, codec::FetchLimits limits, telemetry::Timings& timings);
+/// Sends `head` to the route's upstream with that upstream's timeouts.
+Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head);
 
 }  // namespace oncegate::proxy

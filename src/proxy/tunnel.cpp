@@ -1,95 +1,68 @@
 #include "proxy/tunnel.hpp"
 
-#include <array>
-#include <boost/asio/co_spawn.hpp>
-#include <boost/asio/error.hpp>
-
+#include "async/child_task.hpp"
 #include "net/tls/error.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
-constexpr std::size_t piece_bytes_max = 64U << 10;
-}
 
-Tunnel::Tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle)
-    : client_(client), upstream_(upstream), idle_(idle), down_ended_(client.connection().stream().executor()) {}
+struct Tunnel {
+    Downstream& client;
+    net::BufferedStream& upstream;
+    std::chrono::milliseconds idle;
+    net::BufferedStream& downstream = client.stream().upgraded();
+    error_code error = {};
 
-/// A byte in one direction is a sign of life for both.
-void Tunnel::note_traffic() {
-    client_.connection().stream().deadline(idle_);
-    upstream_.stream().deadline(idle_);
-}
+    void set_deadlines(std::chrono::milliseconds timeout) {
+        downstream.stream().deadline(timeout);
+        upstream.stream().deadline(timeout);
+    }
 
-/// The direction that is still under way ends at once, or before its next step.
-void Tunnel::break_off(State why) {
-    if (state_ != State::open) return;
-    state_ = why;
-    client_.connection().stream().cancel();
-    upstream_.stream().cancel();
-}
+    void stop(const error_code& cause) {
+        if (error) return;
+        error = cause;
+        set_deadlines(std::chrono::milliseconds(0));
+        if (cause == asio::error::timed_out) return;
+        client.stream().reset();
+        upstream.stream().reset();
+    }
 
-Task<void> Tunnel::pass(Direction direction) {
-    auto& from = direction == Direction::up ? client_.connection() : upstream_;
-    auto& to = direction == Direction::up ? upstream_ : client_.connection();
-    net::IoResult step;
-    while (state_ == State::open) {
-        const auto piece = from.buffered();
-        if (piece.empty()) {
-            step = co_await from.fill(piece_bytes_max);
-            // Many TLS peers just go, without a word: what they sent before is as good as it is without TLS.
-            if (step.error == asio::error::eof || step.error == net::tls_truncated()) {
-                to.stream().close_sending();
-                co_return;
+    Task<void> copy(net::BufferedStream& from, net::BufferedStream& to) {
+        constexpr std::size_t max_read_bytes = 64U << 10;
+        while (!error) {
+            set_deadlines(idle);
+            const std::array<asio::const_buffer, 1> data{asio::buffer(from.buffered())};
+            net::IoResult step;
+            if (from.buffered().empty()) {
+                step = co_await from.fill(max_read_bytes);
+                // Many TLS peers close without sending close_notify.
+                if (step.error == asio::error::eof || step.error == net::tls_truncated()) co_return to.stream().close_sending();
+            } else {
+                step = co_await to.stream().write(data);
+                from.consume(data[0].size());
+                if (&from == &downstream) client.count_received(step.bytes);
             }
-        } else {
-            const std::array<asio::const_buffer, 1> pieces{asio::buffer(piece)};
-            step = co_await to.stream().write(pieces);
-            from.consume(piece.size());
-            if (direction == Direction::up) client_.count_in(step.bytes);
+            if (step.error) stop(step.error);
         }
-        if (step.error) co_return break_off(step.error == asio::error::timed_out ? State::idle : State::broken);
-        note_traffic();
     }
-}
 
-/// A cancellation finds nothing when the other direction is between two operations just then: said again.
-Task<void> Tunnel::insist() {
-    client_.connection().stream().cancel();
-    upstream_.stream().cancel();
-    co_await down_ended_.get_within(std::chrono::milliseconds(50));
-}
+    Task<void> upload_and_join(async::ChildTask& download) {
+        co_await copy(downstream, upstream);
+        co_await download.join();
+    }
+};
 
-Task<void> Tunnel::both() {
-    co_await pass(Direction::up);
-    while (state_ != State::open && !down_ended_.is_set()) co_await insist();
-    co_await down_ended_.wait();
-}
+}  // namespace
 
-Task<void> Tunnel::run() {
-    note_traffic();
-    // Not a task of the worker: whoever started it joins it, also when the drain cancels.
-    asio::co_spawn(client_.connection().stream().executor(), pass(Direction::down), [this](std::exception_ptr escaped) {
-        if (escaped) break_off(State::broken);
-        down_ended_.set(true);
-    });
-    std::exception_ptr escaped;
-    try {
-        co_await both();
-    } catch (...) {
-        escaped = std::current_exception();
-    }
-    if (escaped) {
-        co_await asio::this_coro::throw_if_cancelled(false);
-        co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-        break_off(State::broken);
-        while (!down_ended_.is_set()) co_await insist();
-    }
-    if (state_ == State::broken) {
-        client_.abort();
-        upstream_.stream().reset();
-    }
-    if (escaped) std::rethrow_exception(escaped);
+Task<void> tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle) {
+    Tunnel state{client, upstream, idle};
+    async::ChildTask download(upstream.stream().executor(), state.copy(upstream, state.downstream));
+    const auto abort = [&] {
+        state.stop(asio::error::operation_aborted);
+        return download.join();
+    };
+    co_await async::on_exception(state.upload_and_join(download), abort);
 }
 
 }  // namespace oncegate::proxy

@@ -1,210 +1,160 @@
 #include "idempotency/delivery/job.hpp"
 
-#include <algorithm>
+#include <fmt/format.h>
 
 #include "core/record/retry_schedule.hpp"
-#include "http/target.hpp"
 #include "idempotency/execute.hpp"
-#include "net/absent_stream.hpp"
+#include "idempotency/store_call.hpp"
 #include "proxy/request_log.hpp"
-#include "telemetry/trace_context.hpp"
+#include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
 
-using std::chrono::milliseconds;
-
 namespace {
 
-/// So many at a time go to one upstream from one worker, and never more than half of its connections: clients come
-/// first.
-constexpr std::size_t at_once_max = 32;
+using std::chrono::milliseconds;
+using DeliveryLabel = telemetry::Metrics::Delivery;
+using EntityLock = store::LockEntity::Turn;
 
-/// Between two questions whose turn it is.
+/// The limit for one upstream and thread. Deliveries also leave half of the connection pool to clients.
+constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
-
-std::size_t at_once(const config::Upstream& upstream, proxy::Place place) {
-    return std::min(at_once_max, proxy::per_worker_limit(upstream.max_connections, place.index, place.workers) / 2);
-}
-
-/// An attempt that ends sooner is over before the hold on a request that was taken from the store (Deliverer).
+/// A shorter attempt ends within the scheduler's visibility timeout.
 constexpr milliseconds short_attempt{45'000};
 
-/// What a record says whose message came too late.
-constexpr std::string_view overtaken_reason = "dropped: a newer message about the same entity was delivered before";
+/// A `delay` of nullopt dead-letters the request.
+store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
+    store::Reschedule command;
+    command.id = token.id;
+    command.created_ms = token.created_ms;
+    command.attempt = token.attempt;
+    command.after = delay;
+    command.reason = std::move(reason);
+    return command;
+}
 
 }  // namespace
 
-Delivery::Delivery(proxy::Worker& worker, async::KeyedSemaphore& lanes, std::shared_ptr<proxy::WorkerConfig> generation,
-                   std::size_t route, QueuedRequest parcel)
-    : worker_(worker),
-      lanes_(lanes),
-      generation_(std::move(generation)),
-      parcel_(std::move(parcel)),
-      created_ms_(parcel_.held.created_ms),
-      message_(read_kept_head(*parcel_.request).value_or(StoredRequestHead())),
-      nobody_(net::make_absent_stream(worker.executor)),
-      client_(nobody_, message_.head, http::Framing(), generation_->config().server, worker.shared.draining),
-      request_{worker, *generation_, client_, report_, route, generation_->config().routes[route]} {
-    report_.route = request_.route.name;
-    report_.method = message_.head.method;
-    report_.path = http::split_target(message_.head.target).path;
-    report_.key_hash = worker.shared.log_names.of_record(parcel_.ticket.id);
-    report_.fingerprint = worker.shared.log_names.of_fingerprint(parcel_.ticket.fingerprint.digest);
-    report_.tracing = telemetry::begin_trace(message_.head.fields, generation_->config().tracing);
-    report_.attempt = parcel_.held.hold.attempt;
-    report_.outcome = telemetry::Outcome::accepted;
-    report_.bytes_in = parcel_.request->body.size();
+DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message)
+    : engine_(engine),
+      message_(std::move(message)),
+      stream_(store::decode_request_head(message_.request->head).value_or(http::RequestHead())),
+      client_(stream_, config.config().server),
+      request_{process, config, client_, info_, route} {
+    info_.route = request_.route.name;
+    info_.key_hash = process.log_ids.of_record(token_.id);
+    info_.fingerprint = process.log_ids.of_fingerprint(message_.fingerprint.digest);
+    info_.tracing = telemetry::begin_trace(stream_.request().fields, config.config().tracing);
+    info_.attempt = token_.attempt;
+    info_.outcome = telemetry::Outcome::accepted;
+    client_.count_received(message_.request->body.size());
 }
 
-Task<void> Delivery::run() {
-    const auto& entity = parcel_.request->entity;
-    if (entity.empty()) co_return co_await send();
-    // One after the other here, so that only the first of them asks the store whose turn it is.
-    const auto first = co_await lanes_.enter("order " + entity, 1);
-    auto turn = Turn::none;
-    if (first) turn = co_await take_turn();
-    switch (turn) {
-        case Turn::ours: co_return co_await send();
-        case Turn::overtaken: co_return co_await drop();
-        case Turn::none: co_return co_await put_back();
+Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
+    const auto& entity = message_.request->entity;
+    if (entity.empty()) co_return co_await send(queues);
+    // Only the first local message of an entity polls the store for the lock.
+    const auto permit = co_await queues.acquire("order " + entity, 1);
+    std::optional<EntityLock> lock;
+    if (permit) lock = co_await lock_entity();
+    if (!lock) co_return co_await requeue(engine_, std::move(message_));
+    if (*lock == EntityLock::overtaken) co_return co_await drop_superseded();
+    co_await send(queues);
+}
+
+/// Waits while another message holds the lock. Returns nullopt if the store fails or a drain starts.
+Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
+    store::LockEntity command;
+    std::copy_n(message_.request->entity.begin(), command.entity.size(), command.entity.begin());
+    command.sequence = message_.request->sequence;
+    command.id = token_.id;
+    command.remember = policy_.ttl;
+    Timer timer(engine_.executor);
+    for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
+        const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
+        if (!lock) break;
+        if (*lock == EntityLock::taken) message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
+        if (*lock == EntityLock::taken || *lock == EntityLock::overtaken) co_return *lock;
+        timer.expires_after(delay);
+        co_await engine_.draining.wait(timer);
     }
+    co_return std::nullopt;
 }
 
-Task<Delivery::Turn> Delivery::take_turn() {
-    store::LockEntity wanted;
-    std::copy_n(parcel_.request->entity.begin(), wanted.entity.size(), wanted.entity.begin());
-    wanted.sequence = parcel_.request->sequence;
-    wanted.id = parcel_.ticket.id;
-    wanted.remember = policy().ttl;
-    Timer timer(worker_.executor);
-    for (auto pause = lock_backoff_min; !worker_.shared.draining; pause = std::min(pause * 2, lock_backoff_max)) {
-        const auto turn = co_await worker_.store->ask(wanted);
-        if (turn.has_error()) {
-            worker_.shared.log.limited("store", turn.error().detail);
-            break;
-        }
-        if (*turn == store::LockEntity::Turn::overtaken) co_return Turn::overtaken;
-        if (*turn == store::LockEntity::Turn::taken) {
-            auto& delivered = parcel_.held.delivered.emplace();
-            delivered.entity = wanted.entity;
-            delivered.sequence = wanted.sequence;
-            delivered.remember = wanted.remember;
-            co_return Turn::ours;
-        }
-        timer.expires_after(pause);
-        co_await timer.async_wait(as_result);
-    }
-    co_return Turn::none;
+Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
+    const auto limit = std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
+    const auto permit = co_await queues.acquire("upstream " + request_.upstream().name, limit);
+    bool marked = false;
+    if (permit) marked = co_await mark_sending();
+    if (!marked) co_return co_await requeue(engine_, std::move(message_));
+    if (token_.attempt > 1) ++request_.metrics().takeovers;
+
+    Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
+    Execution execution(engine_.store, request_, recorder);
+    const proxy::RequestBody body{message_.request->body.size(), {message_.request->body, true}};
+    auto reply = co_await execution.forward(stream_.request(), body);
+    co_await send_reply(request_, engine_.store, reply);  // This sets the status and outcome for the access log.
+    co_await schedule_next(recorder.result());
 }
 
-Task<void> Delivery::send() {
-    const auto& upstream = request_.upstream();
-    const auto place = co_await lanes_.enter("upstream " + upstream.name, at_once(upstream, worker_.place));
-    if (!place) co_return co_await put_back();
-    const bool noted = co_await announce();
-    if (!noted || body_.append(parcel_.request->body)) co_return co_await put_back();
-    parcel_.request.reset();
-    if (report_.attempt > 1) telemetry::Metrics::takeover(request_.counts());
-
-    Outgoing message{message_.head, message_.framing, body_};
-    auto ending = co_await attempt_held(request_, parcel_.ticket, std::move(parcel_.held), std::move(message));
-    co_await follow(std::move(ending));
-}
-
-/// Whatever ends this process from here on: what may have been done once is not sent again where the policy says so.
-/// And while it is on its way nobody need look at it.
-Task<bool> Delivery::announce() {
-    if (core::sends_once(policy())) {
-        auto reason = core::reason_to_give_up(core::Disposition::unknown, "it was being sent");
-        auto given_up = postponement(std::nullopt, std::move(reason));
-        const auto marked = co_await tell(std::move(given_up));
+/// Returns false if the request must not be sent now.
+Task<bool> DeliveryJob::mark_sending() {
+    if (core::sends_once(policy_)) {
+        // The request is dead-lettered in advance, so that it is not sent again after a crash.
+        auto command = reschedule(token_, std::nullopt, "it was being sent");
+        command.maybe_executed = true;
+        const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
         co_return marked.has_value() && *marked == store::WriteResult::applied;
     }
-    const auto& timeouts = request_.upstream().timeouts;
-    const auto longest = timeouts.connect + timeouts.response;
-    const bool outlasts_hold = report_.attempt > 1 && longest > short_attempt;
-    if (outlasts_hold) {
-        auto on_its_way = postponement(longest + short_attempt, "it is being sent");
-        co_await tell(std::move(on_its_way));
+    const auto longest = request_.upstream().timeouts.connect + request_.upstream().timeouts.response;
+    if (token_.attempt > 1 && longest > short_attempt) {
+        const auto command = reschedule(token_, longest + short_attempt, "it is being sent");
+        co_await timed(request_, "reschedule", engine_.store.execute(command));
     }
     co_return true;
 }
 
-Task<void> Delivery::follow(AttemptResult ending) {
-    const auto sequel = core::after_attempt(policy(), ending.verdict, parcel_.attempts, ending.retry_after);
-    const bool theirs = ending.moved_on && sequel.step != core::RetryDecision::Step::done;
-    if (theirs) co_return write_report(telemetry::Metrics::Delivery::postponed);
-    switch (sequel.step) {
-        case core::RetryDecision::Step::done: co_return write_report(telemetry::Metrics::Delivery::delivered);
-        case core::RetryDecision::Step::again:
-            co_await postpone(sequel.pause, std::move(ending.reason));
-            co_return write_report(telemetry::Metrics::Delivery::postponed);
-        case core::RetryDecision::Step::give_up: {
-            auto reason = core::reason_to_give_up(ending.verdict, ending.reason);
-            const auto text = "a request was given up: " + reason + "; key_hash " + report_.key_hash;
-            worker_.shared.log.limited("deliveries of " + request_.route.name, text);
-            co_await postpone(std::nullopt, std::move(reason));
-            co_return write_report(telemetry::Metrics::Delivery::undelivered);
-        }
+Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
+    using Step = core::RetryDecision::Step;
+    const auto decision = core::after_attempt(policy_, result.disposition, message_.attempts, result.retry_after);
+    if (decision.step == Step::done) co_return log(DeliveryLabel::delivered);
+    if (result.write == AttemptResult::Write::superseded) co_return log(DeliveryLabel::rescheduled);
+
+    auto command = reschedule(token_, decision.pause, result.reason);
+    if (decision.step == Step::give_up) {
+        command.after = std::nullopt;
+        command.maybe_executed = result.disposition == core::Disposition::unknown;
+        request_.warn("deliveries of", fmt::format("a request was given up: {}{}; key_hash {}", command.maybe_executed ? "perhaps executed: " : "", result.reason, info_.key_hash));
     }
+    const auto written = co_await timed(request_, "reschedule", engine_.store.execute(command));
+    if (!written) engine_.finalizer.retry(command);
+    log(command.after ? DeliveryLabel::rescheduled : DeliveryLabel::undelivered);
 }
 
-Task<void> Delivery::drop() {
-    std::string text = "a message came too late: a newer one about the same entity was delivered before; key_hash ";
-    worker_.shared.log.limited("order of " + request_.route.name, text.append(report_.key_hash));
-    Recorder recording(request_, parcel_.ticket, std::move(parcel_.held));
-    co_await recording.settle_as_dropped(std::string(overtaken_reason));
-    write_report(telemetry::Metrics::Delivery::dropped);
+Task<void> DeliveryJob::drop_superseded() {
+    request_.warn("order of", "a message came too late: a newer one about the same entity was delivered before; key_hash " + info_.key_hash);
+    Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
+    FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr, "dropped: a newer message about the same entity was delivered before"};
+    co_await recorder.finalize(std::move(write));
+    log(DeliveryLabel::superseded);
 }
 
-Task<void> Delivery::put_back() { return idempotency::put_back(worker_, std::move(parcel_.held), parcel_.unsent); }
-
-store::Reschedule Delivery::postponement(std::optional<milliseconds> after, std::string reason) const {
-    store::Reschedule errand;
-    errand.id = parcel_.ticket.id;
-    errand.created_ms = created_ms_;
-    errand.after = after;
-    errand.reason = std::move(reason);
-    errand.attempt = report_.attempt;
-    return errand;
+void DeliveryJob::log(DeliveryLabel result) {
+    info_.delivery = telemetry::name_of(result);
+    ++request_.metrics().deliveries[result];
+    proxy::log_request_end(request_.process, request_.config(), client_, info_, start_);
 }
 
-Task<store::StoreResult<store::WriteResult>> Delivery::tell(store::Reschedule postponement) {
-    auto heard = co_await worker_.store->ask(std::move(postponement));
-    if (heard.has_error()) worker_.shared.log.limited("store", heard.error().detail);
-    co_return heard;
-}
-
-Task<void> Delivery::postpone(std::optional<milliseconds> after, std::string reason) {
-    auto errand = postponement(after, std::move(reason));
-    const auto heard = co_await tell(errand);
-    if (heard.has_error()) worker_.settler.later(std::move(errand));
-}
-
-void Delivery::write_report(telemetry::Metrics::Delivery result) {
-    report_.delivery = telemetry::name_of(result);
-    report_.status = client_.status_sent();
-    report_.total = std::chrono::steady_clock::now() - began_;
-    telemetry::Metrics::delivery_done(request_.counts(), result);
-    worker_.shared.access_log.write(report_);
-    proxy::note_end(worker_.shared, generation_->config(), client_, report_, began_);
-}
-
-Task<void> put_back(proxy::Worker& worker, ActiveClaim held, store::Reschedule::Tries tries) {
-    const ActiveClaim ours(std::move(held));
-    const store::MarkUnknown unsent{ours.hold, "nothing was sent: it waits for its turn"};
-    co_await worker.store->mark_unknown(unsent);
-    store::Reschedule errand;
-    errand.id = ours.hold.id;
-    errand.created_ms = ours.created_ms;
-    errand.after = milliseconds(0);
-    errand.reason = unsent.reason;
-    errand.tries = tries;
-    errand.attempt = ours.hold.attempt;
-    const auto heard = co_await worker.store->ask(errand);
-    // It may have been marked as given up already (Delivery::announce), with an answer that was lost.
-    if (heard.has_error()) worker.settler.later(std::move(errand));
+Task<void> requeue(Engine& engine, QueuedRequest message) {
+    const auto claim = std::move(message.claim);
+    const store::MarkUnknown unsent{claim.token, "nothing was sent: it waits for its turn"};
+    co_await engine.store.mark_unknown(unsent);  // If this fails, the lease expires with the same effect.
+    auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
+    command.tries = message.count_if_unsent;
+    const auto written = co_await engine.store.execute(command);
+    // mark_sending() may have dead-lettered the request even though it reported an error.
+    if (!written) engine.finalizer.retry(std::move(command));
 }
 
 }  // namespace oncegate::idempotency

@@ -1,276 +1,200 @@
 #include "idempotency/delivery/scheduler.hpp"
 
-#include <algorithm>
+#include <fmt/format.h>
 
 #include "core/record/retry_schedule.hpp"
-#include "idempotency/claim.hpp"
 #include "idempotency/delivery/job.hpp"
 
 namespace oncegate::idempotency {
 
-using std::chrono::milliseconds;
-using Clock = std::chrono::steady_clock;
-
 namespace {
 
-/// What one worker holds of them for one upstream at a time, most of it waiting for its turn; the rest waits in the
-/// store. An upstream that hangs does not hold up what is for others.
-constexpr std::size_t at_work_max = 500;
-constexpr std::uint64_t bytes_max = 32ULL << 20;
-constexpr milliseconds pause_while_full{2'000};
+using std::chrono::milliseconds;
 
-/// So many times the store is asked for more before others get their turn again.
-constexpr int rounds_max = 32;
+/// No other instance receives a dequeued request for this long. By then it is claimed or rescheduled.
+constexpr milliseconds visibility_timeout{60'000};
+constexpr milliseconds delay_while_full{2'000};
+constexpr milliseconds delay_while_busy{1'000};
+/// During a rolling configuration change, another instance may have the route.
+constexpr milliseconds delay_without_route{60'000};
+constexpr std::uint32_t max_missing_route_count = 10;
+/// Requests for saturated upstreams are skipped in windows of this size, so that no query delays claims.
+constexpr std::size_t scan_window = 1000;
+constexpr int max_windows_per_poll = 4;
+constexpr int max_batches_per_poll = 32;
 
-/// While an upstream is full what waits for it is passed over, in parts that keep the store no longer than a claim can
-/// wait, and so many of them at a time.
-constexpr std::size_t part = 1000;
-constexpr int parts_max = 4;
+bool stores_requests(const config::Route& route) { return route.policy && route.policy->keeps_requests(); }
 
-/// For as long nobody else is given a request that was taken; by then it is under a claim, or was put off.
-constexpr milliseconds hold_for{60'000};
-
-/// Until somebody who is at the same key will have got further.
-constexpr milliseconds pause_while_busy{1'000};
-
-/// Another instance may have the route: while a change of the configuration goes round, say.
-constexpr milliseconds pause_without_route{60'000};
-constexpr std::uint32_t looks_without_route_max = 10;
-
-/// The route of that name, where it keeps requests.
-std::optional<std::size_t> keeping_route(const config::Config& config, const std::string& name) {
-    const auto& routes = config.routes;
-    const auto found =
-        std::find_if(routes.begin(), routes.end(), [&](const auto& route) { return route.name == name; });
-    if (found == routes.end() || !found->policy || !found->policy->keeps_requests()) return std::nullopt;
-    return static_cast<std::size_t>(found - routes.begin());
+std::optional<std::size_t> find_delivery_route(const config::Config& config, const std::string& name) {
+    const auto found = std::ranges::find(config.routes, name, &config::Route::name);
+    if (found == config.routes.end() || !stores_requests(*found)) return std::nullopt;
+    return static_cast<std::size_t>(found - config.routes.begin());
 }
 
-/// What becomes of the store's count when a request was taken and is not sent. One alone cannot be taken back: all are
-/// forgotten where there are no others.
-store::Reschedule::Tries without_this(const store::DueRequest& due) {
+/// Dequeuing counts as an attempt. The store cannot subtract one, but it can reset a count of one.
+store::Reschedule::Tries count_if_unsent(const store::DueRequest& due) {
     return due.tries > 1 ? store::Reschedule::Tries::go_on : store::Reschedule::Tries::begin_anew;
-}
-
-const std::string& upstream_of(const config::Config& config, std::size_t route) {
-    return config.upstreams[config.routes[route].upstream].name;
 }
 
 }  // namespace
 
-class DeliveryScheduler::Load {
+class DeliveryScheduler::BacklogEntry {
  public:
-    Load(DeliveryScheduler& deliverer, const std::string& upstream, std::uint64_t bytes)
-        : shares_(deliverer.shares_), share_(shares_.try_emplace(upstream).first), bytes_(bytes) {
-        ++share_->second.requests;
-        share_->second.bytes += bytes_;
+    BacklogEntry(Backlog& backlog, std::uint64_t bytes) : backlog_(backlog), bytes_(bytes) {
+        ++backlog_.requests;
+        backlog_.bytes += bytes_;
     }
-    ~Load() {
-        share_->second.bytes -= bytes_;
-        if (--share_->second.requests == 0) shares_.erase(share_);
+    ~BacklogEntry() {
+        --backlog_.requests;
+        backlog_.bytes -= bytes_;
     }
-    Load(const Load&) = delete;
-    Load& operator=(const Load&) = delete;
+    BacklogEntry(const BacklogEntry&) = delete;
+    BacklogEntry& operator=(const BacklogEntry&) = delete;
 
  private:
-    std::map<std::string, Share>& shares_;
-    std::map<std::string, Share>::iterator share_;
+    Backlog& backlog_;
     std::uint64_t bytes_;
 };
 
-DeliveryScheduler::DeliveryScheduler(proxy::Worker& worker)
-    : worker_(worker),
-      lanes_(worker.executor, worker.shared.draining),
-      wake_(worker.executor, Clock::time_point::max()) {}
-
-bool DeliveryScheduler::has_room(const std::string& upstream) const {
-    const auto share = shares_.find(upstream);
-    return share == shares_.end() || (share->second.requests < at_work_max && share->second.bytes < bytes_max);
+void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config) {
+    config_ = std::move(config);
+    timer_.cancel();
 }
 
-std::vector<std::string> DeliveryScheduler::full_routes() const {
-    std::vector<std::string> full;
-    if (shares_.empty()) return full;
-    const auto& config = worker_.generation->config();
-    for (std::size_t route = 0; route < config.routes.size(); ++route) {
-        const auto& policy = config.routes[route].policy;
-        if (policy && policy->keeps_requests() && !has_room(upstream_of(config, route)))
-            full.push_back(config.routes[route].name);
+Task<void> DeliveryScheduler::run(milliseconds interval) {
+    // Polling continues after a route is removed, so that its remaining requests are dead-lettered.
+    for (bool polls = false;;) {
+        polls = polls || std::ranges::any_of(config_->config().routes, stores_requests);
+        if (polls) co_await dequeue_due();
+        timer_.expires_at(polls ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
+        co_await timer_.async_wait(as_result);
     }
-    return full;
 }
 
-bool DeliveryScheduler::is_wanted() {
-    const auto& routes = worker_.generation->config().routes;
-    // What a route that is gone has left is looked for all the same: nobody else would say that it is not delivered.
-    has_kept_ = has_kept_ || std::any_of(routes.begin(), routes.end(), [](const config::Route& route) {
-                    return route.policy && route.policy->keeps_requests();
-                });
-    return has_kept_ && !worker_.shared.draining;
+Task<void> DeliveryScheduler::dequeue_due() {
+    for (int batch = 0, window = 0; batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
+        store::DequeueDue command;
+        command.hold_for = visibility_timeout;
+        for (const auto& route : config_->config().routes) {
+            if (stores_requests(route) && backlog(route).is_full()) command.except.push_back(route.name);
+        }
+        if (!command.except.empty()) {
+            const store::FindScanBound find_bound{scan_from_ms_, scan_window};
+            const auto bound = co_await engine_.store.execute(find_bound);
+            if (!bound) co_return process_.log.warn_throttled("store", bound.error().detail);
+            command.from_ms = scan_from_ms_;
+            command.until_ms = *bound;
+        }
+        auto dequeued = co_await engine_.store.execute(command);
+        if (!dequeued) co_return process_.log.warn_throttled("store", dequeued.error().detail);
+        for (auto& due : *dequeued) tasks_.spawn(deliver_due(std::move(due)));
+        if (dequeued->size() == command.limit) continue;
+        scan_from_ms_ = command.until_ms ? std::max(*command.until_ms, command.from_ms + 1) : 0;
+        if (!command.until_ms) co_return;
+        ++window;
+    }
 }
-
-void DeliveryScheduler::begin(QueuedRequest message) { worker_.tasks.spawn(deliver_new(std::move(message))); }
 
 Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
-    const auto generation = worker_.generation;
-    const auto route = keeping_route(generation->config(), message.route);
-    const auto* upstream = route ? &upstream_of(generation->config(), *route) : nullptr;
-    if (upstream == nullptr || !has_room(*upstream))
-        co_return co_await put_back(worker_, std::move(message.held), message.unsent);
-    const Load load(*this, *upstream, message.request->body.size());
-    Delivery delivery(worker_, lanes_, generation, *route, std::move(message));
-    co_await delivery.run();
+    const auto config = config_;
+    const auto& routes = config->config().routes;
+    const auto index = find_delivery_route(config->config(), message.route);
+    if (!index || backlog(routes[*index]).is_full()) co_return co_await requeue(engine_, std::move(message));
+    const BacklogEntry entry(backlog(routes[*index]), message.request->body.size());
+    DeliveryJob job(engine_, process_, *config, *index, std::move(message));
+    co_await job.run(queues_);
 }
 
-Task<void> DeliveryScheduler::run(milliseconds look_every) {
-    for (;;) {
-        const bool wanted = is_wanted();
-        if (wanted) co_await take_due();
-        wake_.expires_at(wanted ? Clock::now() + look_every : Clock::time_point::max());
-        // Woken by a change of the configuration; once cancelled, the next wait throws and ends the loop.
-        co_await wake_.async_wait(as_result);
-    }
-}
+/// After a store error, the request becomes due again when the visibility timeout expires.
+Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
+    const auto config = config_;
+    const auto index = find_delivery_route(config->config(), due.route);
+    if (!index) co_return co_await handle_missing_route(due);
+    const auto& route = config->config().routes[*index];
+    if (backlog(route).is_full()) co_return co_await defer(due, delay_while_full);
+    const BacklogEntry entry(backlog(route), due.request.body.size());
 
-Task<void> DeliveryScheduler::take_due() {
-    store::DequeueDue wanted;
-    wanted.hold_for = hold_for;
-    int parts = 0;
-    for (int round = 0; parts < parts_max && round < rounds_max && !worker_.shared.draining; ++round) {
-        wanted.except = full_routes();
-        wanted.from_ms = wanted.except.empty() ? 0 : passed_over_ms_;
-        const auto end = co_await end_of_part(wanted);
-        if (end.has_error()) co_return;
-        wanted.until_ms = *end;
-        auto taken = co_await worker_.store->ask(wanted);
-        if (taken.has_error()) {
-            worker_.shared.log.limited("store", taken.error().detail);
-            co_return;
-        }
-        const bool more = taken->size() == wanted.limit;
-        for (auto& due : *taken) worker_.tasks.spawn(look_into(std::move(due)));
-        if (more) continue;
-        // On to the next part, or from the beginning when there is none.
-        passed_over_ms_ = *end ? std::max(**end, wanted.from_ms + 1) : 0;
-        if (!*end) co_return;
-        ++parts;
-    }
-}
-
-Task<store::StoreResult<store::FindScanBound::Answer>> DeliveryScheduler::end_of_part(
-    const store::DequeueDue& wanted) const {
-    if (wanted.except.empty()) co_return store::FindScanBound::Answer();
-    const store::FindScanBound ahead{wanted.from_ms, part};
-    auto end = co_await worker_.store->ask(ahead);
-    if (end.has_error()) worker_.shared.log.limited("store", end.error().detail);
-    co_return end;
-}
-
-/// What stands says whether it is still to be sent; the claim has the last word.
-Task<void> DeliveryScheduler::look_into(store::DueRequest due) {
-    const auto generation = worker_.generation;
-    const auto route = keeping_route(generation->config(), due.route);
-    if (!route) co_return co_await without_route(due);
-    const auto& upstream = upstream_of(generation->config(), *route);
-    if (!has_room(upstream)) co_return co_await look_again(due, pause_while_full);
-    const Load load(*this, upstream, due.request.body.size());
-    store::Lookup wanted;
-    wanted.id = due.id;
-    const auto standing = co_await worker_.store->lookup(wanted);
-    if (standing.has_error()) co_return;  // it comes up again
-    const auto now = core::when_due(*standing ? &**standing : nullptr, due.created_ms);
-    switch (now.step) {
+    store::Lookup operation;
+    operation.id = due.id;
+    const auto record = co_await engine_.store.lookup(operation);
+    if (!record) co_return;
+    const auto action = core::when_due(*record ? &**record : nullptr, due.created_ms);
+    switch (action.step) {
         case core::DueAction::Step::send: {
-            auto parcel = co_await take_over(*generation->config().routes[*route].policy, due, **standing);
-            if (!parcel) co_return;
-            Delivery delivery(worker_, lanes_, generation, *route, std::move(*parcel));
-            co_return co_await delivery.run();
+            auto message = co_await take_over(route, due, **record);
+            if (!message) co_return;
+            DeliveryJob job(engine_, process_, *config, *index, std::move(*message));
+            co_return co_await job.run(queues_);
         }
-        case core::DueAction::Step::wait: co_return co_await look_again(due, now.pause);
+        case core::DueAction::Step::wait: co_return co_await defer(due, action.pause);
         case core::DueAction::Step::drop: {
-            const store::DropRequest settled{due.id, due.created_ms};
-            co_await worker_.store->ask(settled);
+            const store::DropRequest drop{due.id, due.created_ms};
+            co_await engine_.store.execute(drop);
         }
     }
 }
 
-/// Nothing: somebody else has the key, or nobody knows.
-Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const core::Policy& policy, store::DueRequest& due,
-                                                                const store::Record& standing) {
-    auto entered = worker_.shared.in_flight.enter(due.id, standing.fingerprint, worker_.executor);
-    auto* permit = std::get_if<SingleFlight::Permit>(&entered);
-    if (permit == nullptr) {  // a client came back for it
-        co_await look_again(due, pause_while_busy);
+/// Returns nullopt if another request owns the key, the key has expired, or the store fails.
+Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Route& route, store::DueRequest& due, const core::Record& record) {
+    auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
+    auto* leader = std::get_if<SingleFlight::Leader>(&role);
+    if (leader == nullptr) {
+        co_await defer(due, delay_while_busy);
         co_return std::nullopt;
     }
-    auto claim = claim_of(policy, due.route, due.id, standing.fingerprint);
-    claim.trace = standing.trace;
-    claim.take_over_unknown = true;
-    const ClaimOwner claimant{due.id, claim.owner, Clock::now()};
-    const auto seen = co_await worker_.store->claim(std::move(claim));
-    if (seen.has_error()) {  // it comes up again
-        const bool may_stand = seen.error().certainty == store::StoreError::Certainty::uncertain;
-        if (may_stand) worker_.settler.let_go(due.id, claimant.owner);
+    const PendingClaim pending(route, due.id);
+    auto operation = pending.operation(record.fingerprint);
+    operation.trace = record.trace;
+    operation.take_over_unknown = true;
+    const auto result = co_await engine_.store.claim(std::move(operation));
+    if (!result) {
+        if (result.error().certainty == store::StoreError::Certainty::uncertain) engine_.finalizer.abandon_claim(due.id, pending.owner());
         co_return std::nullopt;
     }
-    const auto* claimed = std::get_if<store::Claimed>(&*seen);
-    if (claimed == nullptr) {  // somebody was quicker
-        co_await look_again(due, pause_while_busy);
+    const auto* granted = std::get_if<store::Claimed>(&*result);
+    if (granted == nullptr) {
+        co_await defer(due, delay_while_busy);
         co_return std::nullopt;
     }
-    auto held = held_by(worker_, policy, std::move(*permit), claimant, *claimed);
-    if (!claimed->took_over || claimed->created_ms != due.created_ms) {
-        co_await let_go_of_new_life(due, std::move(held));
+    auto claim = pending.activate(engine_, std::move(*leader), *granted);
+    if (!granted->took_over || granted->created_ms != due.created_ms) {
+        // The stored request belongs to an earlier incarnation of the key.
+        const store::Release release{claim.token};
+        co_await engine_.store.release(release);
+        const store::DropRequest drop{due.id, due.created_ms};
+        co_await engine_.store.execute(drop);
         co_return std::nullopt;
     }
-    held.permit.running();
-
-    const auto attempts = core::own_attempts(policy, due.tries, claimed->attempt);
-    QueuedRequest parcel{due.route, RequestIdentity(), std::move(held), nullptr, attempts, without_this(due)};
-    parcel.ticket.id = due.id;
-    parcel.ticket.fingerprint = standing.fingerprint;
-    parcel.request = std::make_shared<const store::StoredRequest>(std::move(due.request));
-    co_return std::optional<QueuedRequest>(std::move(parcel));
+    claim.leader.mark_running();
+    co_return QueuedRequest{due.route, record.fingerprint, std::move(claim), std::make_shared<const store::StoredRequest>(std::move(due.request)), core::own_attempts(*route.policy, due.tries, granted->attempt), count_if_unsent(due)};
 }
 
-/// The key had expired in the meantime: what was kept belongs to a life that is over.
-Task<void> DeliveryScheduler::let_go_of_new_life(const store::DueRequest& due, ActiveClaim held) {
-    const ActiveClaim ours(std::move(held));
-    const store::Release release{ours.hold};
-    co_await worker_.store->release(release);
-    const store::DropRequest outlived{due.id, due.created_ms};
-    co_await worker_.store->ask(outlived);
+Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay) {
+    store::Reschedule command;
+    command.id = due.id;
+    command.created_ms = due.created_ms;
+    command.after = delay;
+    command.reason = "an attempt was under way";
+    command.tries = count_if_unsent(due);
+    command.unless_given_up = true;
+    co_await engine_.store.execute(std::move(command));
 }
 
-Task<void> DeliveryScheduler::look_again(const store::DueRequest& due, milliseconds pause) {
-    store::Reschedule errand;
-    errand.id = due.id;
-    errand.created_ms = due.created_ms;
-    errand.after = pause;
-    errand.reason = "an attempt was under way";
-    errand.tries = without_this(due);
-    errand.unless_given_up = true;
-    co_await worker_.store->ask(std::move(errand));
-}
-
-Task<void> DeliveryScheduler::without_route(const store::DueRequest& due) {
-    const store::FindRequest question{due.id};
-    const auto known = co_await worker_.store->ask(question);
-    if (known.has_error() || !*known) co_return;  // it comes up again, or is gone
-    const auto looks = core::looks_without_route((*known)->reason) + 1;
-    const bool given_up = looks >= looks_without_route_max;
-    store::Reschedule errand;
-    errand.id = due.id;
-    errand.created_ms = due.created_ms;
-    if (!given_up) errand.after = pause_without_route;
-    errand.reason = core::reason_without_route(due.route, looks);
-    worker_.shared.log.limited("deliveries of " + due.route, errand.reason);
-    const auto heard = co_await worker_.store->ask(std::move(errand));
-    if (heard.has_error()) co_return;
-    // Counted from the first look on: an alert sees no increase where a series begins with the one that counts.
-    auto& counts = worker_.shared.metrics.route(due.route);
-    telemetry::Metrics::delivery_done(
-        counts, given_up ? telemetry::Metrics::Delivery::undelivered : telemetry::Metrics::Delivery::postponed);
+Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due) {
+    const store::FindRequest find{due.id};
+    const auto status = co_await engine_.store.execute(find);
+    if (!status || !*status) co_return;
+    const auto count = (*status)->missing_route_count + 1;
+    store::Reschedule command;
+    command.id = due.id;
+    command.created_ms = due.created_ms;
+    command.missing_route_count = count;
+    if (count < max_missing_route_count) command.after = delay_without_route;
+    command.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, count);
+    process_.log.warn_throttled("deliveries of " + due.route, command.reason);
+    const auto written = co_await engine_.store.execute(command);
+    using Label = telemetry::Metrics::Delivery;
+    if (written) ++process_.metrics.route(due.route).deliveries[command.after ? Label::rescheduled : Label::undelivered];
 }
 
 }  // namespace oncegate::idempotency

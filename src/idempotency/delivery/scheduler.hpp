@@ -1,74 +1,51 @@
 #pragma once
-// Sends requests without their clients: messages that were just taken in, and kept requests whose time has come
-// (`completer`, `delivery: async`). Instances share the latter by the store, which gives each to one of them at a time.
+// Starts background deliveries: new messages at once, and stored requests when they are due. The store hands each due
+// request to one instance at a time.
 
-#include <chrono>
-#include <cstddef>
-#include <cstdint>
 #include <map>
-#include <optional>
-#include <string>
-#include <vector>
 
 #include "async/keyed_semaphore.hpp"
-#include "async/task.hpp"
-#include "core/policy/policy.hpp"
-#include "store/store.hpp"
-
-namespace oncegate::proxy {
-struct Worker;
-}
+#include "idempotency/engine.hpp"
 
 namespace oncegate::idempotency {
 
-struct ActiveClaim;
-struct QueuedRequest;
-
-/// Not thread-safe. Its deliveries are tasks of the worker, which a drain waits for.
-class DeliveryScheduler {
+/// It belongs to one event loop. Deliveries run in `tasks`.
+class DeliveryScheduler final : public DeliveryQueue {
  public:
-    explicit DeliveryScheduler(proxy::Worker& worker);
+    DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks, std::shared_ptr<proxy::WorkerConfig> config)
+        : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
-    /// Delivers a message under the claim that it came with, in the background. When there is no room for it, it waits
-    /// in the store instead.
-    void begin(QueuedRequest message);
-
-    /// Looks for requests whose time has come, where some route keeps requests or did; ends by cancellation.
-    Task<void> run(std::chrono::milliseconds look_every = std::chrono::seconds(1));
-
-    /// Another configuration is in force.
-    void wake() { wake_.cancel(); }
+    void enqueue(QueuedRequest message) override { tasks_.spawn(deliver_new(std::move(message))); }
+    /// Polls the store for due requests until it is cancelled. It stays idle if no route has ever stored requests.
+    Task<void> run(std::chrono::milliseconds interval = std::chrono::seconds(1));
+    void apply_config(std::shared_ptr<proxy::WorkerConfig> config);
 
  private:
-    /// What is at work for one upstream.
-    struct Share {
+    /// The requests that this thread holds in memory for one upstream.
+    struct Backlog {
         std::size_t requests = 0;
         std::uint64_t bytes = 0;
+
+        bool is_full() const { return requests >= 500 || bytes >= 32U << 20; }
     };
-    /// Counts a delivery and its bytes for as long as it lives.
-    class Load;
+    class BacklogEntry;
 
-    bool has_room(const std::string& upstream) const;
-    /// Routes whose upstreams have none: what is theirs stays in the store, in its place.
-    std::vector<std::string> full_routes() const;
-    bool is_wanted();
-    Task<void> take_due();
-    /// Where the part of what is due ends that is looked through next; nothing: it is the last one.
-    Task<store::StoreResult<store::FindScanBound::Answer>> end_of_part(const store::DequeueDue& wanted) const;
-    Task<void> look_into(store::DueRequest due);
-    Task<std::optional<QueuedRequest>> take_over(const core::Policy& policy, store::DueRequest& due,
-                                                 const store::Record& standing);
-    Task<void> let_go_of_new_life(const store::DueRequest& due, ActiveClaim held);
-    Task<void> look_again(const store::DueRequest& due, std::chrono::milliseconds pause);
-    Task<void> without_route(const store::DueRequest& due);
+    Backlog& backlog(const config::Route& route) { return backlogs_[config_->config().upstreams[route.upstream].name]; }
+    Task<void> dequeue_due();
     Task<void> deliver_new(QueuedRequest message);
+    Task<void> deliver_due(store::DueRequest due);
+    Task<std::optional<QueuedRequest>> take_over(const config::Route& route, store::DueRequest& due, const core::Record& record);
+    Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay);
+    Task<void> handle_missing_route(const store::DueRequest& due);
 
-    proxy::Worker& worker_;
-    async::KeyedSemaphore lanes_;
-    Timer wake_;
-    std::map<std::string, Share> shares_;  ///< by upstream
-    std::int64_t passed_over_ms_ = 0;      ///< what fell due before was looked through, and is for full upstreams
-    bool has_kept_ = false;                ///< some route of this process kept requests, now or before a reload
+    Engine& engine_;
+    proxy::ProcessContext& process_;
+    async::TaskSet& tasks_;
+    std::shared_ptr<proxy::WorkerConfig> config_;
+    async::KeyedSemaphore queues_{engine_.executor, engine_.draining};
+    Timer timer_{engine_.executor};
+    std::map<std::string, Backlog> backlogs_;
+    std::int64_t scan_from_ms_ = 0;  ///< Requests that were due earlier belong to upstreams with a full backlog.
 };
 
 }  // namespace oncegate::idempotency

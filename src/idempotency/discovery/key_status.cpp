@@ -1,87 +1,62 @@
 #include "idempotency/discovery/key_status.hpp"
 
-#include <algorithm>
-#include <string>
-#include <string_view>
+#include <fmt/format.h>
 
 #include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 #include "idempotency/identity.hpp"
+#include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency {
 
-using core::ProblemKind;
-
 namespace {
 
-constexpr std::string_view status_path = "/.well-known/idempotency/status";
-constexpr std::size_t name_bytes_max = 1024;
-
-std::optional<std::string> route_name(std::string_view query) {
-    if (!query.empty()) query.remove_prefix(1);  // the question mark
-    http::UrlencodedReader pairs(query);
-    for (http::UrlencodedPair pair; pairs.next(pair);)
-        if (http::urlencoded_equals(pair.name, "route")) return http::decode_urlencoded(pair.value, name_bytes_max);
+std::optional<std::string> route_parameter(std::string_view query) {
+    constexpr std::size_t max_name_bytes = 1024;
+    http::UrlencodedReader pairs(query.substr(query.empty() ? 0 : 1));
+    for (http::UrlencodedPair pair; pairs.next(pair);) {
+        if (http::urlencoded_equals(pair.name, "route")) return http::decode_urlencoded(pair.value, max_name_bytes);
+    }
     return std::nullopt;
 }
 
-std::string_view word_for(const std::optional<core::Record>& record) {
-    if (!record) return "none";
-    switch (record->state) {
+std::string_view key_status(const std::optional<core::Record>& record) {
+    switch (record ? record->state : core::State::tombstone) {
         case core::State::in_flight: return "running";
         case core::State::unknown: return "unknown";
         case core::State::completed:
         case core::State::not_replayable: return "finished";
-        case core::State::tombstone: return "none";
+        case core::State::tombstone: break;
     }
-    std::abort();
+    return "none";
 }
 
 }  // namespace
 
-bool asks_for_key_status(const http::RequestHead& head) {
-    return (head.method == "GET" || head.method == "HEAD") && http::split_target(head.target).path == status_path;
+bool is_key_status_request(const http::RequestHead& head) {
+    return http::split_target(head.target).path == "/.well-known/idempotency/status" && (head.method == "GET" || head.method == "HEAD");
 }
 
-std::optional<std::size_t> route_of_question(const config::Config& config, const http::RequestHead& head) {
-    const auto name = route_name(http::split_target(head.target).query);
-    const auto offers = [&](const config::Route& route) {
-        return name && route.name == *name && route.policy && route.policy->status_endpoint &&
-               route.policy->mode != core::Mode::off;
-    };
-    const auto found = std::find_if(config.routes.begin(), config.routes.end(), offers);
-    if (found == config.routes.end()) return std::nullopt;
-    return static_cast<std::size_t>(found - config.routes.begin());
+std::optional<std::size_t> key_status_route(const config::Config& config, const http::RequestHead& head) {
+    const auto name = route_parameter(http::split_target(head.target).query);
+    for (std::size_t index = 0; index < config.routes.size(); ++index) {
+        const auto& route = config.routes[index];
+        if (route.name == name && route.policy && route.policy->status_endpoint && route.policy->mode != core::Mode::off) return index;
+    }
+    return std::nullopt;
 }
 
-Task<void> answer_key_status(proxy::RequestContext& request) {
+Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
     proxy::BufferedBody content(request);
-    auto reading = co_await find_key(request, content);
-    if (std::holds_alternative<NoKeyNeeded>(reading)) {
-        auto problem = core::problem_of(ProblemKind::key_missing, "The question names no key.");
-        co_return co_await request.refuse(std::move(problem), telemetry::Outcome::key_missing);
-    }
-    if (auto* refusal = std::get_if<proxy::Rejection>(&reading))
-        co_return co_await request.refuse(std::move(refusal->problem), refusal->outcome);
-    const auto* found = std::get_if<KeyFound>(&reading);
-    if (found == nullptr) co_return;
+    auto identity = co_await identify(request, content);
+    if (identity && !*identity) identity = proxy::rejection(core::ProblemKind::key_missing, "The request has no key.");
+    if (!identity) co_return co_await request.reject(std::move(identity).error());
+    const auto record = co_await lookup(request, engine.store, (*identity)->id);
+    if (!record) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
 
-    store::Lookup lookup;
-    lookup.id = found->id;
-    const auto seen = co_await request.worker.store->lookup(lookup);
-    if (seen.has_error()) {
-        request.worker.shared.log.limited("store", seen.error().detail);
-        auto problem = core::problem_of(ProblemKind::store_unavailable);
-        problem.retry_after = std::chrono::seconds(1);
-        co_return co_await request.refuse(std::move(problem), telemetry::Outcome::store_unavailable);
-    }
-    http::ResponseHead head;
-    head.status = 200;
-    head.reason = "OK";
-    head.fields.add("Content-Type", "application/json");
-    head.fields.add("Cache-Control", "no-store");
-    const auto body = std::string(R"({"status":")").append(word_for(*seen)).append("\"}\n");
-    request.report.outcome = telemetry::Outcome::passthrough;
+    request.info.outcome = telemetry::Outcome::passthrough;
+    auto head = http::response_head(200, {{"Content-Type", "application/json"}, {"Cache-Control", "no-store"}});
+    const auto body = fmt::format("{{\"status\":\"{}\"}}\n", key_status(*record));
     co_await request.client.send(std::move(head), body);
 }
 

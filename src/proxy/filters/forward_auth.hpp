@@ -1,22 +1,12 @@
 #pragma once
-// Asks the route's authorisation service whether a request may pass (`authorize`): before its body is read, before the
-// key is claimed and before anything is replayed (R38).
+// External authorization (`authorize`). It runs before the body is read, a key is claimed or a response is replayed.
 
-#include "async/task.hpp"
 #include "proxy/request_context.hpp"
 
 namespace oncegate::proxy {
 
-/// True: it may pass, also when the route asks nobody; what the service answered is then in `request.authorization`.
-/// False: the service's refusal, or that it could not be asked, has been passed on to the client.
-Task<bool> authorize(RequestContext& request);
-
-/// The caller's own GET of `target` at the same upstream, by the route that it would take; nothing when there is none.
-/// What the proxy fetches on a caller's behalf must not show more than that.
-std::optional<RequestContext> own_get(const RequestContext& request, const std::string& target);
-
-/// Whether the caller may make it: asked of that route's service, if it has one, whose answer is then in
-/// `get.authorization`. Nothing is said to the client.
-Task<bool> permits(RequestContext& get, std::string target);
+/// Asks the route's authorization service, if it has one, and stores the response fields in `request.authorization`.
+/// If `subrequest_target` is not empty, the query is about a GET of that target by the same client.
+Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_view subrequest_target = {});
 
 }  // namespace oncegate::proxy

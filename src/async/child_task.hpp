@@ -1,0 +1,50 @@
+#pragma once
+// A coroutine that runs concurrently with its parent and may use the parent's local variables.
+
+#include <boost/asio/co_spawn.hpp>
+#include <exception>
+
+#include "async/one_shot.hpp"
+#include "base/assert.hpp"
+
+namespace oncegate::async {
+
+/// The parent must call join() on every path before it destroys the child. Cancelling the parent does not cancel the
+/// child, so the parent must first make the child's I/O fail.
+class ChildTask {
+ public:
+    ChildTask(const Executor& executor, Task<void> task) : finished_(executor) {
+        asio::co_spawn(executor, std::move(task), [this](std::exception_ptr error) { finished_.set(std::move(error)); });
+    }
+    ~ChildTask() { base::require(is_finished(), "a child task was not joined"); }
+    ChildTask(const ChildTask&) = delete;
+    ChildTask& operator=(const ChildTask&) = delete;
+
+    bool is_finished() const { return finished_.is_set(); }
+
+    /// Waits for the child. The first call rethrows the child's exception, if there was one.
+    Task<void> join() {
+        const auto error = co_await finished_.get();
+        if (error) std::rethrow_exception(error);
+    }
+
+ private:
+    OneShot<std::exception_ptr> finished_;
+};
+
+/// Returns the result of `work`. If `work` throws or is cancelled, this awaits `cleanup()` and then rethrows.
+template <class T, class Cleanup>
+Task<T> on_exception(Task<T> work, Cleanup cleanup) {
+    std::exception_ptr error;
+    try {
+        co_return co_await std::move(work);
+    } catch (...) {
+        error = std::current_exception();
+    }
+    co_await asio::this_coro::throw_if_cancelled(false);
+    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+    co_await cleanup();
+    std::rethrow_exception(error);
+}
+
+}  // namespace oncegate::async

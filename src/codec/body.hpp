@@ -1,0 +1,39 @@
+#pragma once
+// The values that streams exchange: parts of a body, and errors.
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+#include "base/result.hpp"
+#include "http/message.hpp"
+
+namespace oncegate::codec {
+
+/// The size of a body in bytes, or nullopt if it is not known in advance.
+using BodyLength = std::optional<std::uint64_t>;
+
+struct BodyPart {
+    std::string_view data;
+    bool last = false;
+};
+
+struct StreamError {
+    enum class Kind : std::uint8_t {
+        closed,     ///< The peer closed the connection before the first byte of the message.
+        truncated,  ///< The peer closed the connection within the message.
+        timeout,
+        malformed,
+    };
+    Kind kind = Kind::closed;
+    std::string_view detail = {};  ///< A static sentence. It never contains input.
+    int status = 400;              ///< The response status if the message is a request.
+};
+
+inline StreamError malformed(std::string_view detail, int status = 400) {
+    return {StreamError::Kind::malformed, detail, status};
+}
+
+using ReadResult = Result<BodyPart, StreamError>;
+
+}  // namespace oncegate::codec

@@ -1,0 +1,40 @@
+#include "codec/fetch.hpp"
+
+#include <cstdlib>
+
+namespace oncegate::codec {
+
+Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head, std::string_view body, FetchLimits limits) {
+    using Clock = std::chrono::steady_clock;
+    stream.start_request(head, body.size());
+    const BodyPart whole{body, true};
+    co_await stream.write(whole, limits.write_idle);  // The server may respond even if this fails.
+    const auto deadline = Clock::now() + limits.response;
+
+    BufferedResponse response;
+    while (response.head.status < 200) {
+        auto received = co_await stream.read_head(limits.response);
+        if (!received) co_return received.error();
+        if (received->status == 101) co_return malformed("The server switched protocols without a request to do so.");
+        response.head = std::move(*received);
+    }
+    for (;;) {
+        const auto part = co_await stream.read(std::chrono::ceil<Timeout>(deadline - Clock::now()), 1);
+        if (!part) co_return part.error();
+        response.too_large = response.body.size() + part->data.size() > limits.body_bytes;
+        if (!response.too_large) response.body.append(part->data);
+        if (part->last || response.too_large) co_return std::move(response);
+    }
+}
+
+std::string_view describe_response_error(StreamError::Kind kind) {
+    switch (kind) {
+        case StreamError::Kind::closed: return "the connection was closed without a response";
+        case StreamError::Kind::truncated: return "the response is incomplete";
+        case StreamError::Kind::timeout: return "the response timed out";
+        case StreamError::Kind::malformed: return "the response is malformed";
+    }
+    std::abort();
+}
+
+}  // namespace oncegate::codec

@@ -1,0 +1,28 @@
+#pragma once
+// Requests whose body and response both fit in memory.
+
+#include <string>
+
+#include "codec/client_stream.hpp"
+
+namespace oncegate::codec {
+
+struct BufferedResponse {
+    http::ResponseHead head;
+    std::string body;
+    bool too_large = false;  ///< The body exceeds the limit, and `body` is incomplete.
+};
+
+struct FetchLimits {
+    Timeout write_idle{};
+    Timeout response{};  ///< From the last byte of the request to the last byte of the response.
+    std::size_t body_bytes = 0;
+};
+
+/// Sends a request and reads the final response. The arguments must stay valid until the task ends.
+Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head, std::string_view body, FetchLimits limits);
+
+/// Returns a phrase for the error log that describes a failure to read a response.
+std::string_view describe_response_error(StreamError::Kind kind);
+
+}  // namespace oncegate::codec

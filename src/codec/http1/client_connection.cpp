@@ -1,0 +1,119 @@
+#include "codec/http1/client_connection.hpp"
+
+#include <boost/asio/post.hpp>
+#include <charconv>
+
+#include "async/coarse_clock.hpp"
+#include "codec/http1/message_stream.hpp"
+#include "codec/http1/validate.hpp"
+#include "http/field_list.hpp"
+
+namespace oncegate::codec::http1 {
+
+namespace {
+
+constexpr std::size_t max_response_head_bytes = 256U << 10;
+/// A server that stopped reading may already have sent a response, such as 413.
+constexpr Timeout timeout_after_failed_write{1'000};
+
+std::optional<std::chrono::seconds> announced_idle_timeout(const http::Fields& fields) {
+    std::optional<std::chrono::seconds> timeout;
+    http::for_each_element(fields.find("Keep-Alive").value_or(""), [&](std::string_view element) {
+        constexpr std::string_view name = "timeout=";
+        if (!base::iequals(element.substr(0, name.size()), name)) return;
+        std::uint32_t seconds = 0;
+        const auto [end, error] = std::from_chars(element.begin() + name.size(), element.end(), seconds);
+        if (error == std::errc() && end == element.end()) timeout = std::chrono::seconds(seconds);
+    });
+    return timeout;
+}
+
+class OutgoingRequest final : public MessageStream<ClientRequest, false> {
+ public:
+    using MessageStream::MessageStream;
+
+    void start_request(const http::RequestHead& head, BodyLength length) override {
+        is_head_ = head.method == "HEAD";
+        const bool no_body = length == 0U && !head.fields.contains("Content-Length");
+        serializer_.emplace(head, no_body ? Framing{} : Framing{length, !length});
+        parser_.emplace(max_response_head_bytes, is_head_);
+    }
+
+    Task<HeadResult> read_head(Timeout timeout) override {
+        const bool follows_informational = parser_->is_done();
+        if (follows_informational) {
+            parser_.emplace(max_response_head_bytes, is_head_);
+            // A flood of 1xx responses must not starve other connections.
+            co_await asio::post(connection_.stream().executor(), use_task);
+        }
+        head_timeout_ = timeout;
+        update_head_deadline();
+        if (follows_informational && connection_.stream().overdue()) co_return head_error(asio::error::timed_out);
+        while (!read_error_) {
+            if (!connection_.buffered().empty()) {
+                const auto size = parser_->parse_head(connection_.buffered());
+                if (!size) co_return size.error();
+                connection_.consume(*size);
+                if (*size > 0) co_return take_head();
+            }
+            const auto filled = co_await connection_.fill(max_response_head_bytes);
+            if (filled.error && !read_error_) co_return head_error(filled.error);
+        }
+        co_return *read_error_;
+    }
+
+    void cancel() override {
+        write_failed_ = true;
+        MessageStream::cancel();
+    }
+
+    /// HTTP/1.1 has no way to refuse a request, so a single byte makes the outcome uncertain.
+    http::SendState send_state() const override {
+        return bytes_written() == 0 ? http::SendState::not_sent : http::SendState::maybe_processed;
+    }
+
+    bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
+    std::optional<std::chrono::seconds> keep_alive_timeout() const override { return idle_timeout_; }
+
+ private:
+    void on_written(bool last) override {
+        if (last || write_failed_) sent_at_ = async::coarse_now();
+        update_head_deadline();
+    }
+
+    void update_head_deadline() {
+        if (!head_timeout_ || write_timeout_ || read_error_) return;
+        if (!sent_at_) return connection_.stream().no_deadline();
+        const auto timeout = write_failed_ ? std::min(*head_timeout_, timeout_after_failed_write) : *head_timeout_;
+        connection_.stream().deadline(timeout - std::chrono::floor<Timeout>(async::coarse_now() - *sent_at_));
+    }
+
+    StreamError head_error(const error_code& error) const {
+        if (error == asio::error::timed_out) return {StreamError::Kind::timeout};
+        return {connection_.buffered().empty() ? StreamError::Kind::closed : StreamError::Kind::truncated};
+    }
+
+    http::ResponseHead take_head() {
+        auto& head = parser_->head();
+        head_timeout_.reset();
+        // If a 204 declares a body, the server may send one, and it would be read as the next response.
+        const bool stray_body = head.status == 204 && (parser_->length() > 0U || head.fields.contains("Transfer-Encoding"));
+        keep_alive_ = head.status >= 200 && !stray_body && keeps_alive(head.version, head.fields);
+        idle_timeout_ = announced_idle_timeout(head.fields);
+        return std::move(head);
+    }
+
+    std::optional<std::chrono::steady_clock::time_point> sent_at_;
+    std::optional<Timeout> head_timeout_;
+    std::optional<std::chrono::seconds> idle_timeout_;
+    bool is_head_ = false;
+    bool keep_alive_ = false;
+};
+
+}  // namespace
+
+std::unique_ptr<ClientRequest> open_request(net::BufferedStream& connection) {
+    return std::make_unique<OutgoingRequest>(connection);
+}
+
+}  // namespace oncegate::codec::http1

@@ -1,0 +1,112 @@
+#pragma once
+// Body reading and writing, shared by the server side and the client side of HTTP/1.x.
+
+#include <algorithm>
+
+#include "codec/http1/parser.hpp"
+#include "codec/http1/serializer.hpp"
+#include "codec/stream.hpp"
+
+namespace oncegate::codec::http1 {
+
+/// Implements the Stream part of `Interface`. The derived class parses the incoming head and creates the serializer.
+template <class Interface, bool IsServer>
+class MessageStream : public Interface {
+ public:
+    explicit MessageStream(net::BufferedStream& connection)
+        : connection_(connection), bytes_before_(connection.stream().bytes_written()) {}
+
+    BodyLength declared_length() const override { return parser_->length(); }
+    const http::Fields& trailers() const override { return parser_->trailers(); }
+    void set_trailers(http::Fields trailers) override { outgoing_trailers_ = std::move(trailers); }
+    bool write_failed() const override { return write_failed_; }
+    net::BufferedStream& upgraded() override { return connection_; }
+
+    std::optional<ReadResult> try_read(std::size_t min_bytes) override {
+        if (read_error_) return *read_error_;
+        if (parser_->is_done()) return BodyPart{{}, true};
+        const auto input = connection_.mutable_buffered();
+        const auto length = parser_->length();
+        if (length && input.size() < std::min<std::uint64_t>(min_bytes, *length - bytes_read_)) return std::nullopt;
+
+        const auto decoded = parser_->parse_body(input);
+        connection_.consume(decoded.consumed);
+        bytes_read_ += decoded.data.size();
+        if (decoded.malformed) read_error_ = malformed("The chunked encoding of the body is malformed.");
+        if (!decoded.data.empty() || parser_->is_done()) return BodyPart{decoded.data, parser_->is_done()};
+        if (read_error_) return *read_error_;
+        return std::nullopt;
+    }
+
+    Task<ReadResult> read(Timeout idle, std::size_t min_bytes) override {
+        constexpr std::size_t max_read_bytes = 64U << 10;
+        auto part = MessageStream::try_read(min_bytes);
+        while (!part) {
+            // Chunk framing that arrives without data must not extend the timeout.
+            if (!read_timeout_ || parser_->length()) set_read_timeout(idle);
+            const auto filled = co_await connection_.fill(connection_.buffered().size() + max_read_bytes);
+            if (filled.error == asio::error::eof && parser_->need_eof() && !read_error_) {
+                part = BodyPart{{}, true};
+                break;
+            }
+            if (filled.error) fail_read(filled.error);
+            part = MessageStream::try_read(min_bytes);
+        }
+        read_timeout_.reset();
+        co_return *part;
+    }
+
+    Task<void> write(BodyPart part, Timeout idle) override {
+        if (write_failed_) co_return;
+        const auto buffers = serializer_->encode(part, outgoing_trailers_);
+        write_timeout_ = idle;
+        update_deadline();
+        const auto written = co_await connection_.stream().write(buffers);
+        write_timeout_.reset();
+        if (written.error) write_failed_ = true;
+        if (read_timeout_ && !read_error_) update_deadline();
+        on_written(part.last);
+    }
+
+    void cancel() override {
+        fail_read(asio::error::operation_aborted);
+        // Unlike a socket cancellation, an expired deadline also stops an operation that is about to start.
+        connection_.stream().deadline(Timeout(0));
+    }
+
+ protected:
+    /// Called after each write, whether or not it succeeded.
+    virtual void on_written(bool last) = 0;
+
+    std::uint64_t bytes_written() const { return connection_.stream().bytes_written() - bytes_before_; }
+
+    net::BufferedStream& connection_;
+    std::optional<Parser<IsServer>> parser_;
+    std::optional<Serializer<!IsServer>> serializer_;
+    std::optional<StreamError> read_error_;
+    std::optional<Timeout> write_timeout_;  ///< It is set while a write is in progress.
+    bool write_failed_ = false;
+
+ private:
+    void fail_read(const error_code& error) {
+        if (read_error_) return;
+        read_error_ = error == asio::error::timed_out
+                          ? StreamError{StreamError::Kind::timeout, "The body did not arrive in time.", 408}
+                          : StreamError{StreamError::Kind::truncated, "The body is incomplete."};
+    }
+
+    void set_read_timeout(Timeout timeout) {
+        read_timeout_ = timeout;
+        update_deadline();
+    }
+
+    /// A connection has one deadline, so the longer timeout applies while both directions are active.
+    void update_deadline() { connection_.stream().deadline(*std::max(read_timeout_, write_timeout_)); }
+
+    http::Fields outgoing_trailers_;
+    std::optional<Timeout> read_timeout_;  ///< It is set while a read is waiting.
+    std::uint64_t bytes_before_;
+    std::uint64_t bytes_read_ = 0;
+};
+
+}  // namespace oncegate::codec::http1

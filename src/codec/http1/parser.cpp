@@ -1,0 +1,212 @@
+#include "codec/http1/parser.hpp"
+
+#include <algorithm>
+#include <cstring>
+#include <limits>
+
+#include "codec/http1/validate.hpp"
+
+namespace oncegate::codec::http1 {
+
+namespace {
+
+using ParseError = beast::http::error;
+
+/// A server should ignore empty lines before a request (RFC 9112, section 2.2).
+constexpr std::size_t max_leading_empty_lines = 4;
+/// Sixteen hexadecimal digits and CR LF.
+constexpr std::size_t plain_chunk_line = 18;
+
+http::HttpVersion to_version(int version) { return version == 10 ? http::HttpVersion::http10 : http::HttpVersion::http11; }
+
+bool is_control(unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; }
+
+/// Beast reports an unsupported version and a malformed one with the same error.
+bool has_unsupported_version(std::string_view line) {
+    const auto version = line.substr(line.rfind(' ') + 1);
+    return std::ranges::count(line, ' ') == 2 && version.size() == 10 && version.starts_with("HTTP/") && base::is_digit(version[5]) && version[6] == '.' && base::is_digit(version[7]);
+}
+
+}  // namespace
+
+template <bool IsRequest>
+Parser<IsRequest>::Parser(std::size_t head_limit, bool responds_to_head) : head_limit_(head_limit) {
+    this->header_limit(std::numeric_limits<std::uint32_t>::max());
+    this->body_limit(std::numeric_limits<std::uint64_t>::max());
+    this->skip(responds_to_head);
+}
+
+/// Returns the next unchecked line with its CR LF, or an empty view if that line is incomplete.
+template <bool IsRequest>
+Result<std::string_view, StreamError> Parser<IsRequest>::next_line(std::string_view input) {
+    const auto end = input.find('\n', checked_);
+    if (end == std::string_view::npos) return std::string_view();
+    const auto line = input.substr(checked_, end + 1 - checked_);
+    if (line.size() < 2 || input[end - 1] != '\r') return malformed("A line does not end with CR LF.");
+    if (line.front() == ' ' || line.front() == '\t') return malformed("A line begins with white space.");
+    checked_ = end + 1;
+    return line;
+}
+
+template <bool IsRequest>
+StreamError Parser<IsRequest>::discard_head(StreamError error) {
+    head_ = Head();
+    return error;
+}
+
+template <bool IsRequest>
+Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view input) {
+    input = input.substr(0, head_limit_);
+    for (;;) {
+        const auto line = next_line(input);
+        if (!line) return discard_head(line.error());
+        if (line->empty()) break;
+        const bool blank = line->size() == 2;
+        if (fields_offset_ == 0) {
+            if (IsRequest && blank && checked_ <= 2 * max_leading_empty_lines) continue;
+            if (const auto parsed = parse_start_line(*line); !parsed) return discard_head(parsed.error());
+            fields_offset_ = checked_;
+        } else if (blank) {
+            const auto parsed = parse_fields(input.substr(fields_offset_, checked_ - fields_offset_));
+            if (!parsed) return parsed.error();
+            return std::exchange(checked_, 0);
+        }
+    }
+    if (fields_offset_ == 0 && checked_ < input.size()) {
+        // Another protocol, such as TLS, might never send a line feed.
+        const char first = input[checked_];
+        const bool plausible = IsRequest ? first == '\r' || base::is_tchar(first) : first == 'H';
+        if (!plausible) return malformed("The message is not HTTP/1.x.");
+    }
+    if (input.size() < head_limit_) return std::size_t{0};
+    if (fields_offset_ == 0) return malformed("The request line is longer than this server accepts.", 414);
+    return discard_head(malformed("The head is longer than this server accepts.", 431));
+}
+
+template <bool IsRequest>
+Result<void, StreamError> Parser<IsRequest>::parse_start_line(std::string_view line) {
+    // Some servers omit the space before an empty reason phrase. Rejecting that would make the outcome unknown.
+    constexpr auto without_reason = std::string_view("HTTP/1.1 200").size();
+    std::string padded;
+    if (!IsRequest && line.size() == without_reason + 2) line = padded.assign(line).insert(without_reason, " ");
+
+    ErrorCode error;
+    if (this->put(boost::asio::const_buffer(line.data(), line.size()), error) == line.size()) return {};
+    if (!IsRequest) return malformed("The status line is malformed.");
+    if (error == ParseError::bad_version && has_unsupported_version(line)) {
+        return malformed("Only HTTP/1.0 and HTTP/1.1 are supported.", 505);
+    }
+    return malformed("The request line must be a method, a target and a version, separated by single spaces.");
+}
+
+template <bool IsRequest>
+Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines) {
+    head_.fields.reserve(16, lines.size());
+    ErrorCode error;
+    this->put(boost::asio::const_buffer(lines.data(), lines.size()), error);
+    if (error && (error == ParseError::bad_field || error == ParseError::bad_value || error == ParseError::bad_line_ending)) {
+        return discard_head(malformed("A header field has an invalid name or value."));
+    }
+    const auto bad_length = malformed("Content-Length or Transfer-Encoding is invalid, or both are present.");
+    if constexpr (IsRequest) {
+        if (const auto valid = validate_target(head_); !valid) return discard_head(error ? bad_length : valid.error());
+    }
+    if (error) return bad_length;
+    const auto declared = this->content_length();
+    if (declared && *declared > std::uint64_t{std::numeric_limits<std::int64_t>::max()}) return bad_length;
+    if (const auto valid = validate_framing(head_.version, head_.fields); !valid) return valid;
+
+    if (declared) {
+        length_ = *declared;
+    } else if (!IsRequest || this->chunked()) {
+        length_ = std::nullopt;
+    }
+    return {};
+}
+
+/// Passes the lines between two chunks to Beast. Returns the number of bytes consumed, or nullopt if they are malformed.
+template <bool IsRequest>
+std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view input) {
+    for (;;) {
+        const auto line = next_line(input);
+        if (!line) return std::nullopt;
+        if (line->empty()) return input.size() - checked_ > max_overhead ? std::nullopt : std::optional<std::size_t>(0);
+        const bool may_be_trailer = line->find(':') != std::string_view::npos;
+        overhead_ += line->size() - (may_be_trailer ? 0 : std::min(line->size(), plain_chunk_line));
+        if (overhead_ > max_overhead || checked_ > 2 * max_overhead) return std::nullopt;
+        if (std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
+
+        ErrorCode error;
+        const auto consumed = this->put(boost::asio::const_buffer(input.data(), checked_), error);
+        if (error && error != ParseError::need_more) return std::nullopt;
+        checked_ -= consumed;
+        if (consumed > 0) return consumed;
+    }
+}
+
+template <bool IsRequest>
+typename Parser<IsRequest>::Decoded Parser<IsRequest>::parse_body(std::span<char> input) {
+    Decoded decoded;
+    std::span<char> data;
+    while (!is_done() && decoded.consumed < input.size() && !decoded.malformed) {
+        const auto rest = input.subspan(decoded.consumed);
+        if (this->chunked() && !in_chunk_) {
+            const auto consumed = parse_chunk_lines({rest.data(), rest.size()});
+            if (consumed == 0U) break;
+            decoded.malformed = !consumed;
+            decoded.consumed += consumed.value_or(0);
+            continue;
+        }
+        ErrorCode error;
+        const auto size = this->put(boost::asio::const_buffer(rest.data(), rest.size()), error);
+        if (!data.empty()) std::memmove(data.data() + data.size(), rest.data(), size);
+        data = {data.empty() ? rest.data() : data.data(), data.size() + size};
+        decoded.consumed += size;
+        decoded.malformed = error.failed();
+    }
+    decoded.data = {data.data(), data.size()};
+    return decoded;
+}
+
+template <bool IsRequest>
+void Parser<IsRequest>::on_request_impl(beast::http::verb, Text method, Text target, int version, ErrorCode&) {
+    if constexpr (IsRequest) {
+        head_.method.assign(method.data(), method.size());
+        head_.target.assign(target.data(), target.size());
+        head_.version = to_version(version);
+    }
+}
+
+template <bool IsRequest>
+void Parser<IsRequest>::on_response_impl(int status, Text reason, int version, ErrorCode& error) {
+    if constexpr (!IsRequest) {
+        if (status < 100 || status > 599) error = ParseError::bad_status;
+        head_.status = status;
+        head_.reason.assign(reason.data(), reason.size());
+        head_.version = to_version(version);
+    }
+}
+
+template <bool IsRequest>
+void Parser<IsRequest>::on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
+    if (this->is_header_done()) return on_trailer_field_impl(id, name, value, error);
+    head_.fields.add(name, value);
+}
+
+template <bool IsRequest>
+void Parser<IsRequest>::on_trailer_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
+    using beast::http::field;
+    if (id == field::content_length || id == field::transfer_encoding) error = ParseError::bad_field;
+    trailers_.add(name, value);
+}
+
+template <bool IsRequest>
+std::size_t Parser<IsRequest>::on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) {
+    in_chunk_ = data.size() < remaining;
+    return data.size();
+}
+
+template class Parser<true>;
+template class Parser<false>;
+
+}  // namespace oncegate::codec::http1

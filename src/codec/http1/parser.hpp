@@ -1,0 +1,87 @@
+#pragma once
+// Parses HTTP/1.x with Beast. It derives from basic_parser because Beast's own field container groups repeated names,
+// which would break exact replay.
+
+#include <boost/beast/http/basic_parser.hpp>
+#include <span>
+#include <type_traits>
+
+#include "codec/body.hpp"
+
+namespace oncegate::codec::http1 {
+
+namespace beast = boost::beast;
+
+/// Parses one message. It does no I/O: the caller passes all unconsumed input to each call. Errors are final.
+///
+/// Beast receives only complete lines that have passed next_line(), because it unfolds continuation lines silently and
+/// accepts a bare LF inside a quoted chunk extension.
+template <bool IsRequest>
+class Parser final : private beast::http::basic_parser<IsRequest> {
+    using Base = beast::http::basic_parser<IsRequest>;
+
+ public:
+    using Head = std::conditional_t<IsRequest, http::RequestHead, http::ResponseHead>;
+    /// The limit for the chunk extensions, leading zeros and trailers of one message, in bytes.
+    static constexpr std::size_t max_overhead = 16U << 10;
+
+    /// `head_limit` is in bytes. `responds_to_head` marks the response to a HEAD request, which has no body.
+    explicit Parser(std::size_t head_limit, bool responds_to_head = false);
+
+    /// Returns the size of the head, which the caller must consume, or zero if `input` does not hold all of it yet.
+    Result<std::size_t, StreamError> parse_head(std::string_view input);
+    /// Returns the parsed head. After an error it is empty, unless the error concerns only the framing of a request.
+    Head& head() { return head_; }
+    const Head& head() const { return head_; }
+    /// Returns the declared length of the body. It is zero for a request without framing fields.
+    BodyLength length() const { return length_; }
+
+    struct Decoded {
+        std::size_t consumed = 0;
+        std::string_view data;  ///< It may precede an error.
+        bool malformed = false;
+    };
+    /// Decodes as much of the body as `input` holds. It joins chunks in place, so that tiny chunks do not cause one
+    /// system call each.
+    Decoded parse_body(std::span<char> input);
+    const http::Fields& trailers() const { return trailers_; }
+
+    using Base::is_done;
+    using Base::need_eof;
+
+ private:
+    using ErrorCode = beast::error_code;
+    using Text = beast::string_view;
+
+    Result<std::string_view, StreamError> next_line(std::string_view input);
+    Result<void, StreamError> parse_start_line(std::string_view line);
+    Result<void, StreamError> parse_fields(std::string_view lines);
+    std::optional<std::size_t> parse_chunk_lines(std::string_view input);
+    StreamError discard_head(StreamError error);
+
+    void on_request_impl(beast::http::verb, Text method, Text target, int version, ErrorCode&) override;
+    void on_response_impl(int status, Text reason, int version, ErrorCode& error) override;
+    void on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) override;
+    /// Only newer versions of Beast declare this function. Older ones pass trailers to on_field_impl().
+    virtual void on_trailer_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) final;
+    void on_header_impl(ErrorCode&) override {}
+    void on_body_init_impl(const boost::optional<std::uint64_t>&, ErrorCode&) override {}
+    std::size_t on_body_impl(Text data, ErrorCode&) override { return data.size(); }
+    void on_chunk_header_impl(std::uint64_t size, Text, ErrorCode&) override { in_chunk_ = size > 0; }
+    std::size_t on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) override;
+    void on_finish_impl(ErrorCode&) override {}
+
+    Head head_;
+    http::Fields trailers_;
+    BodyLength length_ = 0;
+    std::size_t head_limit_;
+    std::size_t checked_ = 0;        ///< The offset in the unconsumed input up to which lines have been checked.
+    std::size_t fields_offset_ = 0;  ///< It is zero until the start line has been parsed.
+    std::size_t overhead_ = 0;
+    bool in_chunk_ = false;
+};
+
+extern template class Parser<true>;
+extern template class Parser<false>;
+
+}  // namespace oncegate::codec::http1

@@ -1,0 +1,123 @@
+#include "codec/http1/serializer.hpp"
+
+#include <fmt/format.h>
+#include <boost/beast/core/buffers_range.hpp>
+#include <boost/beast/http/chunk_encode.hpp>
+
+namespace oncegate::codec::http1 {
+
+namespace {
+
+/// Copying up to this many body bytes is cheaper than a gather write.
+constexpr std::size_t max_copied_bytes = 4096;
+
+/// Collects lines in a buffer of sufficient size, without a capacity check for each piece.
+class LineBuffer {
+ public:
+    LineBuffer(const http::Fields& fields, std::size_t other_bytes)
+        : text_(fields.text_bytes() + 4 * fields.size() + other_bytes, '\0'), end_(text_.data()) {}
+
+    void add_line(auto... pieces) {
+        ((end_ = std::ranges::copy(std::string_view(pieces), end_).out), ...);
+        *end_++ = '\r';
+        *end_++ = '\n';
+    }
+
+    /// Adds the empty line that ends a field section and returns the text.
+    std::string finish() {
+        add_line();
+        text_.resize(static_cast<std::size_t>(end_ - text_.data()));
+        return std::move(text_);
+    }
+
+ private:
+    std::string text_;
+    char* end_;
+};
+
+/// Formats a head whose start line consists of the three given words.
+std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields, const Framing& framing) {
+    constexpr std::size_t max_generated_bytes = 128;
+    LineBuffer lines(fields, start[0].size() + start[1].size() + start[2].size() + framing.connection.size() + max_generated_bytes);
+    lines.add_line(start[0], " ", start[1], " ", start[2]);
+    const fmt::format_int length(framing.length.value_or(0));
+    bool length_pending = framing.length.has_value();
+    for (const auto [name, value] : fields) {
+        if (base::iequals(name, "Content-Length")) {
+            if (std::exchange(length_pending, false)) lines.add_line(name, ": ", length.c_str());
+        } else if (!base::iequals(name, "Transfer-Encoding")) {
+            lines.add_line(name, ": ", value);
+        }
+    }
+    if (length_pending) lines.add_line("Content-Length: ", length.c_str());
+    if (framing.chunked) lines.add_line("Transfer-Encoding: chunked");
+    if (!framing.connection.empty()) lines.add_line("Connection: ", framing.connection);
+    return lines.finish();
+}
+
+}  // namespace
+
+template <class Head>
+std::string OrderedFields<Head>::format() const {
+    if constexpr (std::is_same_v<Head, http::RequestHead>) {
+        return format_head({head->method, head->target, "HTTP/1.1"}, head->fields, framing);
+    } else {
+        return format_head({"HTTP/1.1", fmt::format_int(head->status).c_str(), head->reason}, head->fields, framing);
+    }
+}
+
+boost::optional<std::pair<boost::asio::const_buffer, bool>> StreamedBody::writer::get(beast::error_code& error) {
+    error = {};
+    const auto data = std::exchange(part_.data, {});
+    if (!data.empty()) return {{{data.data(), data.size()}, !part_.last}};
+    if (!part_.last) error = beast::http::error::need_buffer;
+    return boost::none;
+}
+
+template <bool IsRequest>
+Serializer<IsRequest>::Serializer(const Head& head, Framing framing) {
+    message_.head = &head;
+    message_.framing = framing;
+    serializer_.split(true);  // The head must be available before any body data is.
+}
+
+template <bool IsRequest>
+typename Serializer<IsRequest>::Buffers Serializer<IsRequest>::encode(BodyPart part, const http::Fields& trailers) {
+    const bool with_trailers = part.last && message_.chunked() && !trailers.empty();
+    message_.body() = {part.data, part.last && !with_trailers};
+    const auto borrowed = part.data.size() > max_copied_bytes ? part.data : std::string_view();
+
+    // Beast's buffers expire when they are consumed, so everything except a large part is copied.
+    output_.clear();
+    output_.reserve(512 + part.data.size() - borrowed.size());
+    std::size_t borrowed_offset = 0;
+    std::size_t collected = 0;
+    const auto collect = [&](beast::error_code&, const auto& buffers) {
+        for (const boost::asio::const_buffer buffer : beast::buffers_range_ref(buffers)) {
+            collected += buffer.size();
+            if (!borrowed.empty() && buffer.data() == borrowed.data()) {
+                borrowed_offset = output_.size();
+            } else if (buffer.size() > 0) {
+                output_.append(static_cast<const char*>(buffer.data()), buffer.size());
+            }
+        }
+    };
+    beast::error_code needs_next_part;
+    while (!serializer_.is_done() && !needs_next_part) {
+        serializer_.next(needs_next_part, collect);
+        if (collected > 0) serializer_.consume(std::exchange(collected, 0));
+    }
+    if (with_trailers) {
+        LineBuffer lines(trailers, 2);
+        for (const auto [name, value] : trailers) lines.add_line(name, ": ", value);
+        const auto text = lines.finish();
+        collect(needs_next_part, beast::http::make_chunk_last(boost::asio::const_buffer(text.data(), text.size())));
+    }
+    const auto copied = boost::asio::buffer(output_);
+    return {boost::asio::buffer(copied, borrowed_offset), boost::asio::buffer(borrowed), copied + borrowed_offset};
+}
+
+template class Serializer<true>;
+template class Serializer<false>;
+
+}  // namespace oncegate::codec::http1

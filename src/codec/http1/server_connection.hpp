@@ -1,0 +1,42 @@
+#pragma once
+// The HTTP/1.x server loop. Every listener uses it.
+
+#include <memory>
+
+#include "codec/server_stream.hpp"
+#include "net/lingering_close.hpp"
+
+namespace oncegate::codec::http1 {
+
+/// Serves the requests of one connection in order. It belongs to the event loop of its stream.
+class ServerConnection {
+ public:
+    /// During a drain, a new connection has this long to start its request.
+    static constexpr Timeout drain_grace{500};
+
+    /// `handler` must outlive the connection.
+    ServerConnection(std::unique_ptr<net::Stream> stream, RequestHandler& handler)
+        : connection_(std::move(stream)), handler_(handler) {}
+
+    /// Serves requests until the connection must close. Exceptions from the handler propagate.
+    Task<void> serve();
+    /// Passes `error` to the handler without reading a request. The caller uses it instead of serve().
+    Task<void> reject(StreamError error);
+    /// Closes the connection without destroying a response that the client has not read (RFC 9112, section 9.6).
+    Task<void> close();
+    /// Makes serve() return after the current request, or now if the connection is idle.
+    void drain();
+
+ private:
+    enum class State : std::uint8_t { fresh, idle, busy, responded_last, broken, lingering };
+
+    Task<State> serve_request();
+
+    net::BufferedStream connection_;
+    RequestHandler& handler_;
+    net::Lingering lingering_{std::chrono::seconds(5), std::chrono::seconds(30)};
+    State state_ = State::fresh;
+    bool draining_ = false;
+};
+
+}  // namespace oncegate::codec::http1

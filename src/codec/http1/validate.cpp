@@ -1,0 +1,93 @@
+#include "codec/http1/validate.hpp"
+
+#include <algorithm>
+
+#include "http/authority.hpp"
+#include "http/field_list.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::codec::http1 {
+
+namespace {
+
+constexpr std::size_t max_target_bytes = 16U << 10;
+
+Result<void, StreamError> validate_target_form(const http::RequestHead& head) {
+    if (head.method == "CONNECT") {
+        if (http::is_host_and_port(head.target, http::PortRule::required)) return {};
+        return malformed("CONNECT needs host and port as its target.");
+    }
+    if (head.target == "*") {
+        if (head.method == "OPTIONS") return {};
+        return malformed("The target * is for OPTIONS only.");
+    }
+    if (!head.target.starts_with('/')) {
+        const auto authority = http::target_authority(head.target);
+        if (!authority) return malformed("The request target is neither a path nor an http or https URI.");
+        if (!http::is_host_and_port(*authority, http::PortRule::optional)) {
+            return malformed("The authority of the request target is not a host with an optional port.");
+        }
+    }
+    const auto path = http::split_target(head.target).path;
+    for (auto at = path.find('%'); at != std::string_view::npos; at = path.find('%', at + 3)) {
+        const auto digits = path.substr(at + 1, 2);
+        if (digits.size() < 2 || digits.find_first_not_of("0123456789abcdefABCDEF") != std::string_view::npos) {
+            return malformed("The path contains an incomplete percent-encoding.");
+        }
+    }
+    return {};
+}
+
+StreamError unsupported_codings(std::string_view codings) {
+    bool well_formed = true;
+    bool ends_with_chunked = false;
+    http::for_each_element(codings, [&](std::string_view coding) {
+        well_formed = well_formed && base::is_token(coding) && !ends_with_chunked;
+        ends_with_chunked = base::iequals(coding, "chunked");
+    });
+    if (well_formed && ends_with_chunked) return malformed("A transfer coding other than chunked is not implemented.", 501);
+    return malformed("Transfer-Encoding must be exactly \"chunked\".");
+}
+
+}  // namespace
+
+Result<void, StreamError> validate_target(const http::RequestHead& head) {
+    if (head.target.size() > max_target_bytes) return malformed("The request target is longer than 16 KiB.", 414);
+    if (std::ranges::any_of(head.target, [](unsigned char c) { return c == '#' || c >= 0x7F; })) {
+        return malformed("The request target contains a fragment or a character that is not ASCII.");
+    }
+    if (const auto form = validate_target_form(head); !form) return form;
+    const auto host = head.fields.find("Host");
+    if (!host && head.version == http::HttpVersion::http10) return {};
+    if (!host) return malformed("Host is missing.");
+    if (head.fields.count("Host") > 1) return malformed("Host is present more than once.");
+    if (!http::is_host_and_port(*host, http::PortRule::optional)) return malformed("Host is not a host with an optional port.");
+    return {};
+}
+
+Result<void, StreamError> validate_framing(http::HttpVersion version, const http::Fields& fields) {
+    const auto length = fields.find("Content-Length");
+    if (const auto codings = fields.combined("Transfer-Encoding")) {
+        if (length) return malformed("Transfer-Encoding and Content-Length are both present.");
+        if (version == http::HttpVersion::http10) return malformed("Transfer-Encoding is present in an HTTP/1.0 message.");
+        if (!base::iequals(*codings, "chunked")) return unsupported_codings(*codings);
+    } else if (length && (fields.count("Content-Length") > 1 || !std::ranges::all_of(*length, base::is_digit))) {
+        return malformed("Content-Length is not one decimal number.");
+    }
+    return {};
+}
+
+bool keeps_alive(http::HttpVersion version, const http::Fields& fields) {
+    bool close = false;
+    bool keep_alive = version == http::HttpVersion::http11;
+    for (const auto field : fields) {
+        if (!base::iequals(field.name, "Connection")) continue;
+        http::for_each_element(field.value, [&](std::string_view option) {
+            close = close || base::iequals(option, "close");
+            keep_alive = keep_alive || base::iequals(option, "keep-alive");
+        });
+    }
+    return keep_alive && !close;
+}
+
+}  // namespace oncegate::codec::http1

@@ -1,0 +1,62 @@
+#pragma once
+// The per-thread services that keyed requests and background deliveries use.
+
+#include "idempotency/duplicate_detector.hpp"
+#include "idempotency/finalizer.hpp"
+
+namespace oncegate::idempotency {
+
+/// Thread-safe. All engines of a process share it.
+struct SharedState {
+    SingleFlight single_flight;
+    DuplicateDetector duplicates;
+};
+
+/// A stored request with the claim under which it will be delivered.
+struct QueuedRequest {
+    std::string route;
+    core::Fingerprint fingerprint;
+    ActiveClaim claim;
+    std::shared_ptr<const store::StoredRequest> request;
+    std::uint32_t attempts = 1;  ///< The number of background attempts, including this one.
+    /// What happens to the stored attempt count if the request is requeued without being sent.
+    store::Reschedule::Tries count_if_unsent = store::Reschedule::Tries::begin_anew;
+};
+
+class DeliveryQueue {
+ public:
+    virtual ~DeliveryQueue() = default;
+    /// Delivers an acknowledged message in the background, or leaves it in the store if the upstream is saturated.
+    virtual void enqueue(QueuedRequest message) = 0;
+};
+
+/// It belongs to one event loop.
+struct Engine {
+    Executor executor;
+    store::Store& store;
+    SharedState& shared;
+    async::Event& draining;
+    LeaseRenewer leases;
+    Finalizer finalizer;
+    DeliveryQueue* deliveries = nullptr;
+};
+
+/// Builds a claim with a new owner token. It must be created just before the store call, because the lease counts from
+/// that moment.
+class PendingClaim {
+ public:
+    PendingClaim(const config::Route& route, const core::RecordId& id) ;
+
+    const core::OwnerToken& owner() const { return owner_; }
+    store::Claim operation(const core::Fingerprint& fingerprint) const;
+    /// Starts renewing the lease that the store has granted.
+    ActiveClaim activate(Engine& engine, SingleFlight::Leader leader, const store::Claimed& granted) const;
+
+ private:
+    const config::Route& route_;
+    core::RecordId id_;
+    core::OwnerToken owner_;
+    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+};
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,37 @@
+#pragma once
+// The results of handling a keyed request, and the one function that sends them to the client.
+
+#include <variant>
+
+#include "proxy/request_context.hpp"
+#include "store/store.hpp"
+
+namespace oncegate::idempotency {
+
+/// The response of this attempt.
+struct FirstResponse {
+    http::ResponseHead head;                            ///< It includes the fields that the record excludes.
+    std::shared_ptr<const core::StoredResponse> stored;  ///< It holds the body.
+    telemetry::Outcome outcome = telemetry::Outcome::forwarded;
+};
+/// The end of a response whose head and earlier parts were streamed. Without `last_part`, the response is aborted.
+struct StreamEnd {
+    std::optional<std::string> last_part;
+};
+/// The response of an earlier request.
+struct Replayed {
+    std::shared_ptr<const core::Record> record;
+};
+/// The response that the upstream committed to the store during this attempt. It gets no replay marker.
+struct Committed {
+    std::shared_ptr<const core::Record> record;
+};
+/// The acknowledgement of a message that is delivered in the background.
+struct Acknowledged {};
+
+using Reply = std::variant<proxy::Rejection, FirstResponse, StreamEnd, Replayed, Committed, Acknowledged>;
+
+/// Sends `reply`, which must stay valid until the task ends. A large stored body is read from `store` while it is sent.
+Task<void> send_reply(proxy::RequestContext& request, store::Store& store, Reply& reply);
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,31 @@
+#pragma once
+// Every store call that a request waits for goes through timed(), so that `store_ms` and the spans are complete.
+
+#include "proxy/request_context.hpp"
+#include "store/store.hpp"
+
+namespace oncegate::idempotency {
+
+/// Awaits `call`, adds it to the request's store timings under the static name `operation`, and logs an error.
+template <class T>
+Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::string_view operation, Task<store::StoreResult<T>> call) {
+    const telemetry::ScopedTimer timer(request.info.store, operation);
+    auto result = co_await std::move(call);
+    if (!result) {
+        request.info.store.current().error = telemetry::name_of(result.error().kind);
+        request.process.log.warn_throttled("store", result.error().detail);
+    }
+    co_return result;
+}
+
+inline auto lookup(const proxy::RequestContext& request, store::Store& store, const core::RecordId& id) {
+    store::Lookup operation;
+    operation.id = id;
+    return timed(request, "lookup", store.lookup(operation));
+}
+
+inline auto get_checkpoint(const proxy::RequestContext& request, store::Store& store, const store::FencingToken& token) {
+    return timed(request, "get_checkpoint", store.execute(store::GetCheckpoint{token.id, token.created_ms}));
+}
+
+}  // namespace oncegate::idempotency

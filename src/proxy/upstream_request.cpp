@@ -1,0 +1,182 @@
+#include "proxy/upstream_request.hpp"
+
+#include <fmt/format.h>
+#include <boost/asio/experimental/awaitable_operators.hpp>
+
+#include "http/routing/rewrite.hpp"
+
+namespace oncegate::proxy {
+
+namespace {
+
+using ErrorKind = codec::StreamError::Kind;
+
+/// Watching the client costs a system call and two coroutines, so only slow responses pay for it.
+constexpr codec::Timeout watch_client_after{500};
+
+}  // namespace
+
+core::ProblemKind problem_kind(const core::Failure& failure) {
+    if (failure.state != http::SendState::maybe_processed) return core::ProblemKind::upstream_unreachable;
+    return failure.cause == core::Failure::Cause::timeout ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_failed;
+}
+
+void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<ErrorKind> kind, std::string_view message) {
+    using Label = telemetry::Metrics::Failure;
+    auto label = kind ? Label::reset : Label::connect;
+    if (kind == ErrorKind::timeout) label = Label::timeout;
+    if (kind == ErrorKind::malformed) label = Label::malformed;
+    ++request.snapshot().upstream(upstream).counts->failures[label];
+    request.process.log.warn_throttled("upstream " + request.config().upstreams[upstream].name, message);
+}
+
+std::string_view span_error(std::optional<ErrorKind> kind) {
+    if (kind == ErrorKind::timeout) return "timeout";
+    return kind == ErrorKind::malformed ? "malformed" : "";
+}
+
+Task<Result<void, core::Failure>> UpstreamRequest::connect() {
+    timer_.emplace(request_.info.upstream);
+    auto& pool = request_.worker_config.pool(request_.route.upstream);
+    connection_ = pool.try_acquire();
+    if (!connection_) {
+        auto acquired = co_await pool.acquire();
+        if (!acquired) {
+            timer_.reset();
+            log_upstream_failure(request_, request_.route.upstream, std::nullopt, acquired.error().text);
+            co_return core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
+        }
+        connection_.emplace(std::move(*acquired));
+    }
+    request_.info.upstream.current().server = &connection_->server();
+    co_return Result<void, core::Failure>();
+}
+
+Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::RequestHead head, RequestBody body, OnDisconnect on_disconnect) {
+    const auto write_idle = request_.server().timeouts.write_idle;
+    head_ = std::move(head);
+    if (!head_.fields.contains("Host")) head_.fields.add("Host", connection_->server().authority);
+    stream().start_request(head_, body.length);
+    if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
+    if (body.first.last && body.first.data.size() <= max_inline_bytes) {
+        co_await stream().write(body.first, write_idle);
+    } else {
+        sending_ = true;
+        reads_client_ = !body.first.last && body.spool == nullptr;
+        const auto executor = co_await asio::this_coro::executor;
+        pump_.emplace(executor, pump_body(std::move(body)));
+    }
+
+    const auto timeout = request_.upstream().timeouts.response;
+    const auto first_timeout = on_disconnect == OnDisconnect::cancel ? std::min(timeout, watch_client_after) : timeout;
+    for (;;) {
+        auto response = co_await stream().read_head(first_timeout);
+        const bool slow = !response && response.error().kind == ErrorKind::timeout && first_timeout < timeout && !sending_;
+        if (slow) response = co_await read_head_or_cancel();
+        if (response && response->status == 101 && !http::switches_as_asked(head_, *response)) {
+            response = codec::malformed("The upstream switched to a protocol that was not requested.");
+        }
+        if (!response) co_return co_await fail_without_response(response.error());
+        response_started_ = true;
+        if (response->status < 200 && response->status != 101) {
+            co_await request_.client.stream().send_informational(http::for_client(*response, {}), write_idle);
+            continue;
+        }
+        auto& timing = request_.info.upstream.current();
+        timing.status = response->status;
+        timer_.reset();
+        request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
+        connection_->report_success();
+        if (reads_client_) request_.client.stream().close_after_response();  // The rest may never be read.
+        co_return std::move(*response);
+    }
+}
+
+Task<codec::HeadResult> UpstreamRequest::read_head_or_cancel() {
+    using namespace asio::experimental::awaitable_operators;
+    auto& client = request_.client.stream();
+    auto first = co_await (stream().read_head(request_.upstream().timeouts.response) || client.wait_disconnect());
+    if (first.index() == 0) co_return std::get<0>(std::move(first));
+    cancelled_by_client_ = true;
+    client.reset();
+    co_return codec::StreamError();
+}
+
+Task<void> UpstreamRequest::pump_body(RequestBody body) {
+    std::string buffer;
+    std::uint64_t offset = 0;
+    for (auto part = body.first; sending_;) {
+        co_await stream().write(part, request_.server().timeouts.write_idle);
+        if (part.last || stream().write_failed()) break;
+        if (body.spool != nullptr) {
+            if (body.spool->read(offset, buffer)) stream().cancel();
+            offset += buffer.size();
+            part = {buffer, offset == body.spool->size()};
+            continue;
+        }
+        auto next = co_await request_.client.read();
+        if (!next) {
+            if (sending_) client_error_ = std::move(next).error();
+            cancelled_by_client_ = sending_;
+            stream().cancel();
+            break;
+        }
+        part = *next;
+        reads_client_ = !part.last;
+        if (part.last) stream().set_trailers(request_.upstream_trailers());
+    }
+    sending_ = false;
+}
+
+Task<void> UpstreamRequest::stop_pump() {
+    if (std::exchange(sending_, false)) stream().cancel();
+    if (std::exchange(reads_client_, false)) request_.client.stream().cancel();
+    return pump_->join();
+}
+
+Task<void> UpstreamRequest::finish() {
+    timer_.reset();
+    if (pump_) co_await stop_pump();
+    if (connection_) std::move(*connection_).finish();
+    connection_.reset();
+}
+
+Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError error) {
+    request_.info.upstream.current().error = span_error(error.kind);
+    timer_.reset();
+    if (pump_) co_await stop_pump();  // The send state is not final while a write is in progress.
+    if (error.kind == ErrorKind::malformed) response_started_ = true;
+    // A pooled connection may simply have reached the server's idle timeout.
+    const bool stale = connection_->reused() && (error.kind == ErrorKind::closed || error.kind == ErrorKind::truncated);
+    if (!stale && !cancelled_by_client_ && !request_.process.draining) connection_->report_failure();
+    co_return fail(error);
+}
+
+core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
+    if (!cancelled_by_client_ && !request_.process.draining) {
+        auto message = fmt::format("{}: {}", connection_->server().authority, codec::describe_response_error(error.kind));
+        if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
+        if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
+        log_upstream_failure(request_, request_.route.upstream, error.kind, message);
+    }
+    using Cause = core::Failure::Cause;
+    return {error.kind == ErrorKind::timeout ? Cause::timeout : Cause::broken, stream().send_state()};
+}
+
+Result<codec::BodyPart, core::Failure> UpstreamRequest::checked(const codec::ReadResult& part) {
+    if (!part) return fail(part.error());
+    // The client's next request may reach another thread before finish() runs here.
+    if (part->last) connection_->end_active_request();
+    return *part;
+}
+
+Result<codec::BodyPart, core::Failure> UpstreamRequest::read_available() {
+    return checked(stream().try_read(1).value_or(codec::BodyPart()));
+}
+
+Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read() {
+    const auto part = co_await stream().read(request_.server().timeouts.body_idle, 1);
+    co_return checked(part);
+}
+
+}  // namespace oncegate::proxy

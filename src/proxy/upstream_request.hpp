@@ -1,0 +1,81 @@
+#pragma once
+// One attempt to forward a request. Pass-through, keyed and background requests all use it.
+
+#include "async/child_task.hpp"
+#include "core/record/classify.hpp"
+#include "net/spool.hpp"
+#include "proxy/request_context.hpp"
+
+namespace oncegate::proxy {
+
+/// The source of a forwarded body: `first`, and unless that is the last part, then `spool` or else the client.
+struct RequestBody {
+    codec::BodyLength length;
+    codec::BodyPart first;
+    const net::Spool* spool = nullptr;
+    http::Fields trailers = {};  ///< A streamed body replaces them when it ends.
+};
+
+/// Returns the problem that reports `failure` to the client.
+core::ProblemKind problem_kind(const core::Failure& failure);
+
+/// Sends a request at most once. It logs and counts its own failures. A large body is sent while the response is read,
+/// because an upstream may respond early, so all use must happen inside run().
+class UpstreamRequest {
+ public:
+    /// A body up to this size fits in the socket buffer and is sent before the response is read.
+    static constexpr std::size_t max_inline_bytes = 64U << 10;
+    enum class OnDisconnect : std::uint8_t { proceed, cancel };
+
+    explicit UpstreamRequest(RequestContext& request) : request_(request) {}
+
+    /// Awaits `work`, which uses this object and ends by calling finish(). If `work` throws, this calls finish().
+    template <class T>
+    Task<T> run(Task<T> work) {
+        return async::on_exception(std::move(work), [this] { return finish(); });
+    }
+
+    /// Acquires a connection. It sends nothing.
+    Task<Result<void, core::Failure>> connect();
+    /// Sends the request and returns the final response head, or a 101 that `head` asked for. Informational responses
+    /// go to the client. The data of `body` must stay valid until finish().
+    Task<Result<http::ResponseHead, core::Failure>> send(http::RequestHead head, RequestBody body, OnDisconnect on_disconnect);
+    /// Reads the next part of the response body. The data is valid until the next read or finish().
+    Task<Result<codec::BodyPart, core::Failure>> read();
+    /// Like read(), but returns an empty part instead of waiting.
+    Result<codec::BodyPart, core::Failure> read_available();
+    /// Stops sending and returns the connection to the pool if it is reusable. Further calls do nothing.
+    Task<void> finish();
+
+    codec::ClientStream& stream() { return connection_->request(); }
+    /// Returns the error in the client's body that aborted the request, if there was one.
+    const std::optional<Rejection>& client_error() const { return client_error_; }
+    /// Returns true if any response head arrived, even an informational or malformed one.
+    bool response_started() const { return response_started_; }
+
+ private:
+    Task<void> pump_body(RequestBody body);
+    Task<void> stop_pump();
+    Task<codec::HeadResult> read_head_or_cancel();
+    Task<core::Failure> fail_without_response(codec::StreamError error);
+    Result<codec::BodyPart, core::Failure> checked(const codec::ReadResult& part);
+    core::Failure fail(const codec::StreamError& error);
+
+    RequestContext& request_;
+    http::RequestHead head_;
+    std::optional<telemetry::ScopedTimer> timer_;
+    std::optional<upstream::PooledConnection> connection_;
+    std::optional<async::ChildTask> pump_;
+    std::optional<Rejection> client_error_;
+    bool sending_ = false;
+    bool reads_client_ = false;
+    bool cancelled_by_client_ = false;
+    bool response_started_ = false;
+};
+
+/// Counts and logs a failure of the upstream with index `upstream`. A `kind` of nullopt is a failure to connect.
+void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<codec::StreamError::Kind> kind, std::string_view message);
+/// Returns the error type of a span, or an empty view if the default applies.
+std::string_view span_error(std::optional<codec::StreamError::Kind> kind);
+
+}  // namespace oncegate::proxy

@@ -1,0 +1,35 @@
+#pragma once
+// An accepted connection on a proxy listener: admission, PROXY header, TLS handshake and then HTTP.
+
+#include <boost/intrusive/list.hpp>
+
+#include "codec/http1/server_connection.hpp"
+#include "server/dispatcher.hpp"
+
+namespace oncegate::server {
+
+/// A connection removes itself from its ConnectionList when it is destroyed.
+class Connection : public boost::intrusive::list_base_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>> {
+ public:
+    /// `listener` is the index of the listener in the configuration.
+    Connection(Worker& worker, std::size_t listener) : worker_(worker), dispatcher_(worker), listener_(listener) {}
+
+    /// Serves `stream` until it closes. A connection beyond `limits.connections` gets a 503.
+    Task<void> run(std::unique_ptr<net::Stream> stream);
+    /// Closes the connection after its current request.
+    void drain();
+
+ private:
+    Task<std::unique_ptr<net::Stream>> handshake(std::unique_ptr<net::Stream> stream);
+    void log_handshake_error(telemetry::Metrics::HandshakeStage stage, const error_code& error) const;
+
+    Worker& worker_;
+    Dispatcher dispatcher_;
+    std::size_t listener_;
+    net::Stream* handshaking_ = nullptr;
+    std::optional<codec::http1::ServerConnection> http_;
+};
+
+using ConnectionList = boost::intrusive::list<Connection, boost::intrusive::constant_time_size<false>>;
+
+}  // namespace oncegate::server

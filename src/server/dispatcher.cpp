@@ -1,0 +1,172 @@
+#include "server/dispatcher.hpp"
+
+#include <fmt/format.h>
+
+#include "config/preflight.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
+#include "idempotency/discovery/key_status.hpp"
+#include "idempotency/discovery/page.hpp"
+#include "idempotency/handler.hpp"
+#include "proxy/filters/cors.hpp"
+#include "proxy/filters/forward_auth.hpp"
+#include "proxy/filters/max_forwards.hpp"
+#include "proxy/passthrough.hpp"
+#include "proxy/request_log.hpp"
+#include "async/reservation.hpp"
+
+namespace oncegate::server {
+
+namespace {
+
+using core::ProblemKind;
+using proxy::rejection;
+
+bool is_enforced(const config::Route& route, std::string_view method) {
+    return route.policy && route.policy->mode != core::Mode::off && std::ranges::count(route.enforced_methods, method) > 0;
+}
+
+/// The state of one request. It keeps the configuration with which the request started.
+class ActiveRequest {
+ public:
+    ActiveRequest(Worker& worker, codec::ServerStream& stream)
+        : engine_(worker.engine), process_(worker.process), worker_config_(worker.config), client_(stream, config_.server) {
+        info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
+        info_.client = client_.address();
+    }
+
+    /// Returns the task that produces the response.
+    Task<void> dispatch() {
+        if (auto admitted = admit(); !admitted) return reject(std::move(admitted).error());
+        info_.outcome = telemetry::Outcome::passthrough;
+        if (proxy::max_forwards_exhausted(head_)) return proxy::respond_as_final_recipient(client_);
+        if (idempotency::asks_for_policy_page(head_)) return idempotency::send_policy_page(client_, config_);
+
+        const auto preflight = config::preflight_route(routes(), config_, head_);
+        auto index = preflight ? *preflight : find_route();
+        if (!index) return reject(std::move(index).error());
+        const auto& request = context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
+        info_.route = request.route.name;
+        in_flight_ = async::CounterGuard(&request.metrics().in_flight);
+        proxy::log_request_start(process_, head_, info_);
+        if (preflight) return proxy::respond_to_preflight(client_, request.route);
+        if (request.route.cors) client_.set_cors(proxy::cors_fields(request.route, head_));
+        return request.route.authorize ? authorize_and_handle() : handle();
+    }
+
+    /// Rejects a request before it is routed. A matching route still determines the error format and the CORS fields.
+    Task<void> reject(proxy::Rejection error) {
+        info_.outcome = telemetry::Outcome::rejected;
+        const auto index = routes().find(head_);
+        const auto* route = index && !head_.method.empty() ? &config_.routes[*index] : nullptr;
+        if (route != nullptr) client_.set_cors(proxy::cors_fields(*route, head_));
+        return client_.reject(std::move(error), route);
+    }
+
+    void mark_aborted() {
+        if (info_.attempt > 0) info_.outcome = telemetry::Outcome::outcome_unknown;
+    }
+
+    void log() {
+        in_flight_ = {};
+        proxy::log_request_end(process_, config_, client_, info_, start_);
+        (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
+        process_.recent.note(info_);
+    }
+
+ private:
+    const http::RouteTable& routes() const { return worker_config_->shared().routes(); }
+
+    proxy::Rejection and_close(proxy::Rejection error) {
+        client_.stream().close_after_response();
+        return error;
+    }
+
+    Result<void, proxy::Rejection> admit() {
+        if (process_.draining) {
+            return and_close(rejection(ProblemKind::overloaded, "This proxy is shutting down. Nothing was done; retry with the same key."));
+        }
+        if (!admission_.grow_to(1, config_.server.limits.in_flight)) return and_close(rejection(ProblemKind::overloaded));
+        if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
+            return rejection(ProblemKind::bad_request, "The only supported expectation is 100-continue.", 417);
+        }
+        // The response to `head` has a body, which the client may not expect.
+        if (const auto method = http::find_miscased_method(head_.method, routes().methods()); !method.empty()) {
+            return and_close(rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
+        }
+        if (head_.method == "CONNECT") return and_close(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
+        if (http::has_via_loop(head_.fields, process_.pseudonym)) {
+            return rejection(ProblemKind::bad_request, "Forwarding loop: this proxy has already forwarded the request.", 508);
+        }
+        return {};
+    }
+
+    Result<std::size_t, proxy::Rejection> find_route() {
+        is_key_status_ = idempotency::is_key_status_request(head_);
+        if (is_key_status_) {
+            if (const auto index = idempotency::key_status_route(config_, head_)) return *index;
+            return rejection(ProblemKind::no_route);
+        }
+        const auto index = routes().find(head_);
+        if (index) return *index;
+        if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
+        return and_close(rejection(ProblemKind::bad_request, "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
+    }
+
+    Task<void> authorize_and_handle() {
+        info_.outcome = telemetry::Outcome::rejected;
+        auto authorized = co_await proxy::authorize(*context_);
+        if (!authorized) co_return co_await context_->reject(std::move(authorized).error());
+        co_await handle();
+    }
+
+    Task<void> handle() {
+        if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
+        if (is_enforced(context_->route, head_.method)) return idempotency::handle(engine_, *context_);
+        return proxy::passthrough(*context_);
+    }
+
+    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+    idempotency::Engine& engine_;
+    proxy::ProcessContext& process_;
+    std::shared_ptr<proxy::WorkerConfig> worker_config_;
+    const config::Config& config_ = worker_config_->config();
+    proxy::Downstream client_;
+    const http::RequestHead& head_ = client_.request();
+    telemetry::RequestInfo info_;
+    async::Reservation admission_{process_.requests};
+    async::CounterGuard in_flight_;
+    std::optional<proxy::RequestContext> context_;
+    bool is_key_status_ = false;
+};
+
+}  // namespace
+
+codec::ServerLimits Dispatcher::limits() const {
+    const auto& server = worker_.config->config().server;
+    return {server.limits.request_head, server.timeouts.head, server.timeouts.keep_alive, server.timeouts.body_idle};
+}
+
+Task<void> Dispatcher::handle(codec::ServerStream& stream) {
+    ActiveRequest request(worker_, stream);
+    try {
+        co_await request.dispatch();
+    } catch (...) {
+        // The operator needs a log line for each request that the end of a drain aborted.
+        request.mark_aborted();
+        request.log();
+        throw;
+    }
+    request.log();
+}
+
+Task<void> Dispatcher::reject(codec::ServerStream& stream, codec::StreamError error) {
+    auto kind = ProblemKind::bad_request;
+    if (error.status == 431) kind = ProblemKind::head_too_large;
+    if (error.status == 503) kind = ProblemKind::overloaded;
+    ActiveRequest request(worker_, stream);
+    co_await request.reject(rejection(kind, error.detail, error.status));
+    request.log();
+}
+
+}  // namespace oncegate::server

@@ -1,0 +1,25 @@
+#pragma once
+// The per-thread state of the proxy.
+
+#include "idempotency/delivery/scheduler.hpp"
+
+namespace oncegate::server {
+
+/// It belongs to one event loop. `tasks` must be empty before it is destroyed.
+struct Worker {
+    Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared, std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store, proxy::WorkerIndex worker_index);
+
+    /// Uses `snapshot` for requests that start from now on.
+    void apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot);
+
+    proxy::ProcessContext& process;
+    proxy::WorkerIndex index;
+    std::unique_ptr<store::Store> store;
+    std::shared_ptr<proxy::WorkerConfig> config;
+    async::TaskSet tasks;  ///< A drain waits for these: connections, pending writes and deliveries.
+    async::Event draining;
+    idempotency::Engine engine;
+    idempotency::DeliveryScheduler deliveries;
+};
+
+}  // namespace oncegate::server

@@ -1,0 +1,31 @@
+#include "upstream/fetch.hpp"
+
+#include <fmt/format.h>
+
+namespace oncegate::upstream {
+
+Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body, codec::FetchLimits limits, const base::Endpoint** server) {
+    using Kind = codec::StreamError::Kind;
+    const bool has_host = head.fields.contains("Host");
+    for (;;) {
+        auto connection = co_await pool.acquire();
+        if (!connection) co_return FetchError{std::nullopt, connection.error().text};
+        const auto& authority = connection->server().authority;
+        if (server != nullptr) *server = &connection->server();
+        if (!has_host) head.fields.set("Host", authority);
+
+        auto response = co_await codec::fetch(connection->request(), head, body, limits);
+        if (response) {
+            connection->report_success();
+            if (response->too_large) co_return FetchError{Kind::malformed, authority + ": the response is too large"};
+            std::move(*connection).finish();
+            co_return std::move(*response);
+        }
+        const auto kind = response.error().kind;
+        if (connection->reused() && kind == Kind::closed) continue;
+        connection->report_failure();
+        co_return FetchError{kind, fmt::format("{}: {}", authority, codec::describe_response_error(kind))};
+    }
+}
+
+}  // namespace oncegate::upstream
