@@ -5,6 +5,7 @@
 #include "config/units.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
+#include "core/policy/enum_names.hpp"
 
 namespace oncegate::config {
 
@@ -17,7 +18,7 @@ using core::Policy;
 constexpr Duration any_moment{milliseconds(1), std::chrono::hours(24)};
 constexpr std::uint64_t most_attempts = 1000;
 
-const Choice<Delivery> deliveries{{{"sync", Delivery::sync}, {"async", Delivery::async}}};
+const Choice<Delivery> deliveries{core::named_values<Delivery>()};
 
 /// `5s..5m`: the first pause and the longest.
 void read_backoff(const Node& node, Problems& problems, CompleterRule& rule) {

@@ -8,6 +8,7 @@
 #include "config/policy/settings.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
+#include "core/policy/enum_names.hpp"
 
 namespace oncegate::config {
 
@@ -240,8 +241,7 @@ void read_ignore(const Node& node, Problems& problems, Policy& policy) {
     if (problems.count() == before) policy.fingerprint.ignore = std::move(pointers);
 }
 
-const Choice<BodyComparison> comparisons{
-    {{"bytes", BodyComparison::bytes}, {"json", BodyComparison::json}, {"form", BodyComparison::form}}};
+const Choice<BodyComparison> comparisons{core::named_values<BodyComparison>()};
 const Choice<int> mismatch_statuses{{{"422", 422}, {"400", 400}, {"409", 409}}};
 
 std::string show_body(const Policy& policy) {

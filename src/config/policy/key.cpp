@@ -10,6 +10,7 @@
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
 #include "core/key/key.hpp"
+#include "core/policy/enum_names.hpp"
 
 namespace oncegate::config {
 
@@ -147,7 +148,7 @@ void read_pattern(const Node& node, Problems& problems, Policy& policy) {
     policy.key.pattern = std::move(compiled);
 }
 
-const Choice<KeySyntax> syntaxes{{{"string", KeySyntax::string}, {"bare", KeySyntax::bare}, {"any", KeySyntax::any}}};
+const Choice<KeySyntax> syntaxes{core::named_values<KeySyntax>()};
 
 std::string show_syntax(const Policy& policy) {
     switch (policy.key.syntax) {

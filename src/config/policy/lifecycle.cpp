@@ -6,6 +6,7 @@
 #include "config/units.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
+#include "core/policy/enum_names.hpp"
 
 namespace oncegate::config {
 
@@ -24,15 +25,11 @@ constexpr milliseconds none{0};
 constexpr std::uint64_t most_waiters = 1'000'000;
 constexpr milliseconds ten_years = hours(24) * 3650;
 
-const Choice<Mode> modes{{{"enforce", Mode::enforce}, {"shadow", Mode::shadow}, {"off", Mode::off}}};
-const Choice<InFlightRule::Action> actions{
-    {{"reject", InFlightRule::Action::reject}, {"wait", InFlightRule::Action::wait}}};
-const Choice<UnknownOutcome> outcomes{{{"hold", UnknownOutcome::hold},
-                                       {"ask", UnknownOutcome::ask},
-                                       {"retry", UnknownOutcome::retry},
-                                       {"fail", UnknownOutcome::fail}}};
-const Choice<AfterTtl> after_ttls{{{"execute", AfterTtl::execute}, {"reject", AfterTtl::reject}}};
-const Choice<StoreDown> store_downs{{{"reject", StoreDown::reject}, {"pass", StoreDown::pass}}};
+const Choice<Mode> modes{core::named_values<Mode>()};
+const Choice<InFlightRule::Action> actions{core::named_values<InFlightRule::Action>()};
+const Choice<UnknownOutcome> outcomes{core::named_values<UnknownOutcome>()};
+const Choice<AfterTtl> after_ttls{core::named_values<AfterTtl>()};
+const Choice<StoreDown> store_downs{core::named_values<StoreDown>()};
 
 std::string show_mode(const Policy& policy) {
     switch (policy.mode) {

@@ -8,6 +8,7 @@
 #include "config/policy/settings.hpp"
 #include "config/units.hpp"
 #include "config/yaml/readers.hpp"
+#include "core/policy/enum_names.hpp"
 
 namespace oncegate::config {
 
@@ -18,10 +19,9 @@ using core::Policy;
 using core::ReplayRule;
 using core::StatusSet;
 
-const Choice<AcceptEncoding> encodings{{{"as-is", AcceptEncoding::as_is}, {"identity", AcceptEncoding::identity}}};
-const Choice<ReplayRule::Content> contents{
-    {{"stored", ReplayRule::Content::stored}, {"refresh", ReplayRule::Content::refresh}}};
-const Choice<ReplayRule::Date> dates{{{"original", ReplayRule::Date::original}, {"now", ReplayRule::Date::now}}};
+const Choice<AcceptEncoding> encodings{core::named_values<AcceptEncoding>()};
+const Choice<ReplayRule::Content> contents{core::named_values<ReplayRule::Content>()};
+const Choice<ReplayRule::Date> dates{core::named_values<ReplayRule::Date>()};
 
 std::optional<StatusSet> statuses(const Node& node, Problems& problems) {
     const auto before = problems.count();

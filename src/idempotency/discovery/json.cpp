@@ -1,14 +1,16 @@
 // The policy page for programs. Its shape is a promise: members are added, never renamed (config/README.md).
 
-#include <boost/json/array.hpp>
-#include <boost/json/object.hpp>
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <boost/json/serialize.hpp>
 
 #include "config/units.hpp"
+#include "core/policy/enum_names.hpp"
 #include "core/policy/problem.hpp"
-#include "idempotency/discovery/descriptions.hpp"
-#include "idempotency/discovery/enum_names.hpp"
+#include "core/record/scope.hpp"
 #include "idempotency/discovery/page.hpp"
+#include "idempotency/stored_request.hpp"
 
 namespace oncegate::idempotency {
 
@@ -26,12 +28,14 @@ json::array array_of(const Items& items, Convert convert) {
 json::value or_null(const std::string& text) { return text.empty() ? json::value() : json::value(text); }
 
 json::object key_json(const core::KeyRule& rule) {
-    const auto place = [](const core::KeyLocation& location) { return word(location); };
+    const auto name = [](const core::KeyLocation& location) {
+        return fmt::format("{}:{}", to_string(location.kind), location.name);
+    };
     const bool dated = rule.required == core::KeyRule::Required::from_date;
-    return {{"from", array_of(rule.from, [&](const auto& places) { return array_of(places, place); })},
+    return {{"from", array_of(rule.from, [&](const auto& locations) { return array_of(locations, name); })},
             {"required", rule.required == core::KeyRule::Required::yes},
             {"required_from", dated ? json::value(config::date_text(rule.required_from)) : json::value()},
-            {"syntax", word(rule.syntax)},
+            {"syntax", to_string(rule.syntax)},
             {"min_length", rule.min_length},
             {"max_length", rule.max_length},
             {"pattern", or_null(rule.pattern_text)},
@@ -41,8 +45,12 @@ json::object key_json(const core::KeyRule& rule) {
 
 json::value fingerprint_json(const core::FingerprintRule& rule) {
     if (rule.off) return nullptr;
-    return json::object{{"include", array_of(rule.include, [](const auto& part) { return word(part); })},
-                        {"body", word(rule.body)},
+    const auto name = [](const core::FingerprintPart& part) {
+        if (part.name.empty()) return std::string(to_string(part.kind));
+        return fmt::format("{}:{}{}", to_string(part.kind), part.name, part.optional ? "?" : "");
+    };
+    return json::object{{"include", array_of(rule.include, name)},
+                        {"body", to_string(rule.body)},
                         {"ignore", array_of(rule.ignore, [](const std::string& pointer) { return pointer; })},
                         {"mismatch_status", rule.mismatch_status}};
 }
@@ -53,24 +61,29 @@ json::object errors_json(const core::ErrorTemplates& templates) {
     return out;
 }
 
-json::object route_json(const config::Route& route, std::string_view page_url) {
+json::object route_json(const config::Route& route, std::string_view page_url, std::uint64_t body_limit) {
     const core::Policy& policy = *route.policy;
+    const bool is_async = policy.delivery == core::Delivery::async;
     const auto& own_page = policy.documentation;
     return {{"route", route.name},
-            {"mode", word(policy.mode)},
+            {"mode", to_string(policy.mode)},
             {"host", or_null(route.match.host)},
             {"path", route.match.path ? route.match.path->text() : "/**"},
             {"methods", array_of(route.enforced_methods, [](const std::string& method) { return method; })},
             {"documentation", own_page.empty() ? page_url : std::string_view(own_page)},
             {"key", key_json(policy.key)},
-            {"scope", array_of(policy.scope, [](const auto& part) { return word(part); })},
+            {"scope",
+             array_of(policy.scope, [](const auto& part) { return core::name_of(part) + (part.optional ? "?" : ""); })},
             {"fingerprint", fingerprint_json(policy.fingerprint)},
             {"in_flight",
-             {{"action", word(policy.in_flight.action)},
+             {{"action", to_string(policy.in_flight.action)},
               {"wait_ms", policy.in_flight.wait.count()},
               {"retry_after_ms", policy.in_flight.retry_after.count()}}},
-            {"unknown_outcome", word(policy.unknown_outcome)},
-            {"delivery", word(policy.delivery)},
+            {"unknown_outcome", to_string(policy.unknown_outcome)},
+            {"delivery", to_string(policy.delivery)},
+            {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
+            {"background_retry", policy.unknown_outcome == core::UnknownOutcome::retry && policy.keeps_requests()},
+            {"request_body_limit", is_async ? std::min(body_limit, kept_content_max) : body_limit},
             {"record",
              {{"free_statuses", policy.record.free_statuses.describe()},
               {"unknown_statuses", policy.record.unknown_statuses.describe()},
@@ -78,19 +91,19 @@ json::object route_json(const config::Route& route, std::string_view page_url) {
               {"body_limit", policy.record.body_limit},
               {"respect_no_store", policy.record.respect_no_store}}},
             {"replay",
-             {{"mode", word(policy.replay.mode)},
+             {{"mode", to_string(policy.replay.mode)},
               {"marker", or_null(policy.replay.marker)},
-              {"date", word(policy.replay.date)}}},
+              {"date", to_string(policy.replay.date)}}},
             {"ttl_ms", policy.ttl.count()},
-            {"after_ttl", word(policy.after_ttl)},
+            {"after_ttl", to_string(policy.after_ttl)},
             {"tombstone_ms", policy.tombstone.count()},
-            {"store_down", word(policy.store_down)},
+            {"store_down", to_string(policy.store_down)},
             {"status_endpoint", policy.status_endpoint},
             {"errors", errors_json(policy.errors)}};
 }
 
 json::object problem_json(core::ProblemKind kind, std::string_view page_url) {
-    return {{"type", std::string(page_url).append("#").append(core::fragment(kind))},
+    return {{"type", fmt::format("{}#{}", page_url, core::fragment(kind))},
             {"code", core::fragment(kind)},
             {"status", core::default_status(kind)},
             {"title", core::title(kind)},
@@ -102,12 +115,16 @@ json::object problem_json(core::ProblemKind kind, std::string_view page_url) {
 std::string policy_page_json(const config::Config& config, std::string_view page_url) {
     json::array routes;
     for (const auto& route : config.routes) {
-        if (is_published(route)) routes.push_back(route_json(route, page_url));
+        if (!route.policy || route.policy->mode == core::Mode::off) continue;
+        routes.push_back(route_json(route, page_url, config.server.limits.request_body));
     }
     const auto& limits = config.server.limits;
     return json::serialize(json::object{
-        {"promise", promise()},
-        {"draft", draft()},
+        {"promise",
+         "A request with an idempotency key is forwarded automatically at most once within the key's lifetime; every "
+         "later request with the same key gets the recorded response. This is not exactly-once: when a forwarded "
+         "request breaks off, its outcome is unknown, and the answer says so."},
+        {"draft", "draft-ietf-httpapi-idempotency-key-header-07"},
         {"limits", {{"request_head", limits.request_head}, {"request_body", limits.request_body}}},
         {"routes", std::move(routes)},
         {"problems", array_of(core::all_problem_kinds(), [&](auto kind) { return problem_json(kind, page_url); })}});

@@ -1,6 +1,7 @@
 #include "idempotency/discovery/page.hpp"
 
 #include <algorithm>
+#include <charconv>
 
 #include "http/field_list.hpp"
 #include "http/target.hpp"
@@ -13,58 +14,49 @@ namespace {
 constexpr std::string_view page_path = "/.well-known/idempotency";
 
 /// The page has styles of its own and nothing else; nothing that were smuggled into it could run or load.
-constexpr std::string_view content_rules =
+constexpr std::string_view content_security_policy =
     "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// How much a list of media ranges wants one type: weights in thousandths, and how closely it was named.
-struct Wish {
-    int weight = 0;
-    int closeness = 0;  ///< 0: not at all, 1: */*, 2: type/*, 3: by name
+/// The weight that an Accept field gives to one media type.
+struct MediaPreference {
+    double weight = 0;
+    int specificity = 0;  ///< 0: not at all, 1: */*, 2: type/*, 3: by name
 
     /// Of several ranges that match, the closest counts.
-    void consider(int new_closeness, int new_weight) {
-        if (new_closeness < closeness) return;
-        weight = new_closeness == closeness ? std::max(weight, new_weight) : new_weight;
-        closeness = new_closeness;
+    void consider(int new_specificity, double new_weight) {
+        if (new_specificity < specificity) return;
+        weight = new_specificity == specificity ? std::max(weight, new_weight) : new_weight;
+        specificity = new_specificity;
     }
-    bool beats(const Wish& other) const {
+    bool beats(const MediaPreference& other) const {
         if (weight != other.weight) return weight > other.weight;
-        return weight > 0 && closeness > other.closeness;
+        return weight > 0 && specificity > other.specificity;
     }
 };
 
-/// `0`, `0.5`, `1.000`; what is malformed counts as 1, so that a client with a slip gets what it names.
-int thousandths(std::string_view text) {
-    if (text.empty() || (text.front() != '0' && text.front() != '1')) return 1000;
-    int value = text.front() == '1' ? 1000 : 0;
-    if (text.size() > 1 && text[1] != '.') return 1000;
-    int digit = 100;
-    for (std::size_t i = 2; i < text.size() && digit > 0; ++i, digit /= 10) {
-        if (!base::is_digit(text[i])) return 1000;
-        value += (text[i] - '0') * digit;
-    }
-    return std::min(value, 1000);
-}
-
-int weight_of(std::string_view parameters) {
+/// Returns the `q` parameter. A missing or malformed weight counts as 1.
+double weight_of(std::string_view parameters) {
     while (!parameters.empty()) {
         const auto end = std::min(parameters.find(';'), parameters.size());
-        const auto one = base::trim_ows(parameters.substr(0, end));
-        if (one.size() > 2 && base::lower(one[0]) == 'q' && one[1] == '=') return thousandths(one.substr(2));
+        const auto text = base::trim_ows(parameters.substr(0, end));
         parameters.remove_prefix(std::min(end + 1, parameters.size()));
+        if (!text.starts_with("q=0") && !text.starts_with("Q=0")) continue;
+        double weight = 1;
+        const auto* last = text.data() + text.size();
+        if (std::from_chars(text.data() + 2, last, weight).ptr == last) return std::min(weight, 1.0);
     }
-    return 1000;
+    return 1;
 }
 
 }  // namespace
 
 bool prefers_json(std::string_view accept) {
-    Wish json;
-    Wish html;
+    MediaPreference json;
+    MediaPreference html;
     http::for_each_element(accept, [&](std::string_view element) {
         const auto end = std::min(element.find(';'), element.size());
         const auto range = base::to_lower(base::trim_ows(element.substr(0, end)));
-        const int weight = weight_of(element.substr(end));
+        const double weight = weight_of(element.substr(end));
         const bool suffixed = range.starts_with("application/") && range.ends_with("+json");
         if (range == "application/json" || suffixed) json.consider(3, weight);
         if (range == "text/html" || range == "application/xhtml+xml") html.consider(3, weight);
@@ -90,7 +82,7 @@ Task<void> send_policy_page(proxy::Downstream& client, const config::Config& con
     head.fields.add("Cache-Control", "max-age=60");
     head.fields.add("Vary", "Accept");
     head.fields.add("X-Content-Type-Options", "nosniff");
-    if (!as_json) head.fields.add("Content-Security-Policy", content_rules);
+    if (!as_json) head.fields.add("Content-Security-Policy", content_security_policy);
     const auto body =
         as_json ? policy_page_json(config, proxy::built_in_policy_page(client)) : policy_page_html(config);
     co_await client.send(std::move(head), body);

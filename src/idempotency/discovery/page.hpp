@@ -1,5 +1,5 @@
 #pragma once
-// What clients may rely on, at /.well-known/idempotency on the proxy's listeners (R103): for each route with a policy
+// What clients may rely on, at /.well-known/idempotency on the proxy's listeners: for each route with a policy
 // everything that a client must know to use it, and what each problem means under its fragment. HTML for people, JSON
 // for programs; its shape is documented in config/README.md. Nothing of the inside appears: no upstream, no store.
 
@@ -20,7 +20,7 @@ Task<void> send_policy_page(proxy::Downstream& client, const config::Config& con
 /// named more closely, as programs do that say "application/json, */*". HTML otherwise.
 bool prefers_json(std::string_view accept);
 
-/// `page_url`: where the client found it; problem types are that and a fragment. Pure.
+/// Returns the JSON form of the page. Each problem type is `page_url` with a fragment.
 std::string policy_page_json(const config::Config& config, std::string_view page_url);
 std::string policy_page_html(const config::Config& config);
 

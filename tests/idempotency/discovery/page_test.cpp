@@ -22,6 +22,7 @@ constexpr std::string_view page_url = "http://a/.well-known/idempotency";
 
 config::Config config_of(const std::function<void(config::Route&)>& change = {}) {
     config::Config config;
+    config.server.limits.request_body = 16U << 20;
     config::Route pay;
     pay.name = "pay <all>";
     pay.enforced_methods = {"POST"};
@@ -63,7 +64,7 @@ TEST_CASE("the JSON page states what the draft wants published for enforced rout
                         "ignore": [], "mismatch_status": 422},
         "in_flight": {"action": "reject", "wait_ms": 0, "retry_after_ms": 1000},
         "unknown_outcome": "hold",
-        "delivery": "sync",
+        "delivery": "sync", "accepted_status": null, "background_retry": false, "request_body_limit": 16777216,
         "record": {"free_statuses": "307, 308, 401, 403, 407-409, 421, 423, 425, 429, 503",
                    "unknown_statuses": "502, 504", "upstream_decides": false, "body_limit": 67108864,
                    "respect_no_store": false},

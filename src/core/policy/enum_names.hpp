@@ -1,0 +1,45 @@
+#pragma once
+// The names of policy enumerators in the configuration file and on the policy page.
+
+#include <array>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "core/policy/policy.hpp"
+
+namespace oncegate::core {
+
+// Each table lists the names in the order of the enumerators. The argument only selects the table.
+constexpr auto enum_names(Mode) { return std::array{"enforce", "shadow", "off"}; }
+constexpr auto enum_names(KeySyntax) { return std::array{"string", "bare", "any"}; }
+constexpr auto enum_names(KeyLocation::Kind) { return std::array{"header", "query", "json", "form"}; }
+constexpr auto enum_names(FingerprintPart::Kind) {
+    return std::array{"method", "path", "query", "header", "body", "json"};
+}
+constexpr auto enum_names(BodyComparison) { return std::array{"bytes", "json", "form"}; }
+constexpr auto enum_names(InFlightRule::Action) { return std::array{"reject", "wait"}; }
+constexpr auto enum_names(UnknownOutcome) { return std::array{"hold", "ask", "retry", "fail"}; }
+constexpr auto enum_names(AcceptEncoding) { return std::array{"as-is", "identity"}; }
+constexpr auto enum_names(ReplayRule::Content) { return std::array{"stored", "refresh"}; }
+constexpr auto enum_names(ReplayRule::Date) { return std::array{"original", "now"}; }
+constexpr auto enum_names(AfterTtl) { return std::array{"execute", "reject"}; }
+constexpr auto enum_names(StoreDown) { return std::array{"reject", "pass"}; }
+constexpr auto enum_names(Delivery) { return std::array{"sync", "async"}; }
+
+/// Returns the name of an enumerator.
+template <class Enum, class = decltype(enum_names(Enum{}))>
+constexpr std::string_view to_string(Enum value) {
+    return enum_names(value).at(static_cast<std::size_t>(value));
+}
+
+/// Returns every enumerator with its name.
+template <class Enum>
+std::vector<std::pair<std::string, Enum>> named_values() {
+    std::vector<std::pair<std::string, Enum>> values;
+    for (const char* name : enum_names(Enum{})) values.emplace_back(name, static_cast<Enum>(values.size()));
+    return values;
+}
+
+}  // namespace oncegate::core
