@@ -14,7 +14,7 @@ groups:
         # The second half: a store that answers, but not to everything.
         expr: |
           max by (instance) (oncegate_store_up) == 0
-            or sum by (instance) (rate(oncegate_store_faults_total{kind=~"unreachable|timeout|overloaded"}[2m])) > 0.1
+            or sum by (instance) (rate(oncegate_store_errors_total{kind=~"unreachable|timeout|overloaded"}[2m])) > 0.1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -22,7 +22,7 @@ groups:
           runbook: deploy/docs/running.md#the-store-is-down
 
       - alert: OncegateRecordsUnreadable
-        expr: sum by (instance) (increase(oncegate_store_faults_total{kind="unreadable"}[15m])) > 0
+        expr: sum by (instance) (increase(oncegate_store_errors_total{kind="unreadable"}[15m])) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} met records that it cannot read: is an encryption key missing?"
@@ -105,7 +105,7 @@ groups:
           runbook: deploy/docs/running.md#the-store-is-slow
 
       - alert: OncegateConfigurationRefused
-        expr: sum by (instance) (increase(oncegate_config_reloads_total{result="refused"}[15m])) > 0
+        expr: sum by (instance) (increase(oncegate_config_reloads_total{result="failure"}[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refused a configuration and goes on with the old one"

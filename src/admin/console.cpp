@@ -46,7 +46,7 @@ Task<Answer> show_events(const Call& call) {
     const auto id = co_await named_record(call);
     if (id.has_error()) co_return id.error();
     json::array events;
-    for (const auto& event : call.services.recent.of(call.services.log_names.of_record(*id))) {
+    for (const auto& event : call.services.recent.find(call.services.log_names.of_record(*id))) {
         const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
         events.push_back(json::object{{"time", time_text(at.count())},
                                       {"outcome", telemetry::name_of(event.outcome)},

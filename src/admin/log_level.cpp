@@ -27,7 +27,7 @@ constexpr std::array<std::pair<std::string_view, Level>, 4> levels{
 std::string_view name_of(Level level) { return levels[static_cast<std::size_t>(level)].first; }
 
 /// Each of these gives what is wrong; empty: nothing.
-std::string read_level(std::string_view text, telemetry::Attention& attention) {
+std::string read_level(std::string_view text, telemetry::LogOverride& attention) {
     const auto* const found =
         std::find_if(levels.begin(), levels.end(), [&](const auto& level) { return level.first == text; });
     if (found == levels.end()) return "level is one of debug, info, warning and error.";
@@ -35,14 +35,14 @@ std::string read_level(std::string_view text, telemetry::Attention& attention) {
     return {};
 }
 
-std::string read_route(std::string_view text, const config::Config& config, telemetry::Attention& attention) {
+std::string read_route(std::string_view text, const config::Config& config, telemetry::LogOverride& attention) {
     const auto named = [&](const config::Route& route) { return route.name == text; };
     if (std::none_of(config.routes.begin(), config.routes.end(), named)) return "There is no route of that name.";
     attention.route = text;
     return {};
 }
 
-std::string read_time(std::string_view text, telemetry::Attention& attention) {
+std::string read_time(std::string_view text, telemetry::LogOverride& attention) {
     std::string why;
     const auto time = config::parse_duration(text, why);
     if (!time) return std::string("for: ").append(why);
@@ -52,7 +52,7 @@ std::string read_time(std::string_view text, telemetry::Attention& attention) {
 }
 
 std::string read_member(std::string_view name, const json::value& value, const config::Config& config,
-                        telemetry::Attention& attention) {
+                        telemetry::LogOverride& attention) {
     if (value.is_null()) return {};
     if (!value.is_string()) return std::string(name).append(" is a text.");
     const std::string_view text(value.get_string().data(), value.get_string().size());
@@ -65,7 +65,7 @@ std::string read_member(std::string_view name, const json::value& value, const c
 }  // namespace
 
 Answer show_log(telemetry::Logger& log, const config::Config& config) {
-    const auto now = log.attention();
+    const auto now = log.current_override();
     json::object shown{{"level", name_of(now.level.value_or(config.log.level))}, {"route", nullptr}, {"for", nullptr}};
     if (!now.route.empty()) shown["route"] = now.route;
     if (now.level || !now.route.empty()) {
@@ -77,13 +77,13 @@ Answer show_log(telemetry::Logger& log, const config::Config& config) {
 
 Answer change_log(const json::value& wanted, telemetry::Logger& log, const config::Config& config) {
     if (!wanted.is_object()) return problem(400, "Send a JSON object.");
-    telemetry::Attention attention;
+    telemetry::LogOverride attention;
     attention.until = steady_clock::now() + usual_time;
     for (const auto& [name, value] : wanted.get_object()) {
         const auto wrong = read_member({name.data(), name.size()}, value, config, attention);
         if (!wrong.empty()) return problem(400, wrong);
     }
-    log.attend(std::move(attention));
+    log.set_override(std::move(attention));
     return show_log(log, config);
 }
 

@@ -90,7 +90,8 @@ Task<AdminServer::Reply> AdminServer::reply_to(net::BufferedStream& connection, 
     const auto admitted = admit(head, config->admin);
     if (admitted.has_error()) {
         reply.answer = admitted.error();
-        if (reply.answer.status == 401) services_.log.limited("admin", "no admin token in a request from " + peer);
+        if (reply.answer.status == 401)
+            services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
         co_return reply;
     }
     BodyShare share(body_bytes_);

@@ -239,6 +239,7 @@ struct Log {
     Level level = Level::info;
     Format format = Format::json;
     Keys keys = Keys::hash;
+    bool access = true;    ///< whether the access log is written
     std::string hash_key;  ///< content of hash_key_file: instances that share it give one key one name; empty: random
     std::string file;      ///< of the access log; empty: standard output
     milliseconds slow{0};  ///< a request that takes as long is named in the program's log; 0: none is

@@ -45,7 +45,7 @@ Task<bool> add_recovery_point(const proxy::RequestContext& request, const Active
     wanted.created_ms = held.created_ms;
     const auto point = co_await request.worker.store->ask(wanted);
     if (point.has_error()) {
-        request.worker.shared.log.limited("store", point.error().detail);
+        request.worker.shared.log.warn_throttled("store", point.error().detail);
         co_return false;
     }
     if (*point) head.fields.set("Idempotency-Recovery-Point", (*point)->name);

@@ -56,9 +56,9 @@ Task<Settling> settle(store::Store& store, FinalWrite settlement, std::optional<
 }
 
 void note_late_answer(telemetry::Logger& log, telemetry::Metrics::Route& route, const std::string& key_hash) {
-    telemetry::Metrics::stale_completion(route);
+    ++route.stale_completions;
     std::string text = "an answer came after its key had moved on: the request may have been executed twice; record ";
-    log.limited("late answers", text.append(key_hash));
+    log.warn_throttled("late answers", text.append(key_hash));
 }
 
 class Finalizer::Waiting {

@@ -53,7 +53,7 @@ Task<void> Handler::run() {
     try {
         co_await look();
     } catch (const proxy::UnreadableContent& fault) {
-        request_.worker.shared.log.limited("kept bodies", fault.what());
+        request_.worker.shared.log.warn_throttled("kept bodies", fault.what());
         unreadable = true;
     }
     if (!unreadable) co_return;
@@ -115,7 +115,7 @@ Task<Handler::Progress> Handler::with_permit(SingleFlight::Permit permit) {
         claim_sent_ = Clock::now();
         seen = co_await request_.worker.store->claim(std::move(claim));
     }
-    if (seen.has_error()) request_.report.store.last().fault = telemetry::name_of(seen.error().kind);
+    if (seen.has_error()) request_.report.store.last().error = telemetry::name_of(seen.error().kind);
     if (seen.has_error()) {
         const bool unreadable = seen.error().kind == store::StoreError::Kind::unreadable;
         const auto stands = unreadable ? Stands::surely : Stands::perhaps;
@@ -160,7 +160,7 @@ Task<Handler::Progress> Handler::act_on(SingleFlight::Permit permit, std::shared
 
 Task<Handler::Progress> Handler::store_is_down(SingleFlight::Permit permit, store::StoreError fault,
                                                core::OwnerToken owner, Stands stands) {
-    request_.worker.shared.log.limited("store", fault.detail);
+    request_.worker.shared.log.warn_throttled("store", fault.detail);
     // The claim may stand although nothing is recorded for it: it is let go as soon as that can be said. A message that
     // may have been taken in stays: its duplicates are acknowledged meanwhile.
     if (fault.certainty == store::StoreError::Certainty::uncertain && !takes_in()) {
@@ -169,7 +169,7 @@ Task<Handler::Progress> Handler::store_is_down(SingleFlight::Permit permit, stor
     permit.leave(nullptr);  // duplicates have the store's word on their own, however long this request runs
     // Where there is a record its request was executed, or is, or may have been.
     if (policy_.store_down == core::StoreDown::pass && stands == Stands::perhaps && !shadows()) {
-        telemetry::Metrics::unrecorded(request_.counts());
+        ++request_.counts().unrecorded;
         co_await pass_on(proxy::Mark::unrecorded);
     } else {
         co_await reject(ProblemKind::store_unavailable, nullptr);
@@ -233,7 +233,7 @@ Task<Handler::Progress> Handler::wait_elsewhere(SingleFlight::Permit permit) {
         waited_ = true;
         auto seen = co_await request_.worker.store->lookup(lookup);
         if (seen.has_error()) {
-            request_.worker.shared.log.limited("store", seen.error().detail);
+            request_.worker.shared.log.warn_throttled("store", seen.error().detail);
             co_await reject(ProblemKind::store_unavailable, nullptr);
             co_return Progress::answered;
         }
@@ -290,7 +290,7 @@ Task<void> Handler::reject(ProblemKind kind, const core::Fingerprint* standing) 
 
 Task<void> Handler::pass_over(telemetry::Outcome would_be) {
     request_.report.would_be = would_be;
-    request_.worker.shared.metrics.shadowed(request_.counts(), would_be);
+    ++request_.counts().shadowed[would_be];
     co_await pass_on(proxy::Mark::none);
 }
 
@@ -354,8 +354,9 @@ store::Claim Handler::new_claim(const core::Fingerprint& fingerprint) {
     claim.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !takes_in();
     if (!policy_.keeps_requests()) return claim;
     if (content_.body().size() > kept_content_max) {
-        request_.worker.shared.log.limited(std::string("route ").append(request_.route.name),
-                                           "a request is too large to be kept: only its client can send it again");
+        request_.worker.shared.log.warn_throttled(
+            std::string("route ").append(request_.route.name),
+            "a request is too large to be kept: only its client can send it again");
         return claim;
     }
     if (!kept_) kept_ = keep_request(request_, message_head(), *ticket_, content_);
@@ -398,8 +399,8 @@ Task<Handler::Progress> Handler::take_over(SingleFlight::Permit permit, const co
 }
 
 void Handler::note_question(std::string_view what) const {
-    request_.worker.shared.log.limited("questions to upstream " + request_.upstream().name,
-                                       std::string("asked about an unknown outcome: ").append(what));
+    request_.worker.shared.log.warn_throttled("questions to upstream " + request_.upstream().name,
+                                              std::string("asked about an unknown outcome: ").append(what));
 }
 
 /// Nothing: there is no answer, and the log says why. The caller gets what it brings, so that its own GET must be
@@ -441,8 +442,7 @@ Task<Handler::Progress> Handler::ask(ActiveClaim held, store::FencingToken asked
         case core::ProbeResult::not_done: {
             const auto freed = co_await recording.settle_as_not_done();
             if (freed != Recorder::Settled::yes) break;
-            telemetry::Metrics::takeover(
-                request_.counts());  // what is forwarded now is a second attempt, whatever its number says
+            ++request_.counts().takeovers;  // what is forwarded now is a second attempt, whatever its number says
             co_return Progress::look_again;
         }
         case core::ProbeResult::not_yet:
@@ -460,7 +460,7 @@ Task<Handler::Progress> Handler::ask(ActiveClaim held, store::FencingToken asked
 
 Task<void> Handler::forward(SingleFlight::Permit permit, store::Claimed claimed, core::OwnerToken owner) {
     permit.running();
-    if (claimed.took_over) telemetry::Metrics::takeover(request_.counts());
+    if (claimed.took_over) ++request_.counts().takeovers;
     if (claimed.after_expiry) note_late_use();
     if (!claimed.took_over) look_for_suspects();
 
@@ -475,12 +475,12 @@ Task<void> Handler::forward(SingleFlight::Permit permit, store::Claimed claimed,
 }
 
 void Handler::note_late_use() {
-    telemetry::Metrics::expired_key_retry(request_.counts());
+    ++request_.counts().expired_key_retries;
     std::string text = "route ";
     text.append(request_.route.name)
         .append(": a key was used again after its ttl, and its request is executed as a new one: key_hash ")
         .append(request_.report.key_hash);
-    request_.worker.shared.log.limited("expired keys of " + request_.route.name, text);
+    request_.worker.shared.log.warn_throttled("expired keys of " + request_.route.name, text);
 }
 
 void Handler::look_for_suspects() {
@@ -491,14 +491,14 @@ void Handler::look_for_suspects() {
     auto& shared = request_.worker.shared;
     const auto earlier = shared.suspects.note(what, ticket_->id, policy_.suspect_window);
     if (!earlier) return;
-    telemetry::Metrics::suspected_duplicate(request_.counts());
+    ++request_.counts().suspected_duplicates;
     std::string text = "route ";
     text.append(request_.route.name)
         .append(": a request equal to a recent one came with another key: key_hash ")
         .append(request_.report.key_hash)
         .append(", before it ")
         .append(shared.log_names.of_record(*earlier));
-    shared.log.limited("suspected duplicates of " + request_.route.name, text);
+    shared.log.warn_throttled("suspected duplicates of " + request_.route.name, text);
     if (shadows()) request_.own_fields.add("Idempotency-Suspected", "true");
 }
 

@@ -28,13 +28,14 @@ KeyReading without_key(const proxy::RequestContext& request, std::string what_is
         case core::Keyless::refused: return refusal_of(ProblemKind::key_missing, std::move(what_is_missing));
         case core::Keyless::forwarded: break;
         case core::Keyless::announced:
-            request.worker.shared.log.limited(std::string("route ").append(request.route.name),
-                                              std::string("a request without an idempotency key was forwarded; from ")
-                                                  .append(config::date_text(request.route.policy->key.required_from))
-                                                  .append(" on it will be refused (key.required)"));
+            request.worker.shared.log.warn_throttled(
+                std::string("route ").append(request.route.name),
+                std::string("a request without an idempotency key was forwarded; from ")
+                    .append(config::date_text(request.route.policy->key.required_from))
+                    .append(" on it will be refused (key.required)"));
             break;
     }
-    telemetry::Metrics::keyless(request.counts());
+    ++request.counts().keyless;
     return NoKeyNeeded{};
 }
 
@@ -73,9 +74,9 @@ Task<KeyReading> find_key(proxy::RequestContext& request, proxy::BufferedBody& c
     auto scope = scope_of(request, token);
     if (scope.has_error()) {
         if (scope.error().starts_with("auth:")) {
-            request.worker.shared.log.limited(std::string("route ").append(request.route.name),
-                                              std::string("the answer of the authorisation service lacks ")
-                                                  .append(scope.error().substr(sizeof "auth:" - 1)));
+            request.worker.shared.log.warn_throttled(std::string("route ").append(request.route.name),
+                                                     std::string("the answer of the authorisation service lacks ")
+                                                         .append(scope.error().substr(sizeof "auth:" - 1)));
         }
         co_return refusal_of(
             ProblemKind::principal_missing,

@@ -211,7 +211,7 @@ Task<void> Recorder::broken_off(Failure failure) {
 Task<void> Recorder::settle_as_unsent(std::string_view why) {
     const core::UpstreamOutcome outcome = Failure{Failure::Cause::unreachable, 0};
     const auto verdict = core::classify(policy_, outcome, held_.hold.attempt);
-    request_.worker.shared.log.limited(std::string("route ").append(request_.route.name), why);
+    request_.worker.shared.log.warn_throttled(std::string("route ").append(request_.route.name), why);
     co_await settle_record(verdict, outcome, nullptr);
     auto problem = core::problem_of(
         ProblemKind::overloaded,
@@ -329,8 +329,8 @@ Task<Recorder::Settled> Recorder::settle_by(FinalWrite settlement) {
     if (!std::holds_alternative<store::Complete>(settlement)) held_.delivered.reset();
     if (!late_body_) settled = co_await settle(*worker.store, settlement, held_.delivered);
     if (settled.has_error()) {
-        request_.report.store.present().fault = telemetry::name_of(settled.error().kind);
-        telemetry::Metrics::unrecorded(request_.counts());
+        request_.report.store.current().error = telemetry::name_of(settled.error().kind);
+        ++request_.counts().unrecorded;
         worker.settler.later(PendingWrite{std::move(settlement), &request_.counts(), std::move(held_.permit),
                                           std::move(held_.lease), std::move(late_body_), std::move(held_.delivered)});
         co_return Settled::not_yet;
@@ -355,7 +355,7 @@ Task<Recorder::Settled> Recorder::follow_upstream() {
     wanted.id = held_.hold.id;
     auto seen = co_await request_.worker.store->lookup(wanted);
     if (seen.has_error()) {
-        request_.worker.shared.log.limited("store", seen.error().detail);
+        request_.worker.shared.log.warn_throttled("store", seen.error().detail);
     } else if (*seen && (*seen)->state == core::State::completed) {
         committed_ = std::make_shared<const core::Record>(std::move(**seen));
     }
@@ -385,7 +385,7 @@ Task<bool> Recorder::may_have_checkpoint() const {
     wanted.id = held_.hold.id;
     wanted.created_ms = held_.created_ms;
     const auto point = co_await request_.worker.store->ask(wanted);
-    if (point.has_error()) request_.worker.shared.log.limited("store", point.error().detail);
+    if (point.has_error()) request_.worker.shared.log.warn_throttled("store", point.error().detail);
     co_return point.has_error() || point->has_value();
 }
 
@@ -418,11 +418,11 @@ bool Recorder::differs(const core::StoredResponse& sent) const {
 }
 
 void Recorder::note_overruled(const core::StoredResponse& sent) const {
-    telemetry::Metrics::overruled_answer(request_.counts());
+    ++request_.counts().response_mismatches;
     std::string text = "the upstream answered ";
     text.append(std::to_string(sent.status)).append(" and had recorded another answer");
     if (committed_) text.append(", ").append(std::to_string(committed_->response->status));
-    request_.worker.shared.log.limited(
+    request_.worker.shared.log.warn_throttled(
         std::string("route ").append(request_.route.name),
         text.append("; the recorded one stands: key_hash ").append(request_.report.key_hash));
 }

@@ -44,7 +44,7 @@ Task<std::optional<CurrentState>> current_state(const proxy::RequestContext& req
         std::string text = "a replay could not be refreshed: ";
         text.append(answer.has_error() ? std::string(proxy::text_of(answer.error()))
                                        : "status " + std::to_string(answer->head.status));
-        request.worker.shared.log.limited("upstream " + request.upstream().name, text);
+        request.worker.shared.log.warn_throttled("upstream " + request.upstream().name, text);
         co_return std::nullopt;
     }
 

@@ -21,7 +21,7 @@ Task<void> send_chunks(proxy::RequestContext& request, const core::Record& recor
     // The first chunk is fetched before the head goes out, so that a store that is away can still be told as a 503.
     auto chunk = co_await request.worker.store->get_chunk(wanted);
     auto& log = request.worker.shared.log;
-    if (chunk.has_error()) log.limited("store", chunk.error().detail);
+    if (chunk.has_error()) log.warn_throttled("store", chunk.error().detail);
     if (chunk.has_error() || !*chunk) {
         core::Problem problem;
         problem.kind = core::ProblemKind::store_unavailable;
@@ -36,7 +36,7 @@ Task<void> send_chunks(proxy::RequestContext& request, const core::Record& recor
         co_await request.client.write(piece);
         if (request.client.gone()) co_return;
         chunk = co_await request.worker.store->get_chunk(wanted);
-        if (chunk.has_error()) log.limited("store", chunk.error().detail);
+        if (chunk.has_error()) log.warn_throttled("store", chunk.error().detail);
         if (chunk.has_error() || !*chunk) co_return request.client.abort();
     }
 }

@@ -15,7 +15,7 @@ void note_place(const proxy::RequestContext& request, const RequestIdentity& tic
     if (!rule) return;
     const auto place = core::read_place(*rule, request.route.name, ticket.scope, kept.body);
     if (place.has_error()) {
-        request.worker.shared.log.limited(
+        request.worker.shared.log.warn_throttled(
             std::string("order of ").append(request.route.name),
             std::string("a message without a place in the order is delivered as it comes: ").append(place.error()));
         return;

@@ -27,7 +27,7 @@ Task<bool> Attempt::connect() {
         }
         connection_.emplace(std::move(*made));
     }
-    request_.report.upstream.present().server = &connection_->server();
+    request_.report.upstream.current().server = &connection_->server();
     co_return true;
 }
 
@@ -74,7 +74,7 @@ Task<Reached<http::ResponseHead>> Attempt::forward(http::RequestHead head, http:
 Task<codec::HeadOr<http::ResponseHead>> Attempt::read_head(std::string_view method) {
     auto& connection = connection_->connection();
     auto head = co_await read_final_head(request_.client, connection);
-    note_answer(head, request_.report.upstream.present());
+    note_answer(head, request_.report.upstream.current());
     if (head.has_error()) co_return head;
     const auto framing = http::response_framing(method, *head);
     if (head->status == 101) co_return codec::NoHead{codec::NoHead::Kind::malformed, true, {}};  // never asked for

@@ -189,7 +189,7 @@ void ConfigSnapshot::take_over_health(const ConfigSnapshot& before) {
         goes_on[*earlier] = true;
     }
     for (std::size_t i = 0; i < goes_on.size(); ++i) {
-        if (!goes_on[i]) before.upstreams_[i].news->fall_silent();
+        if (!goes_on[i]) before.upstreams_[i].news->detach();
     }
 }
 
@@ -197,8 +197,8 @@ void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log
     for (const auto& route : config_.routes) {
         auto& counts = *route_counts_.emplace_back(&metrics.route(route.name));
         if (!route.policy) continue;
-        metrics.show_outcomes(counts);
-        if (route.policy->mode == core::Mode::shadow) metrics.show_shadowed(counts);
+        counts.export_all_outcomes = true;
+        if (route.policy->mode == core::Mode::shadow) counts.export_all_shadowed = true;
     }
     if (before != nullptr) take_over_health(*before);
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {

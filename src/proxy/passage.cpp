@@ -77,8 +77,8 @@ bool Passage::is_at_hand(http::Framing framing) {
 
 Task<codec::HeadOr<http::ResponseHead>> Passage::ask(const http::RequestHead& head) {
     auto& waits = request_.report.upstream;
-    const telemetry::ScopedTimer watch(waits, telemetry::ScopedTimer::Begun::already);
-    waits.present().server = &upstream_.server();
+    const telemetry::ScopedTimer watch(waits, telemetry::ScopedTimer::Adopt{});
+    waits.current().server = &upstream_.server();
     const auto framing = request_.client.request_framing();
     const auto first_look = std::min(request_.upstream().timeouts.response, look_every);
     auto bytes = codec::request_head_bytes(head, framing);
@@ -99,7 +99,7 @@ Task<codec::HeadOr<http::ResponseHead>> Passage::ask(const http::RequestHead& he
         upload_->start(std::move(bytes), framing, first_look);
     }
     auto answer = co_await await_head();
-    note_answer(answer, waits.present());
+    note_answer(answer, waits.current());
     co_return answer;
 }
 

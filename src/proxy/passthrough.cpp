@@ -37,12 +37,12 @@ Task<void> relay(RequestContext& request) {
     if (!sendable) co_return;
     const auto upgrade = upgrade_of(request);
     for (unsigned retries = retries_of(request, upgrade);; --retries) {
-        request.report.upstream.begin();
+        request.report.upstream.start();
         auto upstream = request.pool().try_take();
         if (!upstream) {
             auto made = co_await request.pool().take();
             if (made.has_error()) {
-                request.report.upstream.end();
+                request.report.upstream.stop();
                 request.note_upstream_failure(telemetry::Metrics::Failure::connect, made.error().text);
                 co_return co_await refuse(request, ProblemKind::upstream_unreachable);
             }

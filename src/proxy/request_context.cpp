@@ -59,13 +59,13 @@ core::ProblemResponse RequestContext::render(const core::Problem& problem) const
 
 Task<void> RequestContext::refuse(core::Problem problem, telemetry::Outcome outcome) {
     report.outcome = outcome;
-    report.refusal = problem.detail;
+    report.rejection = problem.detail;
     co_await client.refuse(render(problem));
 }
 
 void RequestContext::note_upstream_failure(telemetry::Metrics::Failure kind, std::string_view what) const {
-    telemetry::Metrics::upstream_failed(*generation.shared().upstream(route.upstream).counts, kind);
-    worker.shared.log.limited("upstream " + upstream().name, what);
+    ++generation.shared().upstream(route.upstream).counts->failures[kind];
+    worker.shared.log.warn_throttled("upstream " + upstream().name, what);
 }
 
 http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Sender sender) const {

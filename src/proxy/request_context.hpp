@@ -32,8 +32,7 @@ struct RequestContext {
 
     /// Counts how long the upstream took to answer, as noted in the report.
     void note_upstream_answer() const {
-        telemetry::Metrics::upstream_answered(*generation.shared().upstream(route.upstream).counts,
-                                              report.upstream.total);
+        generation.shared().upstream(route.upstream).counts->duration.observe(report.upstream.total);
     }
 
     /// A problem as this route's clients get it: by the policy's templates, or as a problem document.

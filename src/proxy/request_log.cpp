@@ -24,15 +24,15 @@ void append_request(std::string& out, std::string_view route, std::string_view m
 /// "store claim 0.812 ms", "upstream 127.0.0.1:9000 answered 201, 12.001 ms"
 void append_wait(std::string& out, const telemetry::Timing& wait, std::string_view party) {
     out.append("; ").append(party);
-    if (!wait.what.empty()) out.append(" ").append(wait.what);
+    if (!wait.operation.empty()) out.append(" ").append(wait.operation);
     if (wait.server != nullptr) out.append(" ").append(wait.server->authority);
     if (wait.status > 0) {
         out.append(" answered ");
         base::append_digits(out, static_cast<std::uint64_t>(wait.status));
     }
-    if (!wait.fault.empty()) out.append(" failed: ").append(wait.fault);
+    if (!wait.error.empty()) out.append(" failed: ").append(wait.error);
     out.append(", ");
-    append_duration(out, wait.ended - wait.began);
+    append_duration(out, wait.end - wait.start);
 }
 
 void append_waits(std::string& out, const telemetry::RequestInfo& report) {
@@ -42,12 +42,12 @@ void append_waits(std::string& out, const telemetry::RequestInfo& report) {
     };
     std::vector<Of> all;
     const auto add = [&all](const telemetry::Timings& waits, std::string_view party) {
-        for (std::size_t i = 0; i < waits.kept(); ++i) all.push_back({&waits[i], party});
+        for (std::size_t i = 0; i < waits.size(); ++i) all.push_back({&waits[i], party});
     };
     add(report.authorization, "authorize");
     add(report.store, "store");
     add(report.upstream, "upstream");
-    std::stable_sort(all.begin(), all.end(), [](const Of& a, const Of& b) { return a.wait->began < b.wait->began; });
+    std::stable_sort(all.begin(), all.end(), [](const Of& a, const Of& b) { return a.wait->start < b.wait->start; });
     for (const auto& [wait, party] : all) append_wait(out, *wait, party);
 }
 
@@ -61,7 +61,7 @@ std::string summarize(const telemetry::RequestInfo& report) {
     out.append(" ").append(telemetry::name_of(report.outcome)).append(" in ");
     append_duration(out, report.total);
     if (report.would_be) out.append("; would have been ").append(telemetry::name_of(*report.would_be));
-    if (!report.refusal.empty()) out.append("; told: ").append(report.refusal);
+    if (!report.rejection.empty()) out.append("; told: ").append(report.rejection);
     if (report.attempt > 0) {
         out.append("; attempt ");
         base::append_digits(out, report.attempt);
@@ -83,10 +83,12 @@ void note_end(ProcessContext& shared, const config::Config& config, const Downst
     if (shared.log.watches(report.route)) shared.log.detail(summarize(report));
     // A tunnel and its like are open for as long as somebody wants them to be.
     const bool slow = config.log.slow.count() > 0 && report.total >= config.log.slow && report.status != 101;
-    if (slow) shared.log.limited("slow requests", summarize(report));
-    if (report.tracing.telling != telemetry::Tracing::Telling::told) return;
-    if (!shared.spans.has_room())
-        return shared.metrics.spans(telemetry::Metrics::Spans::dropped, telemetry::span_count(report));
+    if (slow) shared.log.warn_throttled("slow requests", summarize(report));
+    if (report.tracing.sampling != telemetry::Tracing::Sampling::sampled) return;
+    if (!shared.spans.has_room()) {
+        shared.metrics.spans_dropped += telemetry::span_count(report);
+        return;
+    }
     thread_local std::string spans;
     spans.clear();
     telemetry::append_spans(spans, report,

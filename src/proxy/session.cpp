@@ -56,8 +56,8 @@ class Counted {
 /// Counts a request of a route for as long as it is under way.
 class UnderWay {
  public:
-    explicit UnderWay(telemetry::Metrics::Route& route) : route_(route) { telemetry::Metrics::request_began(route_); }
-    ~UnderWay() { telemetry::Metrics::request_ended(route_); }
+    explicit UnderWay(telemetry::Metrics::Route& route) : route_(route) { ++route_.in_flight; }
+    ~UnderWay() { --route_.in_flight; }
     UnderWay(const UnderWay&) = delete;
     UnderWay& operator=(const UnderWay&) = delete;
 
@@ -119,10 +119,10 @@ Task<void> Session::run() {
         admitted.end();  // who is turned away takes nobody's place
         co_return co_await turn_away();
     }
-    worker_.shared.metrics.client_connections(+1);
+    ++worker_.shared.metrics.client_connections();
     const auto entered = co_await enter();
     if (entered == Entered::yes) co_await serve_requests();
-    worker_.shared.metrics.client_connections(-1);
+    --worker_.shared.metrics.client_connections();
     if (entered == Entered::no) co_return;  // the stream may have ended with its handshake
     // A TLS stream's goodbye needs room in the socket, which a plain close would not wait for.
     if (answered_ || connection_.stream().encrypted()) {
@@ -143,7 +143,7 @@ Task<Session::Entered> Session::enter() {
         const auto fault = co_await net::read_proxy_header(connection_.stream());
         if (fault) {
             entering_ = nullptr;
-            note_no_entrance(telemetry::Metrics::Entrance::proxy_header, fault);
+            note_no_entrance(telemetry::Metrics::HandshakeStage::proxy_header, fault);
             connection_.stream().close();
             co_return Entered::no;
         }
@@ -152,7 +152,7 @@ Task<Session::Entered> Session::enter() {
         auto stream = co_await tls->accept(connection_.release_stream(), limit);
         entering_ = nullptr;
         if (stream.has_error()) {
-            note_no_entrance(telemetry::Metrics::Entrance::tls, stream.error());
+            note_no_entrance(telemetry::Metrics::HandshakeStage::tls, stream.error());
             co_return Entered::no;
         }
         connection_.adopt_stream(std::move(*stream));
@@ -161,14 +161,14 @@ Task<Session::Entered> Session::enter() {
     co_return Entered::yes;
 }
 
-void Session::note_no_entrance(telemetry::Metrics::Entrance what, const error_code& why) {
-    worker_.shared.metrics.entrance_failed(what);
+void Session::note_no_entrance(telemetry::Metrics::HandshakeStage what, const error_code& why) {
+    ++worker_.shared.metrics.handshake_errors[what];
     // Balancers look whether the port is open in this way, and go.
     if (why == asio::error::eof || why == asio::error::connection_reset || why == net::tls_truncated()) return;
     const std::string topic = std::string("listener ").append(server().listeners[listener_].bind);
-    const bool tls = what == telemetry::Metrics::Entrance::tls;
-    worker_.shared.log.limited(topic,
-                               std::string(tls ? "no TLS handshake: " : "no PROXY header: ").append(why.message()));
+    const bool tls = what == telemetry::Metrics::HandshakeStage::tls;
+    worker_.shared.log.warn_throttled(
+        topic, std::string(tls ? "no TLS handshake: " : "no PROXY header: ").append(why.message()));
 }
 
 Task<void> Session::serve_requests() {
@@ -351,10 +351,10 @@ void Session::write_report(telemetry::RequestInfo& report, const Downstream& cli
     report.bytes_out = client.bytes_out();
     report.total = std::chrono::steady_clock::now() - began_;
     if (report.client.empty()) report.client = client.address();
-    worker_.shared.metrics.request_done(*counts_, report.outcome, report.total);
+    counts_->requests[report.outcome].observe(report.total);
     worker_.shared.access_log.write(report);
     note_end(worker_.shared, generation_->config(), client, report, began_);
-    worker_.shared.recent.note(report);
+    worker_.shared.recent.add(report);
 }
 
 }  // namespace oncegate::proxy

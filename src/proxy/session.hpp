@@ -51,7 +51,7 @@ class Session {
     Task<void> refuse_unread(core::Problem problem);
     /// One connection too many: told so at once.
     Task<void> turn_away();
-    void note_no_entrance(telemetry::Metrics::Entrance what, const error_code& why);
+    void note_no_entrance(telemetry::Metrics::HandshakeStage what, const error_code& why);
     Task<void> refuse(Downstream& client, core::Problem problem);
     void write_report(telemetry::RequestInfo& report, const Downstream& client);
     const config::Server& server() const { return generation_->config().server; }

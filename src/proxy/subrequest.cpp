@@ -112,7 +112,7 @@ Task<Side> side_request(upstream::Pool& pool, http::RequestHead head, SideLimits
             taken.emplace(std::move(*made));
         }
         const auto addressed = addressed_to(head, taken->server());
-        waits.present().server = &taken->server();
+        waits.current().server = &taken->server();
         auto& stream = taken->stream();
         codec::BodyWriter writer(stream, framing, codec::request_head_bytes(addressed, framing));
         stream.deadline(limits.write_idle);
@@ -120,7 +120,7 @@ Task<Side> side_request(upstream::Pool& pool, http::RequestHead head, SideLimits
         const auto end = Clock::now() + limits.answer;
         stream.deadline(limits.answer);
         auto received = co_await final_head(taken->connection());
-        note_answer(received, waits.present());
+        note_answer(received, waits.current());
         if (received.has_value()) {
             taken->answered();
             const auto asked = written.error ? Asked::in_part : Asked::whole;

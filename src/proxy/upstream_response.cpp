@@ -39,9 +39,9 @@ void note_answer(const codec::HeadOr<http::ResponseHead>& answer, telemetry::Tim
     if (answer.has_value()) {
         wait.status = answer->status;
     } else if (answer.error().kind == NoHead::Kind::timed_out) {
-        wait.fault = "timeout";
+        wait.error = "timeout";
     } else if (answer.error().kind == NoHead::Kind::malformed) {
-        wait.fault = "malformed";
+        wait.error = "malformed";
     }
 }
 
@@ -77,7 +77,7 @@ void note_no_answer(const RequestContext& request, upstream::PooledConnection& u
         case NoHead::Kind::broken:
             what.append(upstream.reused() ? ": the kept connection broke before an answer"
                                           : ": the connection broke before an answer");
-            return request.note_upstream_failure(telemetry::Metrics::Failure::broken, what);
+            return request.note_upstream_failure(telemetry::Metrics::Failure::reset, what);
         case NoHead::Kind::timed_out:
             return request.note_upstream_failure(telemetry::Metrics::Failure::timeout,
                                                  what.append(": no answer in time"));
@@ -93,7 +93,7 @@ void note_cut_off(const RequestContext& request, std::string_view server, codec:
     std::string what(server);
     switch (why) {
         case codec::BodyFault::Kind::cut_off:
-            return request.note_upstream_failure(telemetry::Metrics::Failure::broken,
+            return request.note_upstream_failure(telemetry::Metrics::Failure::reset,
                                                  what.append(": the answer broke off"));
         case codec::BodyFault::Kind::timed_out:
             return request.note_upstream_failure(telemetry::Metrics::Failure::timeout,

@@ -83,7 +83,8 @@ Server::Server(std::string file, config::Config config)
       admin_connections_(main_context_.get_executor(),
                          [this](std::exception_ptr) { log_.debug("a connection of the admin listener broke off"); }) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
-    metrics_.show_dropped(access_log_.dropped(), log_.dropped());
+    metrics_.access_lines_dropped = &access_log_.dropped();
+    metrics_.error_lines_dropped = &log_.dropped();
     exporter_.send_to(generation_->config().tracing);
     if (const auto& secret = generation_->config().log.hash_key; !secret.empty()) log_names_.learn(secret);
     open_store();
@@ -127,7 +128,7 @@ void Server::open_cache() {
     const auto& wanted = generation_->config().store.cache;
     if (wanted.bytes == 0) return;
     cache_ = std::make_unique<store::ResponseCache>(store::ResponseCache::Bounds{wanted.bytes, wanted.max_age});
-    metrics_.show(*cache_);
+    metrics_.cache = &*cache_;
 }
 
 std::unique_ptr<store::Store> Server::make_store(const Executor& executor, std::size_t connections) {
@@ -202,7 +203,7 @@ void Server::run() {
 }
 
 void Server::note_store(std::string trouble) {
-    metrics_.store_answers(trouble.empty());
+    metrics_.store_up = trouble.empty();
     const std::lock_guard lock(store_trouble_mutex_);
     if (trouble == store_trouble_) return;
     if (trouble.empty()) {
@@ -239,14 +240,14 @@ Task<void> Server::reap_expired(proxy::Worker& worker) {
         while (more && worker.store->reachable()) {
             const auto step = co_await worker.store->reap(reap_step);
             more = step.has_value() && step->more;
-            if (step.has_value() && step->records > 0) metrics_.reaped(step->records);
+            if (step.has_value() && step->records > 0) metrics_.reaped += step->records;
             if (step.has_value() && step->census) {
-                metrics_.records(step->census);
+                metrics_.set_records(step->census);
                 counted_at = std::chrono::steady_clock::now();
             }
         }
         // Where one instance of many counts, it may be another one by now.
-        if (std::chrono::steady_clock::now() - counted_at > census_age_max) metrics_.records(std::nullopt);
+        if (std::chrono::steady_clock::now() - counted_at > census_age_max) metrics_.set_records(std::nullopt);
     }
 }
 
@@ -275,6 +276,7 @@ Task<void> Server::handle_signals() {
             admin_tasks_.spawn(drain());
         } else if (now - *asked_to_stop > same_stop) {  // asked twice: at once
             access_log_.flush();
+            log_.flush();
             std::_Exit(EXIT_FAILURE);
         }
     }
@@ -291,7 +293,7 @@ void Server::reload() {
     if (loaded.config) return put_in_force(std::move(*loaded.config), "the configuration was reloaded");
     for (const auto& error : loaded.errors) log_.error(error.text());
     log_.error("the configuration was not reloaded; the running one goes on");
-    metrics_.reloaded(telemetry::Metrics::Reload::refused);
+    ++metrics_.reload_failures;
 }
 
 void Server::put_in_force(config::Config next, std::string_view what) {
@@ -309,7 +311,8 @@ void Server::put_in_force(config::Config next, std::string_view what) {
     }
     if (!trouble.empty()) {
         log_.error("the configuration was not reloaded; the running one goes on: " + trouble);
-        return metrics_.reloaded(telemetry::Metrics::Reload::refused);
+        ++metrics_.reload_failures;
+        return;
     }
     sealing_keys_.replace(generation_->sealing_keys());
     database_->reach_by(generation_->config().store.url);
@@ -319,7 +322,7 @@ void Server::put_in_force(config::Config next, std::string_view what) {
     check_health();
     forget_servers_of(before->config());
     log_.info(what);
-    metrics_.reloaded(telemetry::Metrics::Reload::taken);
+    ++metrics_.reload_successes;
 }
 
 void Server::check_health() {
@@ -351,7 +354,7 @@ void Server::forget_servers_of(const config::Config& before) {
     };
     const auto now = names(generation_->config());
     for (const auto& [upstream, server] : names(before)) {
-        if (!now.contains({upstream, server})) metrics_.forget_server(upstream, server);
+        if (!now.contains({upstream, server})) metrics_.remove_server(upstream, server);
     }
 }
 

@@ -1,9 +1,13 @@
 #include "telemetry/access_log.hpp"
 
-#include <array>
+#include <fmt/chrono.h>
+#include <fmt/compile.h>
+#include <unistd.h>
+
+#include <algorithm>
 #include <chrono>
-#include <ctime>
 #include <stdexcept>
+#include <utility>
 
 #include "base/text/json_append.hpp"
 
@@ -11,131 +15,105 @@ namespace oncegate::telemetry {
 
 namespace {
 
-/// `name` is written as it stands in the line: `,"status":`.
-void append_text(std::string& out, std::string_view name, std::string_view value) {
-    out.append(name);
-    base::append_quoted(out, value);
+/// A value that is written as a JSON string.
+struct Quoted {
+    std::string_view text;
+};
+
+// put() writes at most max_size() bytes and returns the end of its output.
+constexpr std::size_t max_size(std::string_view text) { return text.size(); }
+constexpr std::size_t max_size(Quoted value) { return 6 * value.text.size() + 2; }
+constexpr std::size_t max_size(std::uint64_t) { return 20; }
+constexpr std::size_t max_size(std::chrono::nanoseconds) { return 24; }
+
+inline char* put(char* to, std::string_view text) { return to + text.copy(to, text.size()); }
+char* put(char* to, std::uint64_t number) { return fmt::format_to(to, FMT_COMPILE("{}"), number); }
+
+char* put(char* to, Quoted value) {
+    const auto is_plain = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
+    if (std::ranges::all_of(value.text, is_plain)) return put(put(put(to, "\""), value.text), "\"");
+    std::string escaped;
+    base::append_quoted(escaped, value.text);
+    return put(to, escaped);
 }
 
-/// A value of the proxy's own, or a token of HTTP: nothing in it needs quoting.
-void append_word(std::string& out, std::string_view name, std::string_view value) {
-    out.append(name).append(value).push_back('"');
+/// Writes the last three decimal digits of `value`.
+char* put_thousandths(char* to, std::int64_t value) {
+    for (const auto digit : {value / 100 % 10, value / 10 % 10, value % 10}) *to++ = static_cast<char>('0' + digit);
+    return to;
 }
 
-void append_number(std::string& out, std::string_view name, std::uint64_t value) {
-    out.append(name);
-    base::append_digits(out, value);
+/// Writes milliseconds with three decimals.
+char* put(char* to, std::chrono::nanoseconds duration) {
+    const auto us = std::max<std::int64_t>(0, (duration.count() + 500) / 1000);
+    return put_thousandths(fmt::format_to(to, FMT_COMPILE("{}."), us / 1000), us);
 }
 
-void append_ms(std::string& out, std::string_view name, std::chrono::nanoseconds duration) {
-    out.append(name);
-    base::append_milliseconds(out, duration);
+/// Appends all parts after a single capacity check.
+void append(LineBuffer& out, const auto&... parts) {
+    out.reserve((out.size() + ... + max_size(parts)));
+    char* end = out.end();
+    ((end = put(end, parts)), ...);
+    out.resize(static_cast<std::size_t>(end - out.data()));
 }
 
-/// RFC 3339 with milliseconds. The part that changes once a second is kept.
-void append_time(std::string& out, std::int64_t unix_ms) {
-    thread_local std::time_t kept_second = -1;
-    thread_local std::array<char, 32> kept_text{};
-    thread_local std::size_t kept_length = 0;
-    const auto second = static_cast<std::time_t>(unix_ms / 1000);
-    if (second != kept_second) {
-        std::tm parts{};
-        gmtime_r(&second, &parts);
-        kept_length = std::strftime(kept_text.data(), kept_text.size(), "%Y-%m-%dT%H:%M:%S.", &parts);
-        kept_second = second;
-    }
-    out.append(kept_text.data(), kept_length);
-    base::append_three_digits(out, static_cast<std::uint64_t>(unix_ms % 1000));
-    out.push_back('Z');
+/// Returns an RFC 3339 time that is valid until the next call on this thread.
+std::string_view timestamp(std::int64_t unix_ms) {
+    thread_local std::int64_t cached_second = -1;
+    thread_local std::string text;
+    const auto second = unix_ms / 1000;
+    if (std::exchange(cached_second, second) != second) text = fmt::format("{:%FT%T}.000Z", fmt::gmtime(second));
+    put_thousandths(&text[text.size() - 4], unix_ms);
+    return text;
 }
+
+std::string_view or_dash(std::string_view text) { return text.empty() ? "-" : text; }
 
 }  // namespace
 
-void append_json_line(std::string& out, const RequestInfo& report, std::int64_t unix_ms) {
-    out.append(R"({"time":")");
-    append_time(out, unix_ms);
-    out.push_back('"');
-    append_text(out, R"(,"route":)", report.route);
-    append_word(out, R"(,"method":")", report.method);
-    append_text(out, R"(,"path":)", report.path);
-    append_number(out, R"(,"status":)", static_cast<std::uint64_t>(report.status));
-    append_word(out, R"(,"outcome":")", name_of(report.outcome));
-    append_word(out, R"(,"key_hash":")", report.key_hash);
-    if (!report.key.empty()) append_text(out, R"(,"key":)", report.key);
-    append_word(out, R"(,"fingerprint":")", report.fingerprint);
-    append_number(out, R"(,"attempt":)", report.attempt);
-    out.append(report.replayed ? R"(,"replayed":true)" : R"(,"replayed":false)");
-    if (report.would_be) append_word(out, R"(,"shadow":")", name_of(*report.would_be));
-    if (!report.delivery.empty()) append_word(out, R"(,"delivery":")", report.delivery);
-    append_number(out, R"(,"bytes_in":)", report.bytes_in);
-    append_number(out, R"(,"bytes_out":)", report.bytes_out);
-    append_ms(out, R"(,"duration_ms":)", report.total);
-    append_ms(out, R"(,"upstream_ms":)", report.upstream.total);
-    append_ms(out, R"(,"store_ms":)", report.store.total);
-    append_word(out, R"(,"trace_id":")", report.tracing.span.trace());
-    append_text(out, R"(,"client":)", report.client);
-    out.push_back('}');
+void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms) {
+    append(out, R"({"time":")", timestamp(unix_ms), R"(","route":)", Quoted{info.route}, R"(,"method":")", info.method,
+           R"(","path":)", Quoted{info.path}, R"(,"status":)", static_cast<std::uint64_t>(info.status),
+           R"(,"outcome":")", name_of(info.outcome), R"(","key_hash":")", info.key_hash, "\"");
+    if (!info.key.empty()) append(out, R"(,"key":)", Quoted{info.key});
+    append(out, R"(,"fingerprint":")", info.fingerprint, R"(","attempt":)", info.attempt, R"(,"replayed":)",
+           info.replayed ? "true" : "false");
+    if (info.would_be) append(out, R"(,"shadow":)", Quoted{name_of(*info.would_be)});
+    if (!info.delivery.empty()) append(out, R"(,"delivery":)", Quoted{info.delivery});
+    append(out, R"(,"bytes_in":)", info.bytes_in, R"(,"bytes_out":)", info.bytes_out, R"(,"duration_ms":)", info.total,
+           R"(,"upstream_ms":)", info.upstream.total, R"(,"store_ms":)", info.store.total, R"(,"trace_id":")",
+           info.tracing.span.trace(), R"(","client":)", Quoted{info.client}, "}");
 }
 
-void append_text_line(std::string& out, const RequestInfo& report, std::int64_t unix_ms) {
-    append_time(out, unix_ms);
-    out.append(" ").append(report.client.empty() ? "-" : report.client).append(" ").append(report.method).append(" ");
-    base::append_quoted(out, report.path);
-    append_number(out, " ", static_cast<std::uint64_t>(report.status));
-    out.append(" ").append(name_of(report.outcome));
-    if (!report.delivery.empty()) out.append(" delivery=").append(report.delivery);
-    out.append(" route=").append(report.route.empty() ? "-" : report.route);
-    out.append(" key_hash=").append(report.key_hash.empty() ? "-" : report.key_hash);
-    if (!report.key.empty()) append_text(out, " key=", report.key);
-    append_number(out, " attempt=", report.attempt);
-    append_number(out, " in=", report.bytes_in);
-    append_number(out, " out=", report.bytes_out);
-    append_ms(out, " ms=", report.total);
-    out.append(" trace_id=").append(report.tracing.span.trace());
+void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms) {
+    append(out, timestamp(unix_ms), " ", or_dash(info.client), " ", info.method, " ", Quoted{info.path}, " ",
+           static_cast<std::uint64_t>(info.status), " ", name_of(info.outcome));
+    if (!info.delivery.empty()) append(out, " delivery=", info.delivery);
+    append(out, " route=", or_dash(info.route), " key_hash=", or_dash(info.key_hash));
+    if (!info.key.empty()) append(out, " key=", Quoted{info.key});
+    append(out, " attempt=", info.attempt, " in=", info.bytes_in, " out=", info.bytes_out, " ms=", info.total,
+           " trace_id=", info.tracing.span.trace());
 }
 
-namespace {
-
-LogSink open_output(const std::string& file) {
-    return file.empty() ? LogSink::standard_output() : LogSink::of_file(file);
+AccessLog::AccessLog(config::Log options) : options_(std::move(options)), writer_(LogSink(STDOUT_FILENO)) {
+    if (const auto opened = reopen(); !opened) throw std::runtime_error("log.file: " + opened.error().message);
 }
 
-LogSink first_output(const std::string& file) {
-    try {
-        return open_output(file);
-    } catch (const std::runtime_error& fault) {
-        throw std::runtime_error(std::string("log.file: ").append(fault.what()));
-    }
+Result<void, Error> AccessLog::reopen() {
+    if (!options_.access || options_.file.empty()) return {};
+    auto sink = LogSink::open(options_.file);
+    if (!sink) return sink.error();
+    writer_.set_sink(std::move(*sink));
+    return {};
 }
 
-}  // namespace
-
-AccessLog::AccessLog(const config::Log& options)
-    : format_(options.format), file_(options.file), lines_(first_output(options.file)) {}
-
-bool AccessLog::reopen() {
-    if (file_.empty()) return true;
-    try {
-        lines_.turn_to(open_output(file_));
-        return true;
-    } catch (const std::runtime_error&) {
-        return false;
-    }
-}
-
-void AccessLog::write(const RequestInfo& report) {
-    using std::chrono::system_clock;
-    const auto now =
-        std::chrono::duration_cast<std::chrono::milliseconds>(system_clock::now().time_since_epoch()).count();
-    thread_local std::string line;
-    line.clear();
-    if (format_ == config::Log::Format::json) {
-        append_json_line(line, report, now);
-    } else {
-        append_text_line(line, report, now);
-    }
+void AccessLog::write(const RequestInfo& info) {
+    if (!options_.access) return;
+    const auto append_line = options_.format == config::Log::Format::json ? append_json_line : append_text_line;
+    LineBuffer line;
+    append_line(line, info, std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1));
     line.push_back('\n');
-    lines_.write(line);
+    writer_.write({line.data(), line.size()});
 }
 
 }  // namespace oncegate::telemetry

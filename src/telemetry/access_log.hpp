@@ -1,42 +1,41 @@
 #pragma once
-// One line a request, with the fields of contract §5: JSON, or text for people. The key itself appears only with
-// `log.keys: plain` (R40).
+// The access log: one line of JSON or text per request.
+
+#include <fmt/format.h>
 
 #include <atomic>
 #include <cstdint>
-#include <string>
 
+#include "base/result.hpp"
 #include "config/config.hpp"
-#include "telemetry/line_writer.hpp"
+#include "telemetry/async_writer.hpp"
 #include "telemetry/request_info.hpp"
 
 namespace oncegate::telemetry {
 
-/// Appends one line without its end. `unix_ms`: when the request was over. No I/O, for tests.
-void append_json_line(std::string& out, const RequestInfo& report, std::int64_t unix_ms);
-void append_text_line(std::string& out, const RequestInfo& report, std::int64_t unix_ms);
+using LineBuffer = fmt::basic_memory_buffer<char, 4096>;
 
-/// Any thread. Never holds a request up: see LineWriter.
+/// Appends one line without a newline. `unix_ms` is the time at which the request ended.
+void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
+void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
+
+/// Thread-safe. Only flush() and the destructor wait for the reader.
 class AccessLog {
  public:
-    /// Throws std::runtime_error when the file cannot be opened.
-    explicit AccessLog(const config::Log& options);
+    /// Throws std::runtime_error if the file cannot be opened.
+    explicit AccessLog(config::Log options);
 
-    /// The line is written within a tenth of a second.
-    void write(const RequestInfo& report);
-    /// Returns when all lines are written, and after a second in any case.
-    void flush() { lines_.flush(); }
+    /// Queues a line, unless `log.access` is false.
+    void write(const RequestInfo& info);
+    /// Reopens the file after log rotation. After an error, the previous file stays in use.
+    Result<void, Error> reopen();
 
-    /// Opens the file anew, for whoever moved it away (log rotation). False when it cannot be: the old one goes on.
-    bool reopen();
-
-    /// Lines that could not be written.
-    const std::atomic<std::uint64_t>& dropped() const { return lines_.dropped(); }
+    void flush() { writer_.flush(); }
+    const std::atomic<std::uint64_t>& dropped() const { return writer_.dropped(); }
 
  private:
-    config::Log::Format format_;
-    std::string file_;
-    LineWriter lines_;
+    config::Log options_;
+    AsyncWriter writer_;
 };
 
 }  // namespace oncegate::telemetry

@@ -25,15 +25,15 @@ class HealthReporter final : public upstream::HealthObserver {
 
     /// Requests of an earlier configuration go on, and what they meet is nobody's news any more: the servers are gone,
     /// or judged anew.
-    void fall_silent();
+    void detach();
 
  private:
     std::string upstream_;
     std::vector<std::string> servers_;  ///< as the configuration writes them
     Metrics& metrics_;
     Logger& log_;
-    std::mutex mutex_;  ///< held while something is told, so that nothing follows fall_silent()
-    bool silent_ = false;
+    std::mutex mutex_;  ///< held while something is told, so that nothing follows detach()
+    bool detached_ = false;
 };
 
 }  // namespace oncegate::telemetry

@@ -1,86 +1,55 @@
 #include "telemetry/log_sink.hpp"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <poll.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <climits>
 #include <filesystem>
-#include <limits>
-#include <stdexcept>
 #include <system_error>
-#include <utility>
 
 namespace oncegate::telemetry {
 
-namespace {
+Result<LogSink, Error> LogSink::open(const std::string& path) {
+    std::error_code ignored;  // open() reports the failure
+    std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
+    const int descriptor = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    if (descriptor < 0) return Error{fmt::format("{}: {}", path, std::generic_category().message(errno))};
+    LogSink sink(descriptor);
+    sink.file_.reset(::fdopen(descriptor, "a"));
+    return sink;
+}
 
-constexpr mode_t file_mode = 0644;
-
-/// The descriptor is shared with whoever started the program, so it is not made non-blocking. A pipe that is ready has
-/// room for PIPE_BUF bytes; a file is always ready, and takes everything.
-std::size_t piece_max_of(int descriptor) {
+// The parent process may share the descriptor, so it stays in blocking mode. A writable pipe accepts PIPE_BUF bytes
+// without blocking.
+LogSink::LogSink(int descriptor) : descriptor_(descriptor), chunk_max_(PIPE_BUF) {
     struct stat status {};
-    const bool is_file = fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode);
-    return is_file ? std::numeric_limits<std::size_t>::max() : PIPE_BUF;
+    if (::fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) chunk_max_ = std::string_view::npos;
 }
 
-}  // namespace
-
-LogSink::LogSink(int descriptor, Owned owned)
-    : descriptor_(descriptor), owned_(owned), piece_max_(piece_max_of(descriptor)) {}
-
-LogSink LogSink::of_file(const std::string& path) {
-    std::error_code ignored;  // what matters is whether the file opens
-    const auto folder = std::filesystem::path(path).parent_path();
-    if (!folder.empty()) std::filesystem::create_directories(folder, ignored);
-    const int descriptor = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, file_mode);
-    if (descriptor < 0) throw std::runtime_error(path + ": " + std::generic_category().message(errno));
-    return {descriptor, Owned::yes};
-}
-
-LogSink LogSink::standard_output() { return {STDOUT_FILENO, Owned::no}; }
-LogSink LogSink::standard_error() { return {STDERR_FILENO, Owned::no}; }
-
-LogSink::~LogSink() {
-    if (owned_ == Owned::yes) ::close(descriptor_);
-}
-
-LogSink::LogSink(LogSink&& other) noexcept
-    : descriptor_(other.descriptor_), owned_(std::exchange(other.owned_, Owned::no)), piece_max_(other.piece_max_) {}
-
-LogSink& LogSink::operator=(LogSink&& other) noexcept {
-    std::swap(descriptor_, other.descriptor_);
-    std::swap(owned_, other.owned_);
-    std::swap(piece_max_, other.piece_max_);
-    return *this;
-}
-
-bool LogSink::ready(std::chrono::milliseconds patience) const {
-    pollfd waited{descriptor_, POLLOUT, 0};
-    return ::poll(&waited, 1, static_cast<int>(patience.count())) > 0;
-}
-
-LogSink::Written LogSink::write(std::string_view bytes, std::chrono::milliseconds patience) {
-    Written written;
-    while (written.bytes < bytes.size()) {
-        if (!ready(patience)) {
-            written.end = End::held_up;
-            return written;
-        }
-        const auto piece = bytes.substr(written.bytes, piece_max_);
-        const auto taken = ::write(descriptor_, piece.data(), piece.size());
-        if (taken > 0) {
-            written.bytes += static_cast<std::size_t>(taken);
+bool LogSink::write(std::string_view& lines, std::chrono::milliseconds timeout) {
+    pollfd writable{descriptor_, POLLOUT, 0};
+    while (!lines.empty() && ::poll(&writable, 1, static_cast<int>(timeout.count())) > 0) {
+        auto chunk = lines.substr(0, chunk_max_);
+        // Both logs may share one pipe. Writing whole lines keeps them from interleaving.
+        if (const auto end = chunk.rfind('\n'); end != std::string_view::npos) chunk = chunk.substr(0, end + 1);
+        const auto written = ::write(descriptor_, chunk.data(), chunk.size());
+        if (written > 0) {
+            mid_line_ = lines[static_cast<std::size_t>(written) - 1] != '\n';
+            lines.remove_prefix(static_cast<std::size_t>(written));
         } else if (errno != EINTR && errno != EAGAIN) {
-            written.end = End::broken;
-            return written;
+            return false;
         }
     }
-    return written;
+    return true;
+}
+
+void LogSink::end_line(std::chrono::milliseconds timeout) {
+    std::string_view newline = "\n";
+    if (mid_line_) write(newline, timeout);
 }
 
 }  // namespace oncegate::telemetry

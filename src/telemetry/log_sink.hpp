@@ -1,47 +1,36 @@
 #pragma once
-// Where log lines go: a file, or a pipe, terminal or socket that somebody reads, or has stopped reading. Nothing here
-// waits for longer than it is told to.
+// The destination of a log: a file, pipe, terminal or socket.
 
 #include <chrono>
 #include <cstddef>
+#include <cstdio>
+#include <memory>
 #include <string>
 #include <string_view>
+
+#include "base/result.hpp"
 
 namespace oncegate::telemetry {
 
 /// Not thread-safe.
 class LogSink {
  public:
-    /// Appends to the file, which is made with its folder where they are not there. Throws std::runtime_error with the
-    /// reason.
-    static LogSink of_file(const std::string& path);
-    static LogSink standard_output();
-    static LogSink standard_error();
+    /// Opens a file for appending. Creates the file and its directory if necessary.
+    static Result<LogSink, Error> open(const std::string& path);
+    /// Writes to a descriptor that the caller owns.
+    explicit LogSink(int descriptor);
 
-    ~LogSink();
-    LogSink(LogSink&& other) noexcept;
-    LogSink& operator=(LogSink&& other) noexcept;
-
-    enum class End : std::uint8_t {
-        whole,
-        held_up,  ///< nobody reads
-        broken,   ///< the disk is full, the reader is gone: the rest of these bytes is lost
-    };
-    struct Written {
-        std::size_t bytes = 0;
-        End end = End::whole;
-    };
-    /// Waits for a reader for at most `patience` at a time.
-    Written write(std::string_view bytes, std::chrono::milliseconds patience);
+    /// Writes `lines` and removes the written bytes from the view. Returns early if the reader accepts nothing for
+    /// `timeout`. Returns false after a write error, such as a full disk or a closed pipe.
+    bool write(std::string_view& lines, std::chrono::milliseconds timeout);
+    /// Terminates a partly written line, so that it does not corrupt the next one.
+    void end_line(std::chrono::milliseconds timeout);
 
  private:
-    enum class Owned : std::uint8_t { no, yes };
-    LogSink(int descriptor, Owned owned);
-    bool ready(std::chrono::milliseconds patience) const;
-
+    std::unique_ptr<std::FILE, int (*)(std::FILE*)> file_{nullptr, std::fclose};  ///< owns the descriptor after open()
     int descriptor_;
-    Owned owned_;
-    std::size_t piece_max_;  ///< what a ready descriptor takes without blocking
+    std::size_t chunk_max_;
+    bool mid_line_ = false;
 };
 
 }  // namespace oncegate::telemetry

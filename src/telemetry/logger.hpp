@@ -1,58 +1,69 @@
 #pragma once
-// The program's own log, on standard error. What it is told, it writes; deciding what is worth saying is the caller's.
+// The error log, which is written to standard error.
 
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <memory>
+#include <map>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
 
 #include "config/config.hpp"
+#include "telemetry/async_writer.hpp"
 
 namespace oncegate::telemetry {
 
-/// What is looked at more closely than the configuration has it, and until when. A default one: nothing.
-struct Attention {
-    std::optional<config::Log::Level> level;  ///< instead of `log.level`
-    std::string route;                        ///< whose requests are told of one by one; empty: none's
+/// A temporary change of the log settings. The default value changes nothing.
+struct LogOverride {
+    std::optional<config::Log::Level> level;  ///< replaces `log.level`
+    std::string route;                        ///< the route whose requests are logged in detail, or empty
     std::chrono::steady_clock::time_point until{};
 };
 
-/// Any thread. Lines are written at once; one that nobody makes room for is dropped, and the caller goes on.
+/// Thread-safe. Only flush() and the destructor wait for the reader.
 class Logger {
  public:
     explicit Logger(const config::Log& options);
-    ~Logger();
 
-    void debug(std::string_view message);
-    void info(std::string_view message);
-    void warning(std::string_view message);
-    void error(std::string_view message);
-
-    /// What an operator did, as a JSON object. Written whatever `log.level` is; `"message":"audit"` finds these lines.
+    void debug(std::string_view message) { log(Level::debug, message); }
+    void info(std::string_view message) { log(Level::info, message); }
+    void warning(std::string_view message) { log(Level::warning, message); }
+    void error(std::string_view message) { log(Level::error, message); }
+    /// Logs at most one warning per second and topic. The next warning reports how many were suppressed.
+    void warn_throttled(std::string_view topic, std::string_view message);
+    /// Logs an operator's action, given as a JSON object, regardless of the log level and with critical priority.
     void audit(std::string_view json);
-
-    /// A warning that a busy fault would repeat: at most one a second and topic, and the next one says how many were
-    /// left out.
-    void limited(std::string_view topic, std::string_view message);
-
-    /// Takes the place of what was attended to before. Ends by itself.
-    void attend(Attention attention);
-    /// Whatever is attended to now.
-    Attention attention();
-    /// Whether requests of this route are told of. Cheap while none's are.
-    bool watches(std::string_view route);
-    /// About such a request: a line of level debug, whatever the level is.
+    /// Logs a debug message about a watched route, regardless of the log level.
     void detail(std::string_view message);
 
-    /// Lines that were not written.
-    const std::atomic<std::uint64_t>& dropped() const;
+    /// Replaces the current override.
+    void set_override(LogOverride next);
+    /// Returns the current override, or the default value if it has expired.
+    LogOverride current_override();
+    /// Returns whether the override names this route. Takes no lock when there is no override.
+    bool watches(std::string_view route) { return overridden_ && !route.empty() && current_override().route == route; }
+
+    void flush() { writer_.flush(); }
+    const std::atomic<std::uint64_t>& dropped() const { return writer_.dropped(); }
 
  private:
-    struct Sink;
-    std::unique_ptr<Sink> sink_;
+    using Level = config::Log::Level;
+    struct Topic {
+        std::chrono::steady_clock::time_point last{};
+        std::size_t suppressed = 0;
+    };
+    void log(Level level, std::string_view message);
+    std::string format_line(Level level, std::string_view message, std::string_view audit = {}) const;
+
+    bool json_;
+    Level level_;
+    std::atomic<bool> overridden_ = false;
+    std::mutex mutex_;  ///< guards the next two members
+    std::map<std::string, Topic> topics_;
+    LogOverride override_;
+    AsyncWriter writer_;
 };
 
 }  // namespace oncegate::telemetry

@@ -1,196 +1,196 @@
 #include "telemetry/metrics.hpp"
 
+#include <prometheus/metric_family.h>
 #include <prometheus/text_serializer.h>
 
-#include "telemetry/metric_families.hpp"
+#include <algorithm>
+#include <limits>
+#include <numeric>
+#include <vector>
 
 namespace oncegate::telemetry {
 
-namespace {
+constexpr std::array delivery_names{"delivered", "rescheduled", "superseded", "undelivered"};
+constexpr std::array failure_names{"connect", "reset", "timeout", "malformed"};
+constexpr std::array handshake_names{"tls", "proxy_header"};
+constexpr std::array store_error_names{"unreachable", "timeout", "overloaded", "refused", "unreadable"};
 
-double in_seconds(std::chrono::nanoseconds duration) { return std::chrono::duration<double>(duration).count(); }
+std::string_view name_of(Metrics::Delivery result) { return delivery_names[static_cast<std::size_t>(result)]; }
+std::string_view name_of(store::StoreError::Kind kind) { return store_error_names[static_cast<std::size_t>(kind)]; }
 
-/// Under a lock of all who raise it.
-void raise(Counter& counter, std::uint64_t to) { counter.Increment(static_cast<double>(to) - counter.Value()); }
+/// Groups the samples of one scrape into families. Names are given without the `oncegate_` prefix.
+class Metrics::Scrape {
+ public:
+    using Labels = std::map<std::string_view, std::string_view>;
+    std::vector<prometheus::MetricFamily> families;
 
-}  // namespace
-
-std::string_view name_of(store::StoreError::Kind kind) { return fault_names[static_cast<std::size_t>(kind)]; }
-
-Metrics::Metrics(std::string_view version) : families_(std::make_unique<Families>()) {
-    auto& f = *families_;
-    f.prepare(f.unmatched, "");
-    f.entrances = {&f.entrance_failures.Add({{"kind", "tls"}}), &f.entrance_failures.Add({{"kind", "proxy_header"}})};
-    f.reload_results = {&f.reloads.Add({{"result", "taken"}}), &f.reloads.Add({{"result", "refused"}})};
-    for (std::size_t i = 0; i < operation_names.size(); ++i) {
-        f.operations[i] = &f.store_durations.Add({{"operation", operation_names[i]}}, seconds_buckets);
+    void counter(const char* name, const char* help, std::uint64_t value, const Labels& labels = {}) {
+        add(name, help, prometheus::MetricType::Counter, labels).counter.value = static_cast<double>(value);
     }
-    for (std::size_t i = 0; i < fault_names.size(); ++i) {
-        f.faults[i] = &f.store_faults.Add({{"kind", std::string(fault_names[i])}});
-    }
-    f.span_fates = {&f.spans.Add({{"result", "sent"}}), &f.spans.Add({{"result", "dropped"}})};
-    f.dropped_lines = {&f.log_lines.Add({{"log", "access"}}), &f.log_lines.Add({{"log", "program"}})};
-    BuildGauge()
-        .Name("oncegate_build_info")
-        .Help("Always 1; the labels say which build runs")
-        .Register(f.registry)
-        .Add({{"version", std::string(version)}})
-        .Set(1);
-}
 
-Metrics::~Metrics() = default;
+    /// Adds one counter for each value of `label`.
+    template <std::size_t N>
+    void counters(const char* name, const char* help, const char* label, const std::array<const char*, N>& label_values,
+                  const auto& counts, Labels labels = {}) {
+        static_assert(std::tuple_size_v<std::remove_cvref_t<decltype(counts)>> == N);
+        for (std::size_t i = 0; i < N; ++i) {
+            labels[label] = label_values[i];
+            counter(name, help, counts[i], labels);
+        }
+    }
+
+    void gauge(const char* name, const char* help, const auto& value, const Labels& labels = {}) {
+        add(name, help, prometheus::MetricType::Gauge, labels).gauge.value = static_cast<double>(value);
+    }
+
+    template <class Source>
+    void histogram(const char* name, const char* help, const Source& source, const Labels& labels = {}) {
+        constexpr double scale = std::is_same_v<Source, DurationHistogram> ? 1e6 : 1;
+        auto& out = add(name, help, prometheus::MetricType::Histogram, labels).histogram;
+        out.sample_sum = static_cast<double>(source.sum) / scale;
+        for (std::size_t i = 0; i < source.buckets.size(); ++i) {
+            out.sample_count += source.buckets[i];
+            out.bucket.push_back({out.sample_count, std::numeric_limits<double>::infinity()});
+            if (i < Source::bounds.size()) out.bucket[i].upper_bound = static_cast<double>(Source::bounds[i]) / scale;
+        }
+    }
+
+ private:
+    prometheus::ClientMetric& add(const char* name, const char* help, prometheus::MetricType type,
+                                  const Labels& labels) {
+        const auto full_name = std::string("oncegate_") + name;
+        auto family = std::ranges::find(families, full_name, &prometheus::MetricFamily::name);
+        if (family == families.end()) family = families.insert(family, {full_name, help, type, {}});
+        auto& metric = family->metric.emplace_back();
+        for (const auto& [label, value] : labels) metric.label.push_back({std::string(label), std::string(value)});
+        return metric;
+    }
+};
 
 Metrics::Route& Metrics::route(const std::string& name) {
-    const std::lock_guard lock(families_->names);
-    const auto [entry, is_new] = families_->routes.try_emplace(name);
-    if (is_new) families_->prepare(entry->second, name);
-    return entry->second;
+    const std::lock_guard lock(mutex_);
+    return routes_[name];
 }
 
 Metrics::Upstream& Metrics::upstream(const std::string& name) {
-    const std::lock_guard lock(families_->names);
-    const auto [entry, is_new] = families_->upstreams.try_emplace(name);
-    if (is_new) {
-        entry->second.name = name;
-        constexpr std::array<const char*, 4> kinds{"connect", "broken", "timeout", "malformed"};
-        for (std::size_t i = 0; i < kinds.size(); ++i) {
-            entry->second.failures[i] = &families_->upstream_failures.Add({{"upstream", name}, {"kind", kinds[i]}});
-        }
-        entry->second.durations = &families_->upstream_durations.Add({{"upstream", name}}, seconds_buckets);
-    }
-    return entry->second;
+    const std::lock_guard lock(mutex_);
+    return upstreams_[name];
 }
 
-Metrics::Route& Metrics::unmatched() { return families_->unmatched; }
-
-void Metrics::show_outcomes(Route& route) {
-    for (std::size_t i = 0; i < outcome_names.size(); ++i) families_->requests_of(route, static_cast<Outcome>(i));
+void Metrics::set_records(const std::optional<store::RecordCounts>& counts) {
+    const std::lock_guard lock(mutex_);
+    records_ = counts;
 }
 
-void Metrics::show_shadowed(Route& route) {
-    for (std::size_t i = 0; i < outcome_names.size(); ++i) families_->shadowed_of(route, static_cast<Outcome>(i));
+void Metrics::set_server_up(const std::string& upstream, const std::string& server, bool up) {
+    const std::lock_guard lock(mutex_);
+    servers_up_[{upstream, server}] = up;
 }
 
-void Metrics::request_done(Route& route, Outcome outcome, std::chrono::nanoseconds duration) {
-    families_->requests_of(route, outcome).Increment();
-    families_->durations_of(route, outcome).Observe(in_seconds(duration));
+void Metrics::remove_server(const std::string& upstream, const std::string& server) {
+    const std::lock_guard lock(mutex_);
+    servers_up_.erase({upstream, server});
 }
-
-void Metrics::request_began(Route& route) { route.in_flight->Increment(); }
-void Metrics::request_ended(Route& route) { route.in_flight->Decrement(); }
-
-void Metrics::upstream_answered(Upstream& upstream, std::chrono::nanoseconds duration) {
-    upstream.durations->Observe(in_seconds(duration));
-}
-
-void Metrics::unrecorded(Route& route) { route.unrecorded->Increment(); }
-void Metrics::expired_key_retry(Route& route) { route.expired_key_retries->Increment(); }
-void Metrics::takeover(Route& route) { route.takeovers->Increment(); }
-void Metrics::stale_completion(Route& route) { route.stale_completions->Increment(); }
-void Metrics::keyless(Route& route) { route.keyless->Increment(); }
-void Metrics::suspected_duplicate(Route& route) { route.suspected_duplicates->Increment(); }
-void Metrics::overruled_answer(Route& route) { route.overruled_answers->Increment(); }
-
-void Metrics::delivery_done(Route& route, Delivery result) {
-    route.deliveries[static_cast<std::size_t>(result)]->Increment();
-}
-
-std::string_view name_of(Metrics::Delivery result) { return delivery_names[static_cast<std::size_t>(result)]; }
-
-void Metrics::shadowed(Route& route, Outcome would_be) { families_->shadowed_of(route, would_be).Increment(); }
-
-void Metrics::server_use(const std::string& upstream, const std::string& server, ServerUse use) {
-    const std::lock_guard lock(families_->server_gauges);
-    auto*& gauge = families_->servers[{upstream, server}];
-    if (gauge == nullptr) gauge = &families_->server_use.Add({{"upstream", upstream}, {"server", server}});
-    gauge->Set(use == ServerUse::used ? 1 : 0);
-}
-
-void Metrics::forget_server(const std::string& upstream, const std::string& server) {
-    const std::lock_guard lock(families_->server_gauges);
-    const auto known = families_->servers.extract({upstream, server});
-    if (known) families_->server_use.Remove(known.mapped());
-}
-
-void Metrics::upstream_failed(Upstream& upstream, Failure kind) {
-    upstream.failures[static_cast<std::size_t>(kind)]->Increment();
-}
-
-void Metrics::entrance_failed(Entrance what) { families_->entrances[static_cast<std::size_t>(what)]->Increment(); }
-
-void Metrics::reloaded(Reload result) { families_->reload_results[static_cast<std::size_t>(result)]->Increment(); }
-
-void Metrics::spans(Spans fate, std::size_t count) {
-    families_->span_fates[static_cast<std::size_t>(fate)]->Increment(static_cast<double>(count));
-}
-
-void Metrics::reaped(std::size_t records) { families_->reaped.Increment(static_cast<double>(records)); }
-
-void Metrics::store_answers(bool answers) { families_->store_up.Set(answers ? 1 : 0); }
-
-void Metrics::client_connections(int change) { families_->client_connections.Increment(change); }
 
 void Metrics::operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) {
     for (std::size_t i = 0; i < operation_names.size(); ++i) {
-        if (operation == operation_names[i]) families_->operations[i]->Observe(in_seconds(queued_and_run));
+        if (operation == operation_names[i]) return operations_[i].observe(queued_and_run);
     }
 }
-
-void Metrics::operation_waited(std::chrono::nanoseconds queued) { families_->queue_waits.Observe(in_seconds(queued)); }
 
 void Metrics::batch_done(std::size_t operations, const store::BackendWork& work) {
-    families_->batch_size.Observe(static_cast<double>(operations));
-    families_->statements.Increment(static_cast<double>(work.statements));
-    families_->round_trips.Increment(static_cast<double>(work.round_trips));
+    batch_size_.observe(static_cast<std::int64_t>(operations));
+    statements_ += work.statements;
+    round_trips_ += work.round_trips;
 }
 
-void Metrics::records(const std::optional<store::RecordCounts>& census) {
-    auto& f = *families_;
-    const std::lock_guard lock(f.record_gauges);
-    if (!census) {
-        for (auto* gauge : f.record_counts) f.records.Remove(gauge);
-        f.record_counts.clear();
-        return;
+void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
+    const std::lock_guard lock(mutex_);
+    for (const auto& [name, route] : routes_) {
+        for (std::size_t i = 0; i < outcome_names.size(); ++i) {
+            const Scrape::Labels labels{{"route", name}, {"outcome", outcome_names[i]}};
+            const auto& durations = route.requests.values[i];
+            const auto count = std::accumulate(durations.buckets.begin(), durations.buckets.end(), std::uint64_t{0});
+            if (count > 0 || route.export_all_outcomes) scrape.counter("requests_total", "Requests", count, labels);
+            if (count > 0) scrape.histogram("request_duration_seconds", "Total request time", durations, labels);
+            if (route.shadowed.values[i] == 0 && !route.export_all_shadowed) continue;
+            scrape.counter("shadow_total", "Requests in shadow mode by the outcome they would have had",
+                           route.shadowed.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
+        }
+        const Scrape::Labels labels{{"route", name}};
+        scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);
+        scrape.counter("unrecorded_total", "Responses sent before they could be recorded", route.unrecorded, labels);
+        scrape.counter("expired_key_retries_total", "Keys reused after their TTL", route.expired_key_retries, labels);
+        scrape.counter("takeovers_total", "Takeovers of keys with an unknown outcome", route.takeovers, labels);
+        scrape.counter("stale_completions_total", "Completions of superseded claims", route.stale_completions, labels);
+        scrape.counter("keyless_requests_total", "Requests forwarded without an optional key", route.keyless, labels);
+        scrape.counter("suspected_duplicates_total", "Requests that differ from a recent one only in their key",
+                       route.suspected_duplicates, labels);
+        scrape.counter("response_mismatches_total", "Responses that differ from the one the upstream committed",
+                       route.response_mismatches, labels);
+        scrape.counters("deliveries_total", "Background delivery attempts", "result", delivery_names,
+                        route.deliveries.values, labels);
     }
-    if (f.record_counts.empty())
-        for (const char* state : {"in_flight", "unknown", "completed", "not_replayable", "tombstone"})
-            f.record_counts.push_back(&f.records.Add({{"state", state}}));
-    const std::array counts = {census->in_flight, census->unknown, census->completed, census->not_replayable,
-                               census->tombstones};
-    for (std::size_t i = 0; i < counts.size(); ++i) f.record_counts[i]->Set(static_cast<double>(counts[i]));
-}
-
-void Metrics::fault(const store::StoreError& fault) {
-    families_->faults[static_cast<std::size_t>(fault.kind)]->Increment();
-}
-
-void Metrics::read_dropped_lines() const {
-    const std::lock_guard lock(families_->reading);
-    for (std::size_t i = 0; i < dropped_lines_.size(); ++i) {
-        if (dropped_lines_[i] != nullptr) raise(*families_->dropped_lines[i], *dropped_lines_[i]);
+    for (const auto& [name, upstream] : upstreams_) {
+        const Scrape::Labels labels{{"upstream", name}};
+        scrape.histogram("upstream_duration_seconds", "Time until the response head", upstream.duration, labels);
+        scrape.counters("upstream_failures_total", "Failed upstream connections and requests", "kind", failure_names,
+                        upstream.failures.values, labels);
+    }
+    for (const auto& [names, up] : servers_up_) {
+        scrape.gauge("upstream_server_up", "1 if the server receives requests, 0 if it is down or ejected", up,
+                     {{"upstream", names.first}, {"server", names.second}});
     }
 }
 
-/// The cache counts by itself, so that a hit touches nothing that all threads share.
-void Metrics::read_cache() const {
-    const auto* cache = cache_.load();
-    if (cache == nullptr) return;
-    auto& f = *families_;
-    const std::lock_guard lock(f.reading);
-    const auto counts = cache->counts();
-    f.cache_bytes.Set(static_cast<double>(counts.bytes));
-    f.cache_records.Set(static_cast<double>(counts.records));
-    raise(f.cache_hits, counts.hits);
-    raise(f.cache_misses, counts.misses);
-    raise(f.cache_stale, counts.stale);
-    raise(f.cache_evictions, counts.evictions);
+void Metrics::collect_store(Scrape& scrape) const {
+    for (std::size_t i = 0; i < operation_names.size(); ++i) {
+        scrape.histogram("store_duration_seconds", "Duration of store operations, including queue time", operations_[i],
+                         {{"operation", operation_names[i]}});
+    }
+    scrape.histogram("store_queue_seconds", "Time that operations wait for a batch", queue_time_);
+    scrape.histogram("store_batch_size", "Operations committed together", batch_size_);
+    scrape.counters("store_errors_total", "Failed store operations", "kind", store_error_names, store_errors_.values);
+    scrape.counter("store_statements_total", "Statements sent to the database", statements_);
+    scrape.counter("store_round_trips_total", "Round trips to the database", round_trips_);
+    scrape.gauge("store_up", "1 if the store is available, otherwise 0", store_up);
+    scrape.counter("reaped_total", "Expired records removed", reaped);
+
+    const auto* source = cache.load();
+    const auto cached = source != nullptr ? source->counts() : decltype(source->counts()){};
+    scrape.gauge("cache_bytes", "Memory used by cached records", cached.bytes);
+    scrape.gauge("cache_records", "Cached records", cached.records);
+    scrape.counter("cache_evictions_total", "Records evicted from the cache", cached.evictions);
+    scrape.counters("cache_requests_total", "Cache lookups", "result", std::array{"hit", "miss", "stale"},
+                    std::array{cached.hits, cached.misses, cached.stale});
+
+    const std::lock_guard lock(mutex_);
+    if (!records_) return;
+    const auto* help = "Records by state; completed ones are estimated";
+    scrape.gauge("records", help, records_->in_flight, {{"state", "in_flight"}});
+    scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
+    scrape.gauge("records", help, records_->completed, {{"state", "completed"}});
+    scrape.gauge("records", help, records_->not_replayable, {{"state", "not_replayable"}});
+    scrape.gauge("records", help, records_->tombstones, {{"state", "tombstone"}});
 }
 
 std::string Metrics::text() const {
-    read_cache();
-    read_dropped_lines();
-    families_->open_to_upstreams.Set(upstream_connections_.load(std::memory_order_relaxed));
-    return prometheus::TextSerializer().Serialize(families_->registry.Collect());
+    Scrape scrape;
+    collect_routes_and_upstreams(scrape);
+    collect_store(scrape);
+    scrape.gauge("connections", "Open connections", client_connections_, {{"side", "client"}});
+    scrape.gauge("connections", "Open connections", upstream_connections_, {{"side", "upstream"}});
+    scrape.counters("handshake_errors_total", "Client connections without a valid TLS handshake or PROXY header",
+                    "kind", handshake_names, handshake_errors.values);
+    scrape.counter("config_reloads_total", "Configuration reloads", reload_successes, {{"result", "success"}});
+    scrape.counter("config_reloads_total", "Configuration reloads", reload_failures, {{"result", "failure"}});
+    scrape.counter("spans_total", "Spans of traced requests", spans_sent, {{"result", "sent"}});
+    scrape.counter("spans_total", "Spans of traced requests", spans_dropped, {{"result", "dropped"}});
+    const auto read = [](const Counter* counter) { return counter != nullptr ? counter->load() : 0; };
+    scrape.counter("log_lines_dropped_total", "Lost log lines", read(access_lines_dropped), {{"log", "access"}});
+    scrape.counter("log_lines_dropped_total", "Lost log lines", read(error_lines_dropped), {{"log", "error"}});
+    scrape.gauge("build_info", "Always 1; the label identifies the build", 1, {{"version", version_}});
+    return prometheus::TextSerializer().Serialize(scrape.families);
 }
 
 }  // namespace oncegate::telemetry

@@ -1,15 +1,16 @@
 #pragma once
-// Every metric of contract §5 that exists, registered once and found by plain calls. One object for the process; all
-// calls from any thread.
+// The metrics of the process. Callers update atomic integers, and prometheus-cpp serializes them for each scrape.
+// Its own histograms would take a process-wide lock for every request.
 
 #include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <memory>
+#include <map>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
@@ -17,111 +18,114 @@
 
 namespace oncegate::telemetry {
 
-/// The `kind` of store operations without a result.
-std::string_view name_of(store::StoreError::Kind kind);
+using Counter = std::atomic<std::uint64_t>;
 
+/// Counts observations in buckets with the given inclusive upper bounds.
+template <std::int64_t... Bounds>
+struct Histogram {
+    static constexpr std::array bounds{Bounds...};
+    std::array<Counter, sizeof...(Bounds) + 1> buckets{};  ///< not cumulative; the last has no upper bound
+    std::atomic<std::int64_t> sum = 0;
+
+    void observe(std::int64_t value) {
+        std::size_t index = 0;
+        while (index < bounds.size() && value > bounds[index]) ++index;
+        ++buckets[index];
+        sum += value;
+    }
+    /// Observes a duration in microseconds.
+    void observe(std::chrono::nanoseconds duration) { observe((duration.count() + 500) / 1000); }
+};
+using DurationHistogram = Histogram<500, 1'000, 2'500, 5'000, 10'000, 25'000, 50'000, 100'000, 250'000, 500'000,
+                                    1'000'000, 2'500'000, 5'000'000, 10'000'000, 30'000'000>;
+
+/// Holds one metric for each enumerator up to `Last`.
+template <auto Last, class Metric = Counter>
+struct ByLabel {
+    std::array<Metric, static_cast<std::size_t>(Last) + 1> values{};
+    Metric& operator[](decltype(Last) label) { return values[static_cast<std::size_t>(label)]; }
+};
+
+/// Thread-safe. metrics.cpp has the name and description of each metric.
 class Metrics final : public store::StoreObserver {
  public:
-    explicit Metrics(std::string_view version);
-    ~Metrics() override;
+    enum class Delivery : std::uint8_t { delivered, rescheduled, superseded, undelivered };
+    enum class Failure : std::uint8_t { connect, reset, timeout, malformed };
+    enum class HandshakeStage : std::uint8_t { tls, proxy_header };
 
-    /// What is counted of one route, or of one upstream. A name keeps its counts when the configuration is loaded anew.
-    /// Valid for as long as the metrics are.
-    class Route;
-    class Upstream;
-    Route& route(const std::string& name);
-    /// Shows the route's requests by outcome from 0 on: Prometheus sees no increase where a series begins with 1, and
-    /// the first unknown outcome is what an alert waits for.
-    void show_outcomes(Route& route);
-    /// The same for what requests of a route in shadow mode would have got.
-    void show_shadowed(Route& route);
-    Upstream& upstream(const std::string& name);
-    /// Of requests that no route matched.
-    Route& unmatched();
-
-    void request_done(Route& route, Outcome outcome, std::chrono::nanoseconds duration);
-    static void request_began(Route& route);
-    static void request_ended(Route& route);
-    static void upstream_answered(Upstream& upstream, std::chrono::nanoseconds duration);
-    static void unrecorded(Route& route);
-    static void expired_key_retry(Route& route);
-    static void takeover(Route& route);
-    static void stale_completion(Route& route);
-    static void keyless(Route& route);
-    static void suspected_duplicate(Route& route);
-    /// The upstream had recorded another answer than it gave.
-    static void overruled_answer(Route& route);
-
-    /// What became of one attempt at sending a request without its client.
-    enum class Delivery : std::uint8_t {
-        delivered,
-        postponed,    ///< it is sent again
-        dropped,      ///< a newer message about the same thing had come through
-        undelivered,  ///< given up
+    struct Route {
+        ByLabel<Outcome::rejected, DurationHistogram> requests;
+        ByLabel<Outcome::rejected> shadowed;
+        ByLabel<Delivery::undelivered> deliveries;
+        std::atomic<int> in_flight;
+        Counter unrecorded, expired_key_retries, takeovers, stale_completions;
+        Counter keyless, suspected_duplicates, response_mismatches;
+        /// Whether outcomes with a count of 0 are exported. Prometheus sees no increase in a series that starts at 1,
+        /// so an alert would miss the first event.
+        std::atomic<bool> export_all_outcomes, export_all_shadowed;
     };
-    static void delivery_done(Route& route, Delivery result);
+    struct Upstream {
+        DurationHistogram duration;
+        ByLabel<Failure::malformed> failures;
+    };
 
-    /// In shadow mode: what the request would have got.
-    void shadowed(Route& route, Outcome would_be);
-    void reaped(std::size_t records);
-    /// Whether the store answered when it was last looked at. Nobody need send a request for that to be known.
-    void store_answers(bool answers);
-    /// How many records there are, or that this instance does not know (any more).
-    void records(const std::optional<store::RecordCounts>& census);
+    explicit Metrics(std::string_view version) : version_(version), unmatched_(routes_[""]) {}
 
-    /// What an upstream did wrong, or what kept a connection to it from coming about.
-    enum class Failure : std::uint8_t { connect, broken, timeout, malformed };
-    static void upstream_failed(Upstream& upstream, Failure kind);
+    /// Returns the metrics for a name. They live as long as this object, across configuration reloads.
+    Route& route(const std::string& name);
+    Upstream& upstream(const std::string& name);
+    /// Returns the metrics of requests that matched no route.
+    Route& unmatched() { return unmatched_; }
 
-    /// What a connection must bring before HTTP, and did not.
-    enum class Entrance : std::uint8_t { tls, proxy_header };
-    void entrance_failed(Entrance what);
-
-    enum class ServerUse : std::uint8_t { left_out, used };
-    /// Whether requests go to this server of an upstream.
-    void server_use(const std::string& upstream, const std::string& server, ServerUse use);
-    /// The server is in no configuration any more.
-    void forget_server(const std::string& upstream, const std::string& server);
-
-    enum class Reload : std::uint8_t { taken, refused };
-    /// A configuration was loaded anew, or could not be.
-    void reloaded(Reload result);
-
-    enum class Spans : std::uint8_t { sent, dropped };
-    void spans(Spans fate, std::size_t count);
-
-    void client_connections(int change);
-    /// Whose counts are shown from now on; read when the text is made. Outlives the metrics' last text().
-    void show(const store::ResponseCache& cache) { cache_ = &cache; }
-
-    /// Counts of log lines that were not written, shown from now on like the cache's.
-    void show_dropped(const std::atomic<std::uint64_t>& access_lines, const std::atomic<std::uint64_t>& program_lines) {
-        dropped_lines_ = {&access_lines, &program_lines};
-    }
-
-    /// Counts the open connections to upstreams; read when the text is made.
+    ByLabel<HandshakeStage::proxy_header> handshake_errors;
+    Counter reload_successes, reload_failures, spans_sent, spans_dropped, reaped;
+    std::atomic<bool> store_up;
+    std::atomic<int>& client_connections() { return client_connections_; }
     std::atomic<int>& upstream_connections() { return upstream_connections_; }
 
-    void operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) override;
-    void operation_waited(std::chrono::nanoseconds queued) override;
-    void batch_done(std::size_t operations, const store::BackendWork& work) override;
-    void fault(const store::StoreError& fault) override;
+    /// Optional sources that keep their own counts. They must outlive the last call of text().
+    std::atomic<const store::ResponseCache*> cache;
+    std::atomic<const Counter*> access_lines_dropped, error_lines_dropped;
 
-    /// Prometheus text format, whole.
+    /// Sets the record gauges, or removes them if the counts are unknown.
+    void set_records(const std::optional<store::RecordCounts>& counts);
+    void set_server_up(const std::string& upstream, const std::string& server, bool up);
+    void remove_server(const std::string& upstream, const std::string& server);
+
+    void operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) override;
+    void operation_waited(std::chrono::nanoseconds queued) override { queue_time_.observe(queued); }
+    void batch_done(std::size_t operations, const store::BackendWork& work) override;
+    void fault(const store::StoreError& error) override { ++store_errors_[error.kind]; }
+
+    /// Returns all metrics in the Prometheus text format.
     std::string text() const;
 
  private:
-    struct Families;
-    void read_cache() const;
-    void read_dropped_lines() const;
+    class Scrape;
+    void collect_store(Scrape& scrape) const;
+    void collect_routes_and_upstreams(Scrape& scrape) const;
 
-    std::unique_ptr<Families> families_;
-    std::array<const std::atomic<std::uint64_t>*, 2> dropped_lines_{};
-    std::atomic<const store::ResponseCache*> cache_ = nullptr;
-    std::atomic<int> upstream_connections_{0};
+    static constexpr auto operation_names =
+        std::to_array<std::string_view>({"claim", "complete", "release", "mark_unknown", "renew", "lookup", "put_chunk",
+                                         "get_chunk", "reap", "withdraw"});
+
+    std::string version_;
+    std::atomic<int> client_connections_, upstream_connections_;
+    std::array<DurationHistogram, operation_names.size()> operations_;
+    DurationHistogram queue_time_;
+    Histogram<1, 2, 4, 8, 16, 32, 64, 128> batch_size_;
+    Counter statements_, round_trips_;
+    ByLabel<store::StoreError::Kind::unreadable> store_errors_;
+    mutable std::mutex mutex_;  ///< guards the next four members
+    std::map<std::string, Route> routes_;
+    std::map<std::string, Upstream> upstreams_;
+    std::map<std::pair<std::string, std::string>, bool> servers_up_;
+    std::optional<store::RecordCounts> records_;
+    Route& unmatched_;
 };
 
-/// "delivered", "postponed", "dropped", "undelivered".
+/// Returns the label value, which logs and spans also use.
 std::string_view name_of(Metrics::Delivery result);
+std::string_view name_of(store::StoreError::Kind kind);
 
 }  // namespace oncegate::telemetry

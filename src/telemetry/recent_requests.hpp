@@ -3,11 +3,11 @@
 // store keeps a record's present state alone; this is as much of its history as costs nothing.
 
 #include <array>
+#include <boost/circular_buffer.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
-#include <string>
 #include <string_view>
 #include <vector>
 
@@ -26,25 +26,17 @@ struct RecentRequest {
 /// Thread-safe; one for the process. Bounded: the oldest are forgotten first.
 class RecentRequests {
  public:
-    /// What the report of a request says, when it had a key.
-    void note(const RequestInfo& report, std::chrono::system_clock::time_point now = std::chrono::system_clock::now());
-
-    /// Those with this key_hash (Report), the oldest first.
-    std::vector<RecentRequest> of(std::string_view key_hash) const;
+    /// Adds a finished request if it had a key. Does not allocate.
+    void add(const RequestInfo& info);
+    /// Returns the requests with this RequestInfo::key_hash, oldest first.
+    std::vector<RecentRequest> find(std::string_view key_hash) const;
 
  private:
-    static constexpr std::size_t kept_in_a_shard = 1024;
-    struct Entry {
-        std::string key_hash;
-        RecentRequest request;
-    };
     struct Shard {
         mutable std::mutex mutex;
-        std::vector<Entry> ring;
-        std::size_t next = 0;  ///< the place that is written next, once the ring is full
+        /// Holds a hash of each key_hash. Clients cannot choose collisions, because key_hash depends on a secret.
+        boost::circular_buffer<std::pair<std::size_t, RecentRequest>> ring{1024};
     };
-    static std::size_t place_of(std::string_view key_hash);
-
     std::array<Shard, 16> shards_;
 };
 

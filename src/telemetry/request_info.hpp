@@ -14,7 +14,7 @@
 
 namespace oncegate::telemetry {
 
-/// The `outcome` label of contract §5.
+/// The `outcome` label of metrics and logs.
 enum class Outcome : std::uint8_t {
     forwarded,
     replayed,
@@ -49,7 +49,7 @@ struct RequestInfo {
     std::string_view path;    ///< without the query, which may hold secrets
     Outcome outcome = Outcome::rejected;
     int status = 0;             ///< as sent; 0: the client was gone before anything was sent
-    std::string key_hash;       ///< keyed hash over scope and key (R40)
+    std::string key_hash;       ///< keyed hash over scope and key
     std::string key;            ///< filled with `log.keys: plain` only
     std::string fingerprint;    ///< first digits
     std::uint32_t attempt = 0;  ///< 0: none was made
@@ -64,7 +64,7 @@ struct RequestInfo {
     Timings authorization;
     Tracing tracing;
     std::string client;
-    std::string refusal;  ///< what the client was told in particular, when it was refused
+    std::string rejection;  ///< what the client was told in particular, when it was refused
 };
 
 }  // namespace oncegate::telemetry

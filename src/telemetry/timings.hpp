@@ -1,6 +1,5 @@
 #pragma once
-// What a request waited for, in all and one by one: the times of the access log, and the spans below that of the
-// request.
+// The time that a request spends in calls to its dependencies, for the access log and for child spans.
 
 #include <algorithm>
 #include <array>
@@ -12,65 +11,65 @@
 
 namespace oncegate::telemetry {
 
-/// One wait for an answer of the store or of a server.
+/// One call to the store or to a server. The strings and the server must outlive it.
 struct Timing {
     using Clock = std::chrono::steady_clock;
-    /// Of the store: the operation. Of a server: the method of what the proxy asks itself; empty: the request is passed
-    /// on. Outlives the wait, as the next two do.
-    std::string_view what;
-    std::string_view fault;                  ///< why there was no answer; empty: there was one
-    const base::Endpoint* server = nullptr;  ///< null: none was reached, or it is the store
-    int status = 0;                          ///< that the server answered
-    Clock::time_point began{};
-    Clock::time_point ended{};
+    std::string_view operation;              ///< store operation or subrequest method; empty for a forwarded request
+    std::string_view error;                  ///< why there was no response, or empty
+    const base::Endpoint* server = nullptr;  ///< null for the store, or if no server was reached
+    int status = 0;                          ///< HTTP status of the response
+    Clock::time_point start{};
+    Clock::time_point end{};
 };
 
-/// The waits for one party, one after the other. Not thread-safe.
+/// The sequential calls to one dependency. Not thread-safe.
 class Timings {
  public:
-    /// Of more than these the last takes the place of the one before it.
-    static constexpr std::size_t kept_max = 4;
+    /// Further calls overwrite the last slot.
+    static constexpr std::size_t capacity = 4;
 
     std::chrono::nanoseconds total{0};
 
-    /// How many are over.
+    /// Returns the number of finished calls. size() of them are stored.
     std::size_t count() const { return count_; }
-    std::size_t kept() const { return std::min(count_, kept_max); }
-    const Timing& operator[](std::size_t index) const { return waits_[index]; }
-    /// The position of a kept one among all.
-    std::size_t number(std::size_t index) const { return index + 1 == kept() ? count_ - 1 : index; }
+    std::size_t size() const { return std::min(count_, capacity); }
+    const Timing& operator[](std::size_t index) const { return calls_[index]; }
+    /// Returns the position of a stored call among all calls.
+    std::size_t ordinal(std::size_t index) const { return index + 1 == size() ? count_ - 1 : index; }
 
-    /// The one under way, else the place of the next.
-    Timing& present() { return waits_[std::min(count_, kept_max - 1)]; }
-    /// The one that ended last. There was one.
-    Timing& last() { return waits_[kept() - 1]; }
+    /// Returns the call in progress.
+    Timing& current() { return calls_[std::min(count_, capacity - 1)]; }
+    /// Returns the last finished call, which must exist.
+    Timing& last() { return calls_[size() - 1]; }
 
-    void begin(std::string_view what = {}) { present() = Timing{what, {}, nullptr, 0, Timing::Clock::now(), {}}; }
-    void end() {
-        auto& over = present();
-        over.ended = Timing::Clock::now();
-        total += over.ended - over.began;
+    void start(std::string_view operation = {}) { current() = {operation, {}, nullptr, 0, Timing::Clock::now(), {}}; }
+    void stop() {
+        auto& call = current();
+        call.end = Timing::Clock::now();
+        total += call.end - call.start;
         ++count_;
     }
 
  private:
-    std::array<Timing, kept_max> waits_{};
+    std::array<Timing, capacity> calls_{};
     std::size_t count_ = 0;
 };
 
-/// A wait from construction to destruction.
+/// Times one call from construction to destruction.
 class ScopedTimer {
  public:
-    explicit ScopedTimer(Timings& waits, std::string_view what = {}) : waits_(waits) { waits_.begin(what); }
-    /// From when it was begun (Waits::begin).
-    enum class Begun : bool { already = true };
-    ScopedTimer(Timings& waits, Begun) : waits_(waits) {}
-    ~ScopedTimer() { waits_.end(); }
+    explicit ScopedTimer(Timings& timings, std::string_view operation = {}) : timings_(timings) {
+        timings_.start(operation);
+    }
+    /// Adopts a call for which Timings::start() was already called.
+    struct Adopt {};
+    ScopedTimer(Timings& timings, Adopt) : timings_(timings) {}
+    ~ScopedTimer() { timings_.stop(); }
     ScopedTimer(const ScopedTimer&) = delete;
     ScopedTimer& operator=(const ScopedTimer&) = delete;
 
  private:
-    Timings& waits_;
+    Timings& timings_;
 };
 
 }  // namespace oncegate::telemetry

@@ -1,7 +1,11 @@
 #include "telemetry/trace_context.hpp"
 
+#include <fmt/compile.h>
+
+#include <algorithm>
 #include <array>
 #include <charconv>
+#include <cstring>
 #include <random>
 
 namespace oncegate::telemetry {
@@ -11,16 +15,23 @@ namespace {
 constexpr std::string_view field_name = "traceparent";
 constexpr std::size_t version_00_length = 55;
 
+/// The two hexadecimal digits of each byte.
+constexpr auto hex_pairs = [] {
+    constexpr std::string_view digits = "0123456789abcdef";
+    std::array<std::array<char, 2>, 256> pairs{};
+    for (std::size_t i = 0; i < pairs.size(); ++i) pairs[i] = {digits[i >> 4], digits[i & 0xF]};
+    return pairs;
+}();
+
 bool all_zero(std::string_view text) { return text.find_first_not_of('0') == std::string_view::npos; }
 
 void fill_with_random_hex(char* to, std::size_t bytes) {
     thread_local std::mt19937_64 generator{std::random_device{}()};
-    constexpr std::string_view digits = "0123456789abcdef";
-    std::uint64_t word = 0;
-    for (std::size_t byte = 0; byte < bytes; ++byte, word >>= 8) {
-        if (byte % sizeof(word) == 0) word = generator();
-        *to++ = digits[word >> 4 & 0xF];
-        *to++ = digits[word & 0xF];
+    for (std::size_t offset = 0; offset < bytes; offset += 8) {
+        auto word = generator();
+        for (auto i = offset; i < std::min(offset + 8, bytes); ++i, word >>= 8) {
+            std::memcpy(to + 2 * i, hex_pairs[word & 0xFF].data(), 2);
+        }
     }
 }
 
@@ -33,26 +44,20 @@ http::SpanContext new_span(std::string_view trace) {
 }
 
 /// By the last 56 bits of the trace id, which are the random ones (Trace Context level 2).
-bool is_in_sample(std::string_view trace, double share) {
+bool is_in_sample(std::string_view trace, double ratio) {
     constexpr std::size_t random_digits = 14;
     constexpr double all = static_cast<double>(std::uint64_t{1} << 56);
     const auto tail = trace.substr(trace.size() - random_digits);
-    std::uint64_t place = 0;
-    std::from_chars(tail.data(), tail.data() + tail.size(), place, 16);
-    return static_cast<double>(place) < share * all;
+    std::uint64_t position = 0;
+    std::from_chars(tail.data(), tail.data() + tail.size(), position, 16);
+    return static_cast<double>(position) < ratio * all;
 }
 
-Tracing::Telling telling_of(const std::optional<TraceParent>& caller, std::string_view trace,
-                            const std::optional<config::Tracing>& wanted) {
-    if (!wanted) return Tracing::Telling::off;
-    const bool told = caller ? caller->sampled == TraceParent::Sampled::yes : is_in_sample(trace, wanted->sample);
-    return told ? Tracing::Telling::told : Tracing::Telling::left_out;
-}
-
-std::string traceparent(const http::SpanContext& parent, std::string_view flags) {
-    std::string out;
-    out.reserve(version_00_length);
-    return out.append("00-").append(parent.trace()).append("-").append(parent.span()).append("-").append(flags);
+void set_traceparent(http::Fields& fields, const http::SpanContext& parent, bool sampled) {
+    std::array<char, version_00_length> text;
+    const char* end =
+        fmt::format_to(text.data(), FMT_COMPILE("00-{}-{}-0{}"), parent.trace(), parent.span(), sampled ? '1' : '0');
+    fields.set(field_name, std::string_view(text.data(), end));
 }
 
 }  // namespace
@@ -65,34 +70,33 @@ std::optional<TraceParent> read_traceparent(std::string_view value) {
     const auto trace = value.substr(3, http::SpanContext::trace_digits);
     const auto span = value.substr(36, http::SpanContext::span_digits);
     const auto flags = value.substr(53, 2);
-    const bool ends_well = value.size() == version_00_length || (version != "00" && value[version_00_length] == '-');
-    const bool sound = ends_well && http::is_lower_hex(version) && version != "ff" && http::is_lower_hex(trace) &&
+    const bool valid_length = value.size() == version_00_length || (version != "00" && value[version_00_length] == '-');
+    const bool valid = valid_length && http::is_lower_hex(version) && version != "ff" && http::is_lower_hex(trace) &&
                        http::is_lower_hex(span) && http::is_lower_hex(flags) && !all_zero(trace) && !all_zero(span);
-    if (!sound) return std::nullopt;
+    if (!valid) return std::nullopt;
     const bool odd = std::string_view("13579bdf").find(flags[1]) != std::string_view::npos;
-    return TraceParent{trace, span, odd ? TraceParent::Sampled::yes : TraceParent::Sampled::no};
+    return TraceParent{trace, span, odd};
 }
 
-Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& wanted) {
+Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& options) {
     Tracing tracing;
     const auto caller = read_traceparent(received.find(field_name).value_or(""));
-    std::array<char, http::SpanContext::trace_digits> made;
-    if (!caller) fill_with_random_hex(made.data(), made.size() / 2);
-    const auto trace = caller ? caller->trace : std::string_view(made.data(), made.size());
+    std::array<char, http::SpanContext::trace_digits> generated;
+    if (!caller) fill_with_random_hex(generated.data(), generated.size() / 2);
+    const auto trace = caller ? caller->trace : std::string_view(generated.data(), generated.size());
     if (caller) tracing.parent = caller->span;
-    tracing.telling = telling_of(caller, trace, wanted);
-    const bool told = tracing.telling == Tracing::Telling::told;
-    tracing.span = told ? new_span(trace) : http::SpanContext(trace, {});
+    const bool sampled = options && (caller ? caller->sampled : is_in_sample(trace, options->sample));
+    if (options) tracing.sampling = sampled ? Tracing::Sampling::sampled : Tracing::Sampling::not_sampled;
+    tracing.span = sampled ? new_span(trace) : http::SpanContext(trace, {});
     return tracing;
 }
 
 void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fields) {
-    if (tracing.telling == Tracing::Telling::told) {
-        fields.set(field_name, traceparent(tracing.span.child(child), "01"));
+    if (tracing.sampling == Tracing::Sampling::sampled) {
+        set_traceparent(fields, tracing.span.child(child), true);
     } else if (!read_traceparent(fields.find(field_name).value_or(""))) {
-        // Where nobody has decided the next party is not kept from tracing.
-        const bool decided = tracing.telling == Tracing::Telling::left_out;
-        fields.set(field_name, traceparent(new_span(tracing.span.trace()), decided ? "00" : "01"));
+        // If tracing is off here, the upstream may still sample the request.
+        set_traceparent(fields, new_span(tracing.span.trace()), tracing.sampling == Tracing::Sampling::off);
     } else {
         return;
     }

@@ -16,7 +16,7 @@ namespace oncegate::telemetry {
 struct TraceParent {
     std::string_view trace;
     std::string_view span;
-    enum class Sampled : std::uint8_t { no, yes } sampled = Sampled::no;
+    bool sampled = false;
 };
 
 /// "00-" 32 hex "-" 16 hex "-" 2 hex, neither id all zero; of a later version what it has in common with that.
@@ -24,23 +24,23 @@ std::optional<TraceParent> read_traceparent(std::string_view value);
 
 /// A request's place in its trace.
 struct Tracing {
-    enum class Telling : std::uint8_t {
-        off,       ///< this proxy makes no spans; others may
-        left_out,  ///< none of this trace: so its caller said, or the sample
-        told,      ///< of this request
+    enum class Sampling : std::uint8_t {
+        off,  ///< tracing is not configured
+        not_sampled,
+        sampled,
     };
-    http::SpanContext span;      ///< the request's own; without Telling::told the trace alone
+    http::SpanContext span;      ///< the request's own; without Sampling::sampled the trace alone
     std::string_view parent;     ///< the caller's span, in the request's head; empty: it named none
     http::SpanContext original;  ///< of a replay: the request that its answer was recorded for, when that was traced
-    Telling telling = Telling::off;
+    Sampling sampling = Sampling::off;
 };
 
 /// The trace that a request belongs to: its caller's, or a new one. The caller's decision to trace it holds, else the
 /// configured share does, by the trace id, so that all who look at it alike decide alike.
-Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& wanted);
+Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& options);
 
-/// Puts what the next party is to know in `fields`, which are its request's. Told traces go on from the request's own
-/// `child`; others pass through, or begin here.
+/// Puts what the next party is to know in `fields`, which are its request's. Sampled traces go on from the request's
+/// own `child`; others pass through, or begin here.
 void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fields);
 
 /// `bytes` random bytes in lower-case hex; not for secrets.
@@ -48,8 +48,8 @@ std::string random_hex(std::size_t bytes);
 
 /// Numbers of a request's child spans (core::SpanContext::child): each party has sixteen, the last for all that follow.
 enum class Dependency : unsigned char { store = 0x10, upstream = 0x20, authorization = 0x30 };
-constexpr unsigned char child_number(Dependency party, std::size_t wait) {
-    return static_cast<unsigned char>(static_cast<std::size_t>(party) + (wait < 15 ? wait : 15));
+constexpr unsigned char child_number(Dependency dependency, std::size_t call) {
+    return static_cast<unsigned char>(static_cast<std::size_t>(dependency) + (call < 15 ? call : 15));
 }
 
 }  // namespace oncegate::telemetry

@@ -53,7 +53,7 @@ TEST_CASE("what is not asked for again is over") {
 
 TEST_CASE("attention ends by itself") {
     Log log;
-    log.log.attend({config::Log::Level::error, "pay", std::chrono::steady_clock::now()});
+    log.log.set_override({config::Log::Level::error, "pay", std::chrono::steady_clock::now()});
     CHECK_FALSE(log.log.watches("pay"));
     CHECK(log.shown().at("level") == "warning");
 }

@@ -23,7 +23,7 @@ TEST_CASE("metrics are Prometheus text with the names of the contract") {
     Desk desk;
     auto& metrics = desk.metrics;
     metrics.upstream("target");
-    metrics.request_done(metrics.route("pay"), telemetry::Outcome::replayed, std::chrono::milliseconds(3));
+    metrics.route("pay").requests[telemetry::Outcome::replayed].observe(std::chrono::milliseconds(3));
     metrics.operation_done("claim", std::chrono::milliseconds(1));
     metrics.batch_done(2, {3, 1});
     const auto answer = desk.ask("GET", "/metrics");

@@ -25,9 +25,9 @@ GROUP = 'instance="a",route="pay",upstream="app"'
 # Per alert: series with values a minute apart, (when all is well, when it is not), in promtool's notation.
 ALARMS = {
     "OncegateDown": {'up{job="oncegate",instance="a"}': ("1x30", "0x30")},
-    "OncegateStoreDown": {f'oncegate_store_faults_total{{kind="unreachable",{GROUP}}}': ("5x30", "5x30"),
+    "OncegateStoreDown": {f'oncegate_store_errors_total{{kind="unreachable",{GROUP}}}': ("5x30", "5x30"),
                           f"oncegate_store_up{{{GROUP}}}": ("1x30", "0x30")},
-    "OncegateRecordsUnreadable": {f'oncegate_store_faults_total{{kind="unreadable",{GROUP}}}': ("5x30", "0x25 1x5")},
+    "OncegateRecordsUnreadable": {f'oncegate_store_errors_total{{kind="unreadable",{GROUP}}}': ("5x30", "0x25 1x5")},
     "OncegateOutcomesUnknown": {'oncegate_records{state="unknown"}': ("0x30", "1x30")},
     "OncegateAnswersNotRecorded": {f"oncegate_unrecorded_total{{{GROUP}}}": ("5x30", "0x25 1x5")},
     "OncegateKeysStuck": {f'oncegate_requests_total{{outcome="in_flight",{GROUP}}}': ("0+1x30", "0+50x30"),
@@ -41,11 +41,11 @@ ALARMS = {
     "OncegateStoreSlow": {f'oncegate_store_duration_seconds_bucket{{operation="claim",le="0.1",{GROUP}}}': ("0+100x30", "0+50x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="1",{GROUP}}}': ("0+100x30", "0+100x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="+Inf",{GROUP}}}': ("0+100x30", "0+100x30")},
-    "OncegateConfigurationRefused": {f'oncegate_config_reloads_total{{result="refused",{GROUP}}}': ("5x30", "0x25 1x5")},
+    "OncegateConfigurationRefused": {f'oncegate_config_reloads_total{{result="failure",{GROUP}}}': ("5x30", "0x25 1x5")},
 }
 # A store that answers, but not to everything.
 HALF_DOWN = {f"oncegate_store_up{{{GROUP}}}": ("1x30", "1x30"),
-             f'oncegate_store_faults_total{{kind="timeout",{GROUP}}}': ("5x30", "0+60x30")}
+             f'oncegate_store_errors_total{{kind="timeout",{GROUP}}}': ("5x30", "0+60x30")}
 
 
 def alerts():

@@ -81,14 +81,14 @@ TEST_CASE("an answer that differs from the committed one is overruled and counte
     INFO(response);
     Committing upstream(answers(response));
     check_recorded(upstream.proxy.ask(pay("k")), false);
-    upstream.proxy.wait_for_metric("oncegate_overruled_answers_total{route=\"pay\"} " + overruled);
+    upstream.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} " + overruled);
 }
 
 TEST_CASE("a large answer is checked against the record before its head goes out") {
     const std::string large(1'000'000, 'x');
     Committing upstream(answers("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + large));
     check_recorded(upstream.proxy.ask(pay("k")), false);
-    upstream.proxy.wait_for_metric("oncegate_overruled_answers_total{route=\"pay\"} 1");
+    upstream.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} 1");
 }
 
 TEST_CASE("an answer that is committed while it streams ends as it began, or is cut off when it is another", "[R147]") {

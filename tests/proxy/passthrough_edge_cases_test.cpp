@@ -335,7 +335,7 @@ TEST_CASE("an answer that broke off is counted as the upstream's failure, whatev
     proxy.ask("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
     const auto metrics = proxy.metrics();
     CHECK(metrics.find(R"(oncegate_requests_total{outcome="bad_gateway",route="rest"} 1)") != std::string::npos);
-    CHECK(metrics.find(R"(oncegate_upstream_failures_total{kind="broken",upstream="target"} 1)") != std::string::npos);
+    CHECK(metrics.find(R"(oncegate_upstream_failures_total{kind="reset",upstream="target"} 1)") != std::string::npos);
 }
 
 }  // namespace passthrough_edge_cases_test

@@ -119,7 +119,7 @@ class Tokens(AccessCase):
         self.assertEqual(proxy.post('"k"', BODY, fields=bearer(self.token())).status, 201)
         with open(self.signer.public_key, "w", encoding="ascii") as file:
             file.write("no key\n")
-        proxy.reload(expect="refused")
+        proxy.reload(expect="failure")
         self.assertIn(f"route pay: jwt: {self.signer.public_key}: it is neither PEM nor JSON", proxy.stderr_text())
         self.assertTrue(proxy.post('"k"', BODY, fields=bearer(self.token())).replayed)
 

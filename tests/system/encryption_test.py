@@ -60,10 +60,10 @@ class Encryption(SystemCase):
 
     def assert_unreadable(self, proxy, why, keys=('"small"', '"large"')):
         """Each key gets 503, and the log says why: the record, the key's name, nothing of the content."""
-        counted = proxy.metric("oncegate_store_faults_total", kind="unreadable")
+        counted = proxy.metric("oncegate_store_errors_total", kind="unreadable")
         for key in keys:
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
-        self.assertEqual(proxy.metric("oncegate_store_faults_total", kind="unreadable"), counted + len(keys))
+        self.assertEqual(proxy.metric("oncegate_store_errors_total", kind="unreadable"), counted + len(keys))
         self.assertRegex(proxy.stderr_text(), "record [0-9a-f]{64} cannot be read: " + why)
         self.assertNotIn(SECRET.decode(), proxy.stderr_text())
 
@@ -197,20 +197,20 @@ class KeyFiles(Encryption):
         upstream, proxy = self.pair(KEY_1)
         first = self.record_both(upstream, proxy)
         self.key_file("k1")
-        proxy.reload(expect="refused")
+        proxy.reload(expect="failure")
         self.assert_replays(first, proxy)
         self.assertIn("keys:2: must be KEYID:BASE64", proxy.stderr_text())
         config = self.written
-        proxy.reload({**config, "store": {**config["store"], "encryption_key_file": None}}, expect="refused")
+        proxy.reload({**config, "store": {**config["store"], "encryption_key_file": None}}, expect="failure")
         self.assertIn("store changed, which takes effect at a start only", proxy.stderr_text())
         self.assert_replays(first, proxy)
 
     def test_a_file_that_is_replaced_is_taken_without_a_signal(self):
         """[R94] As certificates are."""
         upstream, proxy = self.pair(KEY_1)
-        taken = proxy.reloads("taken")
+        taken = proxy.reloads("success")
         self.key_file(KEY_2, KEY_1)
-        wait_until(lambda: proxy.reloads("taken") > taken, "the keys were taken anew")
+        wait_until(lambda: proxy.reloads("success") > taken, "the keys were taken anew")
         first = self.record_both(upstream, proxy)
         self.restart(proxy, KEY_2)
         self.assert_replays(first, proxy)

@@ -74,7 +74,7 @@ class Inbox(SystemCase):
         upstream, proxy = self.setup_pair(policy={**INBOX, "completer": {"after": "1s", "attempts": 100, "backoff": "30m..30m"}})
         upstream.answer(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
-        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="postponed")
+        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
         (record,) = wait_until(lambda: json.loads(proxy.keys("list", "--state", "in_flight", "--json").stdout)["records"], "its record")
         refused = proxy.keys("release", record["id"], "--reason", "never booked")
         self.assertEqual(refused.returncode, 1)
@@ -130,7 +130,7 @@ class Inbox(SystemCase):
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
         for attempt in range(1, 13):  # Attempts are about a second apart, so each has its own deadline.
             upstream.wait_for(attempt)
-        before = proxy.metric("oncegate_deliveries_total", route="pay", result="postponed")
+        before = proxy.metric("oncegate_deliveries_total", route="pay", result="rescheduled")
         proxy.reload(wrong)
 
         def waiting():
@@ -139,7 +139,7 @@ class Inbox(SystemCase):
 
         record = wait_until(waiting, "it was looked at without its route")
         self.assertEqual(record["state"], "in_flight")
-        wait_until(lambda: results([proxy], "postponed") > before, "the postponement is counted")
+        wait_until(lambda: results([proxy], "rescheduled") > before, "the postponement is counted")
         upstream.answer(response_bytes(200, b""))
         proxy.reload(right)
         self.assertEqual(proxy.keys("redeliver", record["id"], "--reason", "the route is back").returncode, 0)
@@ -259,7 +259,7 @@ class SeveralInstances(OnPostgres, SystemCase):
         for number, (entity, created) in enumerate(messages):
             body = json.dumps({"id": entity, "created": created}).encode()
             self.assertEqual(proxies[number % 2].post(f'"{entity}-{created}"', body).status, 202)
-        wait_until(lambda: results(proxies, "delivered") + results(proxies, "dropped") == len(messages), "all came to an end")
+        wait_until(lambda: results(proxies, "delivered") + results(proxies, "superseded") == len(messages), "all came to an end")
         self.assertEqual({entity: order for entity, order in receiver.order.items() if order != sorted(order)}, {})
         self.assertEqual({order[-1] for order in receiver.order.values()}, {19})
         self.assertEqual(len(receiver.order), 10)

@@ -112,6 +112,15 @@ class AccessLog(SystemCase):
             self.assertEqual([json.loads(line)["outcome"] for line in file], ["forwarded"])
         self.assertEqual(proxy.stdout_text(), "")
 
+    def test_access_log_can_be_turned_off(self):
+        """`log.access: false` affects neither the metrics nor the error log."""
+        _, proxy = self.setup_pair(log={"access": False})
+        proxy.post('"k"')
+        self.assert_metric(proxy, 1, "oncegate_requests_total", route="pay", outcome="forwarded")
+        proxy.stop()
+        self.assertEqual(proxy.stdout_text(), "")
+        self.assertIn("drained", proxy.stderr_text())
+
 
 class LogsNobodyReads(SystemCase):
     """Standard output is a pipe whose reader has stopped, as with a container's log that is stuck."""

@@ -118,7 +118,7 @@ class Password(Access):
         # Another database is another store: that is refused, and the one in use goes on.
         with open(path, "w", encoding="ascii") as file:
             file.write(url.rpartition("/")[0] + "/another\n")
-        proxy.reload(expect="refused")
+        proxy.reload(expect="failure")
         self.assertTrue(proxy.post('"k"', BODY).replayed)
         self.assertNotIn(OLD, proxy.stderr_text())
         self.assertNotIn(NEW, proxy.stderr_text())

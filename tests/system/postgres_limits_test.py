@@ -219,7 +219,7 @@ class Paused(OnServer):
             self.assertTrue(all(answer.body == body for answer in answers))
             self.assertLess(took, 15)
             self.assert_problem(proxy.post('"new"', BODY), "store-unavailable")
-        self.assertGreater(proxy.metric("oncegate_store_faults_total", kind="overloaded"), 0, "the queue's bound was met")
+        self.assertGreater(proxy.metric("oncegate_store_errors_total", kind="overloaded"), 0, "the queue's bound was met")
         self.postgres.resume()
         recorded = wait_until(lambda: (found := self.replayed(proxy, keys, body)) >= 250 and found, "what waited is recorded")
         self.assertEqual(upstream.hits(), len(keys))

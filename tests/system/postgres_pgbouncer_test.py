@@ -51,7 +51,7 @@ class Pooled(SystemCase):
             self.assertLessEqual(self.server_sessions(), POOL)
         self.assertEqual({ask.summary for ask in load.every()} - {(201, None), (409, "in-flight")}, set())
         self.assertEqual(load.settle(self), [])
-        faults = {kind: sum(proxy.metric("oncegate_store_faults_total", kind=kind) for proxy in proxies)
+        faults = {kind: sum(proxy.metric("oncegate_store_errors_total", kind=kind) for proxy in proxies)
                   for kind in ("unreachable", "timeout", "refused", "overloaded")}
         self.assertEqual(faults, dict.fromkeys(faults, 0))
 

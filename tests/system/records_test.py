@@ -175,7 +175,7 @@ class OnCall(Records):
         upstream, proxy = self.setup_pair(policy={"delivery": "async", "unknown_outcome": "retry", "completer": seldom})
         upstream.answer_next(response_bytes(503))
         self.assertEqual(proxy.post('"m"', BODY).status, 202)
-        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="postponed")
+        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
         erased = proxy.operate("POST", "/v1/records/erase", {"route": "pay", **WHY})
         self.assertEqual(erased.json(), {"erased": 0, "in_flight": 1, "more": False, "next": None})
         self.assertEqual(self.change(proxy, self.the_record(proxy, state="in_flight"), "redeliver").status, 200)

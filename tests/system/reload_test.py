@@ -74,7 +74,7 @@ class Reload(SystemCase):
         config = self.config(upstream)
         proxy = self.proxy(config)
         broken = {**config, "routes": [{**config["routes"][0], "upstream": "nobody"}], "log": {"level": "loud"}}
-        proxy.reload(broken, expect="refused")
+        proxy.reload(broken, expect="failure")
         self.assertRegex(proxy.stderr_text(), r"proxy1\.yaml:\d+:\d+: ")
         self.assertIn("there is no upstream", proxy.stderr_text())
         upstream.answer_next(response_bytes(201, b"done"))
@@ -84,7 +84,7 @@ class Reload(SystemCase):
     def test_what_needs_a_restart_is_refused_by_name(self):
         config = self.config(self.upstream())
         proxy = self.proxy(config)
-        proxy.reload({**config, "server": {**config["server"], "threads": 7}}, expect="refused")
+        proxy.reload({**config, "server": {**config["server"], "threads": 7}}, expect="failure")
         self.assertIn("server.threads changed, which takes effect at a start only", proxy.stderr_text())
 
     def test_a_request_under_way_ends_under_the_configuration_it_began_with(self):
@@ -171,7 +171,7 @@ class Certificates(SystemCase):
         before = shown_certificate(self.port)
         with open(self.files[1], "w", encoding="ascii") as key:
             key.write("no key\n")
-        self.running.reload(expect="refused")
+        self.running.reload(expect="failure")
         self.assertIn(self.files[1], self.running.stderr_text())
         self.assertEqual(shown_certificate(self.port), before)
         self.replace()

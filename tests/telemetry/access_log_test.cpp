@@ -36,15 +36,15 @@ telemetry::RequestInfo some_report() {
 }
 
 std::string json_line(const telemetry::RequestInfo& report, std::int64_t unix_ms) {
-    std::string line;
+    telemetry::LineBuffer line;
     telemetry::append_json_line(line, report, unix_ms);
-    return line;
+    return fmt::to_string(line);
 }
 
 std::string text_line(const telemetry::RequestInfo& report, std::int64_t unix_ms) {
-    std::string line;
+    telemetry::LineBuffer line;
     telemetry::append_text_line(line, report, unix_ms);
-    return line;
+    return fmt::to_string(line);
 }
 
 }  // namespace

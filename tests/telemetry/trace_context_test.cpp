@@ -39,11 +39,10 @@ TEST_CASE("a traceparent is read as the recommendation has it") {
     REQUIRE(read);
     CHECK(read->trace == trace);
     CHECK(read->span == caller);
-    CHECK(read->sampled == telemetry::TraceParent::Sampled::yes);
-    CHECK(telemetry::read_traceparent(not_sampled)->sampled == telemetry::TraceParent::Sampled::no);
+    CHECK(read->sampled == true);
+    CHECK(telemetry::read_traceparent(not_sampled)->sampled == false);
     // Only the last bit says "sampled"; a later version may go on behind the flags.
-    CHECK(telemetry::read_traceparent("00-" + trace + "-" + caller + "-fe")->sampled ==
-          telemetry::TraceParent::Sampled::no);
+    CHECK(telemetry::read_traceparent("00-" + trace + "-" + caller + "-fe")->sampled == false);
     CHECK(telemetry::read_traceparent("cc-" + trace + "-" + caller + "-01-what-the-future-will-be"));
 }
 
@@ -65,14 +64,14 @@ TEST_CASE("what is no traceparent counts for nothing") {
 }
 
 TEST_CASE("the caller's decision holds whatever the share, and the share decides where there is none") {
-    CHECK(begun({{"traceparent", sampled}}, share(0)).telling == Tracing::Telling::told);
-    CHECK(begun({{"traceparent", not_sampled}}, share(1)).telling == Tracing::Telling::left_out);
-    CHECK(begun({{"traceparent", sampled}}, std::nullopt).telling == Tracing::Telling::off);
-    CHECK(begun({}, share(0)).telling == Tracing::Telling::left_out);
+    CHECK(begun({{"traceparent", sampled}}, share(0)).sampling == Tracing::Sampling::sampled);
+    CHECK(begun({{"traceparent", not_sampled}}, share(1)).sampling == Tracing::Sampling::not_sampled);
+    CHECK(begun({{"traceparent", sampled}}, std::nullopt).sampling == Tracing::Sampling::off);
+    CHECK(begun({}, share(0)).sampling == Tracing::Sampling::not_sampled);
     int told = 0;
     for (int i = 0; i < 4000; ++i) {
-        CHECK(begun({}, share(1)).telling == Tracing::Telling::told);
-        if (begun({}, share(0.25)).telling == Tracing::Telling::told) ++told;
+        CHECK(begun({}, share(1)).sampling == Tracing::Sampling::sampled);
+        if (begun({}, share(0.25)).sampling == Tracing::Sampling::sampled) ++told;
     }
     CHECK(told > 800);  // seven standard deviations off would be 808
     CHECK(told < 1200);
@@ -91,7 +90,7 @@ TEST_CASE("a told trace goes on from a span of the proxy's own") {
     CHECK(next->span == tracing.span.child(0x20).span());
     CHECK(next->span != caller);
     CHECK(next->span != tracing.span.span());
-    CHECK(next->sampled == telemetry::TraceParent::Sampled::yes);
+    CHECK(next->sampled == true);
 }
 
 TEST_CASE("a trace that is not told of passes through untouched") {
@@ -109,10 +108,9 @@ TEST_CASE("a trace begins here when the caller has none") {
     const auto made = telemetry::read_traceparent(fields.find("traceparent").value_or(""));
     REQUIRE(made);
     CHECK(made->trace == tracing.span.trace());
-    CHECK(made->sampled == telemetry::TraceParent::Sampled::yes);
+    CHECK(made->sampled == true);
     CHECK_FALSE(fields.contains("tracestate"));  // it was about another trace
-    CHECK(telemetry::read_traceparent(handed_on(begun({}, share(0)), {}))->sampled ==
-          telemetry::TraceParent::Sampled::no);
+    CHECK(telemetry::read_traceparent(handed_on(begun({}, share(0)), {}))->sampled == false);
 }
 
 }  // namespace trace_context_test

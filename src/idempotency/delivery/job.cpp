@@ -81,7 +81,7 @@ Task<Delivery::Turn> Delivery::take_turn() {
     for (auto pause = lock_backoff_min; !worker_.shared.draining; pause = std::min(pause * 2, lock_backoff_max)) {
         const auto turn = co_await worker_.store->ask(wanted);
         if (turn.has_error()) {
-            worker_.shared.log.limited("store", turn.error().detail);
+            worker_.shared.log.warn_throttled("store", turn.error().detail);
             break;
         }
         if (*turn == store::LockEntity::Turn::overtaken) co_return Turn::overtaken;
@@ -105,7 +105,7 @@ Task<void> Delivery::send() {
     const bool noted = co_await announce();
     if (!noted || body_.append(parcel_.request->body)) co_return co_await put_back();
     parcel_.request.reset();
-    if (report_.attempt > 1) telemetry::Metrics::takeover(request_.counts());
+    if (report_.attempt > 1) ++request_.counts().takeovers;
 
     Outgoing message{message_.head, message_.framing, body_};
     auto ending = co_await attempt_held(request_, parcel_.ticket, std::move(parcel_.held), std::move(message));
@@ -134,16 +134,16 @@ Task<bool> Delivery::announce() {
 Task<void> Delivery::follow(AttemptResult ending) {
     const auto sequel = core::after_attempt(policy(), ending.verdict, parcel_.attempts, ending.retry_after);
     const bool theirs = ending.moved_on && sequel.step != core::RetryDecision::Step::done;
-    if (theirs) co_return write_report(telemetry::Metrics::Delivery::postponed);
+    if (theirs) co_return write_report(telemetry::Metrics::Delivery::rescheduled);
     switch (sequel.step) {
         case core::RetryDecision::Step::done: co_return write_report(telemetry::Metrics::Delivery::delivered);
         case core::RetryDecision::Step::again:
             co_await postpone(sequel.pause, std::move(ending.reason));
-            co_return write_report(telemetry::Metrics::Delivery::postponed);
+            co_return write_report(telemetry::Metrics::Delivery::rescheduled);
         case core::RetryDecision::Step::give_up: {
             auto reason = core::reason_to_give_up(ending.verdict, ending.reason);
             const auto text = "a request was given up: " + reason + "; key_hash " + report_.key_hash;
-            worker_.shared.log.limited("deliveries of " + request_.route.name, text);
+            worker_.shared.log.warn_throttled("deliveries of " + request_.route.name, text);
             co_await postpone(std::nullopt, std::move(reason));
             co_return write_report(telemetry::Metrics::Delivery::undelivered);
         }
@@ -152,10 +152,10 @@ Task<void> Delivery::follow(AttemptResult ending) {
 
 Task<void> Delivery::drop() {
     std::string text = "a message came too late: a newer one about the same entity was delivered before; key_hash ";
-    worker_.shared.log.limited("order of " + request_.route.name, text.append(report_.key_hash));
+    worker_.shared.log.warn_throttled("order of " + request_.route.name, text.append(report_.key_hash));
     Recorder recording(request_, parcel_.ticket, std::move(parcel_.held));
     co_await recording.settle_as_dropped(std::string(overtaken_reason));
-    write_report(telemetry::Metrics::Delivery::dropped);
+    write_report(telemetry::Metrics::Delivery::superseded);
 }
 
 Task<void> Delivery::put_back() { return idempotency::put_back(worker_, std::move(parcel_.held), parcel_.unsent); }
@@ -172,7 +172,7 @@ store::Reschedule Delivery::postponement(std::optional<milliseconds> after, std:
 
 Task<store::StoreResult<store::WriteResult>> Delivery::tell(store::Reschedule postponement) {
     auto heard = co_await worker_.store->ask(std::move(postponement));
-    if (heard.has_error()) worker_.shared.log.limited("store", heard.error().detail);
+    if (heard.has_error()) worker_.shared.log.warn_throttled("store", heard.error().detail);
     co_return heard;
 }
 
@@ -186,7 +186,7 @@ void Delivery::write_report(telemetry::Metrics::Delivery result) {
     report_.delivery = telemetry::name_of(result);
     report_.status = client_.status_sent();
     report_.total = std::chrono::steady_clock::now() - began_;
-    telemetry::Metrics::delivery_done(request_.counts(), result);
+    ++request_.counts().deliveries[result];
     worker_.shared.access_log.write(report_);
     proxy::note_end(worker_.shared, generation_->config(), client_, report_, began_);
 }

@@ -144,7 +144,7 @@ Task<void> DeliveryScheduler::take_due() {
         wanted.until_ms = *end;
         auto taken = co_await worker_.store->ask(wanted);
         if (taken.has_error()) {
-            worker_.shared.log.limited("store", taken.error().detail);
+            worker_.shared.log.warn_throttled("store", taken.error().detail);
             co_return;
         }
         const bool more = taken->size() == wanted.limit;
@@ -162,7 +162,7 @@ Task<store::StoreResult<store::FindScanBound::Answer>> DeliveryScheduler::end_of
     if (wanted.except.empty()) co_return store::FindScanBound::Answer();
     const store::FindScanBound ahead{wanted.from_ms, part};
     auto end = co_await worker_.store->ask(ahead);
-    if (end.has_error()) worker_.shared.log.limited("store", end.error().detail);
+    if (end.has_error()) worker_.shared.log.warn_throttled("store", end.error().detail);
     co_return end;
 }
 
@@ -264,13 +264,13 @@ Task<void> DeliveryScheduler::without_route(const store::DueRequest& due) {
     errand.created_ms = due.created_ms;
     if (!given_up) errand.after = pause_without_route;
     errand.reason = core::reason_without_route(due.route, looks);
-    worker_.shared.log.limited("deliveries of " + due.route, errand.reason);
+    worker_.shared.log.warn_throttled("deliveries of " + due.route, errand.reason);
     const auto heard = co_await worker_.store->ask(std::move(errand));
     if (heard.has_error()) co_return;
     // Counted from the first look on: an alert sees no increase where a series begins with the one that counts.
     auto& counts = worker_.shared.metrics.route(due.route);
-    telemetry::Metrics::delivery_done(
-        counts, given_up ? telemetry::Metrics::Delivery::undelivered : telemetry::Metrics::Delivery::postponed);
+    ++counts
+          .deliveries[given_up ? telemetry::Metrics::Delivery::undelivered : telemetry::Metrics::Delivery::rescheduled];
 }
 
 }  // namespace oncegate::idempotency

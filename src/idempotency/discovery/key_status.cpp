@@ -70,7 +70,7 @@ Task<void> answer_key_status(proxy::RequestContext& request) {
     lookup.id = found->id;
     const auto seen = co_await request.worker.store->lookup(lookup);
     if (seen.has_error()) {
-        request.worker.shared.log.limited("store", seen.error().detail);
+        request.worker.shared.log.warn_throttled("store", seen.error().detail);
         auto problem = core::problem_of(ProblemKind::store_unavailable);
         problem.retry_after = std::chrono::seconds(1);
         co_return co_await request.refuse(std::move(problem), telemetry::Outcome::store_unavailable);

@@ -90,7 +90,7 @@ Trouble trouble_of(SideFault fault) {
     using Failure = telemetry::Metrics::Failure;
     switch (fault) {
         case SideFault::unreachable: return {Failure::connect, ProblemKind::upstream_unreachable, not_asked};
-        case SideFault::broken: return {Failure::broken, ProblemKind::upstream_unreachable, not_asked};
+        case SideFault::broken: return {Failure::reset, ProblemKind::upstream_unreachable, not_asked};
         case SideFault::too_large: return {Failure::malformed, ProblemKind::upstream_unreachable, not_asked};
         case SideFault::timed_out: return {Failure::timeout, ProblemKind::upstream_timeout, no_answer};
     }
@@ -99,8 +99,8 @@ Trouble trouble_of(SideFault fault) {
 
 Task<void> refuse(RequestContext& request, std::size_t upstream, SideFault fault) {
     const auto trouble = trouble_of(fault);
-    telemetry::Metrics::upstream_failed(*request.generation.shared().upstream(upstream).counts, trouble.counted);
-    request.worker.shared.log.limited(
+    ++request.generation.shared().upstream(upstream).counts->failures[trouble.counted];
+    request.worker.shared.log.warn_throttled(
         std::string("upstream ").append(request.generation.config().upstreams[upstream].name),
         std::string("authorisation of route ").append(request.route.name).append(": ").append(text_of(fault)));
     core::Problem problem;
@@ -154,8 +154,7 @@ Task<bool> authorize(RequestContext& request) {
         co_await refuse(request, rule.upstream, answer.error());
         co_return false;
     }
-    telemetry::Metrics::upstream_answered(*request.generation.shared().upstream(rule.upstream).counts,
-                                          waits.last().ended - waits.last().began);
+    request.generation.shared().upstream(rule.upstream).counts->duration.observe(waits.last().end - waits.last().start);
     auto head = http::for_client(answer->head, {});
     if (head.status >= 200 && head.status < 300) {
         request.authorization = std::move(head.fields);

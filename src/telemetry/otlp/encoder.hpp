@@ -17,15 +17,15 @@ class SpanEncoder {
     /// SPAN_KIND_*
     enum class Kind : std::uint8_t { internal = 1, server = 2, client = 3 };
 
-    struct Opening {
-        http::SpanContext name;
+    struct Header {
+        http::SpanContext context;
         std::string_view parent;  ///< span id; empty: the trace begins here
         Kind kind = Kind::internal;
-        std::string_view title;            ///< the span's `name`
-        std::chrono::nanoseconds began{};  ///< since 1970, like the next
-        std::chrono::nanoseconds ended{};
+        std::string_view name;
+        std::chrono::nanoseconds start{};  ///< since 1970, like the next
+        std::chrono::nanoseconds end{};
     };
-    SpanEncoder(std::string& out, const Opening& opening);
+    SpanEncoder(std::string& out, const Header& header);
 
     /// A long value is cut: paths and agents may be of any length. Each key once.
     void attribute(std::string_view key, std::string_view value);

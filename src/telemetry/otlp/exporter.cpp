@@ -111,7 +111,7 @@ Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& co
         if (sent != Sent::try_again || !wanted(collector) || steady_clock::now() + wait > until) break;
         co_await pause(wait);
     }
-    metrics_.spans(sent == Sent::yes ? Metrics::Spans::sent : Metrics::Spans::dropped, batch.spans);
+    (sent == Sent::yes ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
 }
 
 Task<SpanExporter::Sent> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
@@ -155,8 +155,8 @@ void SpanExporter::note(const std::string& complaint) {
     if (complaint == complaint_) return;
     complaint_ = complaint;
     if (complaint.empty()) return log_.info("tracing: the collector takes spans again");
-    log_.limited("tracing",
-                 std::string("the collector ").append(complaint).append("; what it does not take is dropped"));
+    log_.warn_throttled("tracing",
+                        std::string("the collector ").append(complaint).append("; what it does not take is dropped"));
 }
 
 }  // namespace oncegate::telemetry

@@ -14,20 +14,20 @@
 namespace oncegate::telemetry {
 
 /// What a report does not say of its request.
-struct SpanFacts {
+struct SpanInput {
     const http::RequestHead& head;
     std::string_view scheme;  ///< by which the client came: http or https
     const config::Config& config;
-    std::chrono::steady_clock::time_point began;
+    std::chrono::steady_clock::time_point start;
     std::chrono::nanoseconds epoch{};  ///< from 1970 to the zero of the steady clock
 };
 
 /// The zero of the steady clock as of now.
 std::chrono::nanoseconds steady_epoch();
 
-std::size_t span_count(const RequestInfo& report);
+std::size_t span_count(const RequestInfo& info);
 
 /// Appends them to a text of spans (SpanEncoder).
-void append_spans(std::string& out, const RequestInfo& report, const SpanFacts& facts);
+void append_spans(std::string& out, const RequestInfo& info, const SpanInput& input);
 
 }  // namespace oncegate::telemetry

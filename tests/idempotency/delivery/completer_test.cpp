@@ -92,7 +92,7 @@ TEST_CASE("the proxy's own attempts have a last one, also when a client is at it
     auto request = pay("k");
     CHECK(status_of(proxy.ask(request).head) == 502);
     proxy.store().advance(seconds(60));
-    proxy.wait_for_metric("oncegate_deliveries_total{result=\"postponed\",route=\"pay\"} 1");
+    proxy.wait_for_metric("oncegate_deliveries_total{result=\"rescheduled\",route=\"pay\"} 1");
 
     request.insert(request.find("\r\n") + 2, "X-Retry: 1\r\n");
     auto client = proxy.connect();

@@ -82,7 +82,7 @@ std::string delivered(int count) {
     return "oncegate_deliveries_total{result=\"delivered\",route=\"pay\"} " + std::to_string(count);
 }
 std::string postponed(int count) {
-    return "oncegate_deliveries_total{result=\"postponed\",route=\"pay\"} " + std::to_string(count);
+    return "oncegate_deliveries_total{result=\"rescheduled\",route=\"pay\"} " + std::to_string(count);
 }
 std::string undelivered(int count) {
     return "oncegate_deliveries_total{result=\"undelivered\",route=\"pay\"} " + std::to_string(count);
@@ -301,7 +301,7 @@ TEST_CASE("a message whose route is gone is looked at ten times before it is giv
                std::to_string(count);
     };
     for (int look = 1; look < 10; ++look) {
-        proxy.wait_for_metric(counted("postponed", look));
+        proxy.wait_for_metric(counted("rescheduled", look));
         CHECK(proxy.metrics().find(counted("undelivered", 0)) != std::string::npos);
         proxy.store().advance(seconds(60));
     }
@@ -363,7 +363,7 @@ TEST_CASE("messages about one thing come one at a time and never after a newer o
         return std::stoi(text.substr(text.find(line) + line.size()));
     };
     const auto limit = std::chrono::steady_clock::now() + seconds(20);
-    while (count("delivered") + count("dropped") < messages * entities) {
+    while (count("delivered") + count("superseded") < messages * entities) {
         if (std::chrono::steady_clock::now() > limit) FAIL("not all came to an end");
         std::this_thread::yield();
     }

@@ -136,7 +136,7 @@ TEST_CASE("a message whose turn may have passed with its lease is not sent befor
     proxy.store().fail_next(cut_off, MemoryDatabase::When::before_applying, "renew", 24);
     wait_until_tried(proxy, "renew", renewals + 28);
     upstream.go.open();
-    proxy.wait_for_metric(deliveries("postponed", 1));
+    proxy.wait_for_metric(deliveries("rescheduled", 1));
     CHECK(upstream.messages == 1);
     proxy.store().advance(seconds(5));
     proxy.wait_for_metric(deliveries("delivered", 2));
@@ -173,7 +173,7 @@ TEST_CASE("what waits for an upstream without room stays in the store and holds 
     CHECK(proxy.store().tried("postpone") == put_back);
 
     CHECK(status_of(proxy.ask(pay("k")).head) == 202);
-    proxy.wait_for_metric(deliveries("postponed", 1));
+    proxy.wait_for_metric(deliveries("rescheduled", 1));
     proxy.store().advance(seconds(5));
     proxy.wait_for_metric(deliveries("delivered", 1));
     CHECK(hanging.messages == 1);

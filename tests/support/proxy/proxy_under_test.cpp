@@ -82,7 +82,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
     if (remembered.bytes > 0) {
         cache_ =
             std::make_unique<store::ResponseCache>(store::ResponseCache::Bounds{remembered.bytes, remembered.max_age});
-        metrics_->show(*cache_);
+        metrics_->cache = &*cache_;
         store = store::make_cached_store(std::move(store), *cache_);
     }
     worker_ = std::make_unique<proxy::Worker>(executor, *shared_, generation_, std::move(store), proxy::Place{});

@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+import glob
 import json
 import mmap
 import os
@@ -99,14 +100,14 @@ class Oncegate(Front):
         with open(self.config_path, "w", encoding="utf-8") as file:
             json.dump(config, file, indent=2)
 
-    def reload(self, config=None, expect="taken"):
-        """SIGHUP, with `config` in the file when it is given; returns when the program has `taken` or `refused` it."""
+    def reload(self, config=None, expect="success"):
+        """SIGHUP, with `config` in the file when it is given; returns when the program counts a `success` or `failure`."""
         if config is not None:
             self._config = config
             self._write_config()
         before = self.reloads(expect)
         self.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: self.reloads(expect) > before, f"{self.name} has {expect} a configuration")
+        wait_until(lambda: self.reloads(expect) > before, f"{self.name} counts a reload {expect}")
 
     def reloads(self, result):
         return self.metric("oncegate_config_reloads_total", result=result)
@@ -181,7 +182,16 @@ class Oncegate(Front):
 
     # --- what it said
 
+    def _is_writing_logs(self):
+        """Whether a log thread is runnable or in disk I/O. Queueing an error log line makes its thread runnable."""
+        for path in glob.glob(f"/proc/{self.process.pid}/task/*/stat"):
+            with contextlib.suppress(OSError), open(path, encoding="utf-8") as file:
+                if file.read().partition("(oncegate-log) ")[2][:1] in ("R", "D"):
+                    return True
+        return False
+
     def stderr_text(self):
+        wait_until(lambda: not (self.running() and self._is_writing_logs()), "queued log lines are written")
         with open(self.err_path, encoding="utf-8", errors="replace") as file:
             return file.read()
 

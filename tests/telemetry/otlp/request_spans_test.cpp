@@ -59,10 +59,10 @@ struct Scene {
 
     static telemetry::Timing& add(telemetry::Timings& waits, std::string_view what, std::chrono::milliseconds from,
                                   std::chrono::milliseconds to) {
-        waits.begin(what);
-        waits.end();
-        waits.last().began = start + from;
-        waits.last().ended = start + to;
+        waits.start(what);
+        waits.stop();
+        waits.last().start = start + from;
+        waits.last().end = start + to;
         return waits.last();
     }
 
@@ -151,7 +151,7 @@ TEST_CASE("store and upstream have spans below it, named as the upstream was tol
     CHECK(attribute(upstream, "server.address") == text_value("10.0.0.5"));
     CHECK(attribute(upstream, "server.port") == R"({"intValue":"9000"})");
     http::Fields told;
-    telemetry::inject_trace({scene.report.tracing.span, {}, {}, telemetry::Tracing::Telling::told},
+    telemetry::inject_trace({scene.report.tracing.span, {}, {}, telemetry::Tracing::Sampling::sampled},
                             telemetry::child_number(telemetry::Dependency::upstream, 0), told);
     CHECK(telemetry::read_traceparent(*told.find("traceparent"))->span ==
           std::string(upstream.at("spanId").as_string()));
@@ -186,10 +186,10 @@ TEST_CASE("a status is an error of the side that the conventions say") {
     scene.report.outcome = Outcome::bad_gateway;
     scene.report.upstream.last().status = 0;
     CHECK(attribute(scene.spans().at(0), "error.type") == text_value("502"));
-    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_answer"));
+    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_response"));
     scene.report.upstream.last().server = nullptr;
     CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_connection"));
-    scene.report.store.last().fault = "timeout";
+    scene.report.store.last().error = "timeout";
     CHECK(attribute(scene.spans().at(2), "error.type") == text_value("timeout"));
 }
 
@@ -206,7 +206,7 @@ TEST_CASE("of many waits the last is kept, under its own number") {
     Scene scene;
     for (int i = 0; i < 9; ++i) Scene::add(scene.report.upstream, "", 20ms, 21ms).status = 200 + i;
     const auto spans = scene.spans();
-    REQUIRE(spans.size() == 3 + telemetry::Timings::kept_max);
+    REQUIRE(spans.size() == 3 + telemetry::Timings::capacity);
     CHECK(spans.back().at("spanId") == "aaaaaaaaaaaaaa29");
     CHECK(attribute(spans.back(), "http.response.status_code") == R"({"intValue":"208"})");
     CHECK(attribute(spans.back(), "http.request.resend_count") == R"({"intValue":"9"})");

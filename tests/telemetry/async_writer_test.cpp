@@ -1,6 +1,6 @@
 // Log lines on their way out: nobody is held up by a reader that has stopped, and what cannot be written is counted.
 
-#include "telemetry/line_writer.hpp"
+#include "telemetry/async_writer.hpp"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -13,10 +13,10 @@
 
 #include "support/catch.hpp"
 
-namespace line_writer_test {
+namespace async_writer_test {
 
 using namespace oncegate;
-using telemetry::LineWriter;
+using telemetry::AsyncWriter;
 using telemetry::LogSink;
 
 namespace {
@@ -33,7 +33,7 @@ class Pipe {
     Pipe& operator=(const Pipe&) = delete;
 
     LogSink output() {
-        auto output = LogSink::of_file("/proc/self/fd/" + std::to_string(ends_[1]));
+        auto output = *LogSink::open("/proc/self/fd/" + std::to_string(ends_[1]));
         ::close(ends_[1]);
         return output;
     }
@@ -67,7 +67,7 @@ std::string content_of(const std::filesystem::path& path) {
 TEST_CASE("a reader that has stopped holds nobody up, and gets whole lines when it goes on") {
     constexpr int lines = 9'000;  // twice what may wait
     Pipe pipe;
-    auto writer = std::make_unique<LineWriter>(pipe.output());
+    auto writer = std::make_unique<AsyncWriter>(pipe.output());
     for (int i = 0; i < lines; ++i) writer->write(line(i));
     const auto dropped = writer->dropped().load();
     CHECK(dropped > 0);
@@ -89,7 +89,7 @@ TEST_CASE("a reader that has stopped holds nobody up, and gets whole lines when 
 TEST_CASE("the end does not wait for a reader that never goes on") {
     Pipe pipe;
     {
-        LineWriter writer(pipe.output());
+        AsyncWriter writer(pipe.output());
         for (int i = 0; i < 200; ++i) writer.write(line(i));
     }
     const auto text = pipe.read_to_the_end();
@@ -97,9 +97,27 @@ TEST_CASE("the end does not wait for a reader that never goes on") {
     CHECK(text.size() < 200 * line(0).size());
 }
 
+TEST_CASE("a critical line is kept when the queue is full") {
+    Pipe pipe;
+    auto writer = std::make_unique<AsyncWriter>(pipe.output());
+    for (int i = 0; i < 9'000; ++i) writer->write(line(i), AsyncWriter::Priority::immediate);
+    CHECK(writer->dropped() > 0);
+    writer->write(line(100'000), AsyncWriter::Priority::critical);
+    const std::jthread closer([&] { writer.reset(); });
+    const bool found = pipe.read_to_the_end().find(line(100'000)) != std::string::npos;
+    CHECK(found);
+}
+
+TEST_CASE("a critical line reaches a ready sink before write returns") {
+    const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(std::tmpfile(), std::fclose);
+    AsyncWriter writer{LogSink(fileno(file.get()))};
+    writer.write("audit\n", AsyncWriter::Priority::critical);
+    CHECK(::lseek(fileno(file.get()), 0, SEEK_END) == 6);
+}
+
 TEST_CASE("lines for a reader that is gone are counted as dropped") {
     Pipe pipe;
-    LineWriter writer(pipe.output());
+    AsyncWriter writer(pipe.output());
     pipe.stop_reading();
     for (int i = 0; i < 3; ++i) writer.write(line(i));
     writer.flush();
@@ -111,16 +129,16 @@ TEST_CASE("what comes after a turn goes to the new file") {
     REQUIRE(mkdtemp(pattern.data()) != nullptr);
     const std::filesystem::path folder(pattern);
     {
-        LineWriter writer(LogSink::of_file(folder / "made" / "one"));
+        AsyncWriter writer(*LogSink::open(folder / "made" / "one"));
         writer.write("before\n");
-        writer.turn_to(LogSink::of_file(folder / "two"));
+        writer.set_sink(*LogSink::open(folder / "two"));
         writer.write("after\n");
         writer.flush();
         CHECK(content_of(folder / "made" / "one") == "before\n");
         CHECK(content_of(folder / "two") == "after\n");
     }
     std::filesystem::remove_all(folder);
-    CHECK_THROWS_AS(LogSink::of_file("/dev/null/none"), std::runtime_error);
+    CHECK(LogSink::open("/dev/null/none").has_error());
 }
 
-}  // namespace line_writer_test
+}  // namespace async_writer_test

@@ -1,0 +1,105 @@
+#include "telemetry/async_writer.hpp"
+
+#include <pthread.h>
+#include <spdlog/async.h>
+#include <spdlog/sinks/base_sink.h>
+
+#include <algorithm>
+#include <utility>
+
+namespace oncegate::telemetry {
+
+constexpr std::chrono::milliseconds flush_interval{100};
+constexpr std::size_t block_bytes = 64U << 10;
+constexpr std::size_t queued_blocks_max = 256;
+
+/// Adapts a LogSink to spdlog.
+class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
+ public:
+    Output(AsyncWriter& writer, LogSink sink) : writer_(writer), sink_(std::move(sink)) {}
+
+    /// Writes on the calling thread without waiting. Returns whether the whole line was written.
+    bool try_write(std::string_view line) {
+        const std::unique_lock lock(mutex_, std::try_to_lock);
+        if (!lock) return false;
+        sink_.end_line({});
+        return sink_.write(line, {}) && line.empty();
+    }
+
+ private:
+    void sink_it_(const spdlog::details::log_msg& message) override {
+        std::string_view lines(message.payload.data(), message.payload.size());
+        if (!writer_.stopping_) sink_.end_line(flush_interval);
+        for (bool retry = true; retry && !lines.empty();) {
+            const bool stopping = writer_.stopping_;
+            retry = sink_.write(lines, stopping ? std::chrono::milliseconds(0) : flush_interval) && !stopping;
+        }
+        writer_.dropped_ += static_cast<std::uint64_t>(std::ranges::count(lines, '\n'));
+        const std::lock_guard lock(writer_.mutex_);
+        writer_.pending_bytes_ -= message.payload.size();
+        --writer_.queued_blocks_;
+        writer_.drained_.notify_all();
+    }
+    void flush_() override {}
+
+    AsyncWriter& writer_;
+    LogSink sink_;
+};
+
+AsyncWriter::AsyncWriter(LogSink sink)
+    : pool_(std::make_shared<spdlog::details::thread_pool>(
+          queued_blocks_max, 1U, [] { pthread_setname_np(pthread_self(), "oncegate-log"); })) {
+    set_sink(std::move(sink));
+    timer_ = std::jthread([this](const std::stop_token& stop) {
+        std::condition_variable_any sleep;
+        std::unique_lock lock(mutex_);
+        while (!sleep.wait_for(lock, stop, flush_interval, [&] { return stop.stop_requested(); })) submit();
+    });
+}
+
+AsyncWriter::~AsyncWriter() {
+    flush();
+    stopping_ = true;
+}
+
+void AsyncWriter::write(std::string_view line, Priority priority) {
+    std::unique_lock lock(mutex_);
+    if (priority == Priority::critical) {
+        const auto output = output_;
+        lock.unlock();
+        if (output->try_write(line)) return;
+        lock.lock();
+    }
+    if (pending_bytes_ + line.size() > pending_bytes_max * (priority == Priority::critical ? 2 : 1)) {
+        ++dropped_;
+        return;
+    }
+    block_.append(line);
+    pending_bytes_ += line.size();
+    if (priority != Priority::batched || block_.size() >= block_bytes) submit();
+}
+
+void AsyncWriter::submit() {
+    if (block_.empty() || queued_blocks_ == queued_blocks_max) return;
+    ++queued_blocks_;
+    logger_->log(spdlog::level::info, spdlog::string_view_t(block_.data(), block_.size()));
+    block_.clear();
+}
+
+// spdlog's flush() either does not wait or waits without a limit, depending on the version.
+void AsyncWriter::flush() {
+    std::unique_lock lock(mutex_);
+    submit();
+    drained_.wait_for(lock, std::chrono::seconds(1), [this] { return pending_bytes_ == 0; });
+}
+
+// Each queued message keeps its logger, and therefore its sink, alive.
+void AsyncWriter::set_sink(LogSink sink) {
+    auto output = std::make_shared<Output>(*this, std::move(sink));
+    const std::lock_guard lock(mutex_);
+    submit();
+    logger_ = std::make_shared<spdlog::async_logger>("", output, pool_);
+    output_.swap(output);
+}
+
+}  // namespace oncegate::telemetry

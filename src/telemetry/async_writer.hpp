@@ -1,0 +1,70 @@
+#pragma once
+// Writes log lines through an asynchronous spdlog logger, so that a slow log reader cannot block requests.
+//
+// spdlog bounds its queue in messages and wakes its thread for each one. This class adds a bound in bytes and passes
+// a block of lines as one message.
+
+#include <atomic>
+#include <condition_variable>
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <string_view>
+#include <thread>
+
+#include "telemetry/log_sink.hpp"
+
+namespace spdlog {
+class logger;
+namespace details {
+class thread_pool;
+}
+}  // namespace spdlog
+
+namespace oncegate::telemetry {
+
+/// Thread-safe.
+class AsyncWriter {
+ public:
+    /// Lines are dropped while this many bytes are waiting to be written.
+    static constexpr std::size_t pending_bytes_max = 4U << 20;
+
+    enum class Priority : std::uint8_t {
+        batched,    ///< queued with other lines within 100 ms
+        immediate,  ///< queued at once
+        critical,   ///< written by the caller if the sink is ready, otherwise queued with twice the byte limit
+    };
+
+    explicit AsyncWriter(LogSink sink);
+    /// Flushes, then drops whatever a stalled reader has not accepted.
+    ~AsyncWriter();
+
+    /// Writes a line, which must end in a newline. Never waits for the reader.
+    void write(std::string_view line, Priority priority = Priority::batched);
+    /// Blocks until all lines are written, for at most one second.
+    void flush();
+    /// Sends later lines to `sink`. Earlier lines still go to the previous sink unless its queue is full.
+    void set_sink(LogSink sink);
+    /// Returns the number of lines that were lost.
+    const std::atomic<std::uint64_t>& dropped() const { return dropped_; }
+
+ private:
+    class Output;
+    /// Passes `block_` to spdlog unless its queue is full. The caller holds `mutex_`.
+    void submit();
+
+    std::atomic<std::uint64_t> dropped_ = 0;
+    std::atomic<bool> stopping_ = false;
+    std::condition_variable drained_;
+    std::mutex mutex_;  ///< guards the next five members; never held during I/O
+    std::string block_;
+    std::size_t pending_bytes_ = 0;  ///< in `block_` and in the queue
+    std::size_t queued_blocks_ = 0;
+    std::shared_ptr<Output> output_;
+    std::shared_ptr<spdlog::logger> logger_;
+    std::shared_ptr<spdlog::details::thread_pool> pool_;
+    std::jthread timer_;  ///< spdlog 1.10 cannot flush more than once a second
+};
+
+}  // namespace oncegate::telemetry
