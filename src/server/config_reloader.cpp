@@ -1,0 +1,162 @@
+#include "server/config_reloader.hpp"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <tuple>
+
+#include <fmt/ranges.h>
+#include <set>
+#include "config/load/load.hpp"
+#include "store/backend.hpp"
+
+namespace oncegate::server {
+
+namespace {
+
+constexpr std::chrono::seconds file_poll_interval{1};
+
+/// Returns the names of the settings that differ and cannot change without a restart.
+std::vector<std::string_view> needs_restart(const config::Config& a, const config::Config& b) {
+    const auto store_settings = [](const config::Store& s) {
+        return std::tie(s.schema, s.connections, s.timeout, s.required, s.migrate, s.cache, s.encryption_key_file);
+    };
+    const auto log_settings = [](const config::Log& log) {
+        return std::tie(log.level, log.format, log.keys, log.hash_key, log.file);
+    };
+    std::vector<std::string_view> names;
+    const auto bind = &config::Listener::bind;
+    if (!std::ranges::equal(a.server.listeners, b.server.listeners, {}, bind, bind))
+        names.emplace_back("server.listeners (a bind)");
+    if (a.server.threads != b.server.threads) names.emplace_back("server.threads");
+    if (a.admin.bind != b.admin.bind) names.emplace_back("admin.bind");
+    if (!store::same_database(a.store.url, b.store.url) || store_settings(a.store) != store_settings(b.store))
+        names.emplace_back("store");
+    if (log_settings(a.log) != log_settings(b.log)) names.emplace_back("log");
+    return names;
+}
+
+/// Returns the stamps of the certificate, key and CA files that exist. Follows symbolic links.
+FileStamps read_stamps(const config::Config& config) {
+    FileStamps stamps;
+    const auto add = [&stamps](const std::string& path) {
+        struct stat file {};
+        if (path.empty() || stat(path.c_str(), &file) != 0) return;
+        stamps[path] = {file.st_mtim.tv_sec, file.st_mtim.tv_nsec, static_cast<std::int64_t>(file.st_ino),
+                        file.st_size};
+    };
+    add(config.store.encryption_key_file);
+    for (const auto& listener : config.server.listeners) {
+        if (!listener.tls) continue;
+        for (const auto& [certificate, key] : listener.tls->certificates) {
+            add(certificate);
+            add(key);
+        }
+        add(listener.tls->client_ca);
+    }
+    for (const auto& upstream : config.upstreams) {
+        for (const auto* path : {&upstream.tls.ca, &upstream.tls.certificate, &upstream.tls.private_key}) add(*path);
+    }
+    for (const auto& route : config.routes) {
+        if (!route.jwt) continue;
+        for (const auto& path : route.jwt->keys) add(path);
+    }
+    return stamps;
+}
+
+std::set<std::pair<std::string, std::string>> server_labels(const config::Config& config) {
+    std::set<std::pair<std::string, std::string>> labels;
+    for (const auto& upstream : config.upstreams) {
+        for (const auto& server : upstream.servers) labels.emplace(upstream.name, telemetry::server_name(server));
+    }
+    return labels;
+}
+
+Task<void> stop_check(std::unique_ptr<async::TaskSet> task) {
+    task->cancel_all();
+    co_await task->wait_empty();
+}
+
+}  // namespace
+
+ConfigReloader::ConfigReloader(Executor executor, std::string file, config::Config config, telemetry::Metrics& metrics,
+                               telemetry::Logger& log)
+    : executor_(std::move(executor)), file_(std::move(file)), metrics_(metrics), log_(log) {
+    if (const auto result = replace_snapshot(std::move(config)); !result) throw UnusableFile(result.error().message);
+}
+
+void ConfigReloader::start(std::function<void()> on_change) {
+    on_change_ = std::move(on_change);
+    tasks_.spawn(watch_files());
+    update_health_checks();
+}
+
+void ConfigReloader::reload() {
+    auto loaded = config::load_file(file_, config::process_environment());
+    if (loaded.config) return apply(std::move(*loaded.config), "the configuration was reloaded");
+    for (const auto& error : loaded.errors) log_.error(error.text());
+    reject("");
+}
+
+Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
+    auto stamps = read_stamps(next);  // before the files are read, so that a concurrent change is not missed
+    auto made = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
+    if (made.has_error()) return Error{made.error()};
+    snapshot_ = std::move(*made);
+    stamps_ = std::move(stamps);
+    return {};
+}
+
+void ConfigReloader::apply(config::Config next, std::string_view success_message) {
+    const auto previous = snapshot_;
+    if (const auto names = needs_restart(previous->config(), next); !names.empty())
+        return reject(fmt::format("{} changed, which takes effect at a start only", fmt::join(names, ", ")));
+    if (const auto result = replace_snapshot(std::move(next)); !result) return reject(result.error().message);
+    on_change_();
+    update_health_checks();
+    const auto servers = server_labels(snapshot_->config());
+    for (const auto& [upstream, server] : server_labels(previous->config())) {
+        if (!servers.contains({upstream, server})) metrics_.forget_server(upstream, server);
+    }
+    log_.info(success_message);
+    metrics_.reloaded(telemetry::Metrics::Reload::taken);
+}
+
+void ConfigReloader::reject(std::string_view detail) {
+    const auto* separator = detail.empty() ? "" : ": ";
+    log_.error(fmt::format("the configuration was not reloaded; the running one goes on{}{}", separator, detail));
+    metrics_.reloaded(telemetry::Metrics::Reload::refused);
+}
+
+void ConfigReloader::update_health_checks() {
+    auto before = std::exchange(checks_, {});
+    for (auto& options : snapshot_->health_checks()) {
+        const auto same = std::find_if(before.begin(), before.end(), [&](const Check& check) {
+            return check.task && check.health == options.health && check.tls == options.tls;
+        });
+        if (same != before.end()) {
+            checks_.push_back(std::move(*same));
+            continue;
+        }
+        auto task = std::make_unique<async::TaskSet>(executor_, [](std::exception_ptr) {});
+        auto& check = checks_.emplace_back(Check{options.health, options.tls, std::move(task)});
+        check.task->spawn(upstream::check_health(std::move(options)));
+    }
+    for (auto& check : before) {
+        if (check.task) tasks_.spawn(stop_check(std::move(check.task)));
+    }
+}
+
+Task<void> ConfigReloader::watch_files() {
+    Timer timer(executor_);
+    for (;;) {
+        timer.expires_after(file_poll_interval);
+        co_await timer.async_wait(use_task);
+        // A certificate and its key are replaced separately. If they do not match yet, the next change causes a retry.
+        const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
+        if (stamps_ != previous)
+            apply(snapshot_->config(), "certificates and keys were taken anew: their files changed");
+    }
+}
+
+}  // namespace oncegate::server

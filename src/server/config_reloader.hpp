@@ -1,0 +1,61 @@
+#pragma once
+// Owns the active configuration and its upstream health checks, and replaces them on a reload.
+
+#include <array>
+#include <functional>
+#include <map>
+#include <stdexcept>
+
+#include "async/task_set.hpp"
+#include "proxy/config_snapshot.hpp"
+
+namespace oncegate::server {
+
+/// A certificate or key file in the configuration cannot be used. The exit code is 1.
+struct UnusableFile : std::runtime_error {
+    using std::runtime_error::runtime_error;
+};
+
+/// The modification time (seconds, nanoseconds), inode and size of each file, by path.
+using FileStamps = std::map<std::string, std::array<std::int64_t, 4>>;
+
+/// Call it only on the thread of its executor.
+class ConfigReloader {
+ public:
+    /// Builds the first snapshot from `config`, which was loaded from `file`. Throws UnusableFile.
+    ConfigReloader(Executor executor, std::string file, config::Config config, telemetry::Metrics& metrics,
+                   telemetry::Logger& log);
+
+    /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
+    void start(std::function<void()> on_change);
+    /// Loads the file again. On failure, logs the errors and keeps the active configuration. Requires start().
+    void reload();
+
+    const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
+
+ private:
+    struct Check {
+        std::shared_ptr<upstream::Health> health;
+        std::shared_ptr<const net::TlsClient> tls;
+        std::unique_ptr<async::TaskSet> task;
+    };
+
+    Result<void, Error> replace_snapshot(config::Config next);
+    void apply(config::Config next, std::string_view success_message);
+    void reject(std::string_view detail);
+    /// Starts the checks of new or changed upstreams and stops the obsolete ones.
+    void update_health_checks();
+    Task<void> watch_files();
+
+    Executor executor_;
+    std::string file_;
+    telemetry::Metrics& metrics_;
+    telemetry::Logger& log_;
+    std::function<void()> on_change_;
+    FileStamps stamps_;
+    std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;
+    async::TaskSet tasks_{executor_, [](std::exception_ptr) {}};
+    std::vector<Check> checks_;
+};
+
+}  // namespace oncegate::server
