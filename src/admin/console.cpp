@@ -2,7 +2,6 @@
 
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
-#include <boost/json/serialize.hpp>
 #include <string>
 
 #include "admin/records/json.hpp"
@@ -15,46 +14,40 @@ namespace json = boost::json;
 namespace {
 
 /// Nothing runs, loads or is sent anywhere but what comes from here and goes here.
-constexpr std::string_view content_rules =
+constexpr std::string_view content_security_policy =
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none';"
     " frame-ancestors 'none'";
 
-Answer file(std::string_view type, std::string_view content) {
-    Answer answer;
-    answer.content_type = type;
-    answer.body = content;
-    answer.fields.add("Content-Security-Policy", content_rules);
-    answer.fields.add("Referrer-Policy", "no-referrer");
-    return answer;
+Response file(std::string_view type, std::string_view content) {
+    const http::Fields fields{{"Content-Security-Policy", content_security_policy}, {"Referrer-Policy", "no-referrer"}};
+    return {200, std::string(type), std::string(content), fields};
 }
 
 }  // namespace
 
-Task<Answer> lead_to_console(const Call&) {
-    Answer answer;
-    answer.status = 302;
-    answer.body = "The console is at /console.\n";
-    answer.fields.add("Location", "/console");
-    co_return answer;
+Task<Response> redirect_to_console(const Request&) {
+    Response response{.status = 302, .body = "The console is at /console.\n"};
+    response.fields.add("Location", "/console");
+    co_return response;
 }
 
-Task<Answer> show_console(const Call&) { co_return file("text/html; charset=utf-8", console_page); }
-Task<Answer> show_console_style(const Call&) { co_return file("text/css; charset=utf-8", console_style); }
-Task<Answer> show_console_script(const Call&) { co_return file("text/javascript; charset=utf-8", console_script); }
+Task<Response> show_console(const Request&) { co_return file("text/html; charset=utf-8", console_page); }
+Task<Response> show_console_style(const Request&) { co_return file("text/css; charset=utf-8", console_style); }
+Task<Response> show_console_script(const Request&) { co_return file("text/javascript; charset=utf-8", console_script); }
 
-Task<Answer> show_events(const Call& call) {
-    const auto id = co_await named_record(call);
+Task<Response> show_events(const Request& request) {
+    const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
     json::array events;
-    for (const auto& event : call.services.recent.of(call.services.log_names.of_record(*id))) {
+    for (const auto& event : request.services.recent.of(request.services.log_names.of_record(*id))) {
         const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
-        events.push_back(json::object{{"time", time_text(at.count())},
+        events.push_back(json::object{{"time", format_time(at.count())},
                                       {"outcome", telemetry::name_of(event.outcome)},
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});
     }
-    co_return json_answer(json::serialize(json::object{{"events", std::move(events)}}));
+    co_return json_response(json::object{{"events", std::move(events)}});
 }
 
 }  // namespace oncegate::admin

@@ -15,12 +15,12 @@ extern const std::string_view console_style;
 extern const std::string_view console_script;
 
 /// For who opens the listener's address in a browser.
-Task<Answer> lead_to_console(const Call& call);
-Task<Answer> show_console(const Call& call);
-Task<Answer> show_console_style(const Call& call);
-Task<Answer> show_console_script(const Call& call);
+Task<Response> redirect_to_console(const Request& request);
+Task<Response> show_console(const Request& request);
+Task<Response> show_console_style(const Request& request);
+Task<Response> show_console_script(const Request& request);
 
 /// What this process answered to requests with one record's key, as far as it remembers (RecentRequests).
-Task<Answer> show_events(const Call& call);
+Task<Response> show_events(const Request& request);
 
 }  // namespace oncegate::admin

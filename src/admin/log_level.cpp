@@ -4,10 +4,11 @@
 #include <array>
 #include <boost/json/object.hpp>
 #include <boost/json/parse.hpp>
-#include <boost/json/serialize.hpp>
 #include <string>
 #include <utility>
 
+#include <fmt/format.h>
+#include "base/result.hpp"
 #include "config/units.hpp"
 
 namespace oncegate::admin {
@@ -15,85 +16,64 @@ namespace oncegate::admin {
 namespace {
 
 namespace json = boost::json;
-using Level = config::Log::Level;
-using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
-constexpr std::chrono::minutes usual_time{10};
-constexpr std::chrono::hours longest_time{24};
-constexpr std::array<std::pair<std::string_view, Level>, 4> levels{
-    {{"debug", Level::debug}, {"info", Level::info}, {"warning", Level::warning}, {"error", Level::error}}};
+constexpr std::chrono::minutes default_duration{10};
+constexpr std::chrono::hours max_duration{24};
+constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};  // indexed by Log::Level
 
-std::string_view name_of(Level level) { return levels[static_cast<std::size_t>(level)].first; }
-
-/// Each of these gives what is wrong; empty: nothing.
-std::string read_level(std::string_view text, telemetry::Attention& attention) {
-    const auto* const found =
-        std::find_if(levels.begin(), levels.end(), [&](const auto& level) { return level.first == text; });
-    if (found == levels.end()) return "level is one of debug, info, warning and error.";
-    attention.level = found->second;
-    return {};
-}
-
-std::string read_route(std::string_view text, const config::Config& config, telemetry::Attention& attention) {
-    const auto named = [&](const config::Route& route) { return route.name == text; };
-    if (std::none_of(config.routes.begin(), config.routes.end(), named)) return "There is no route of that name.";
-    attention.route = text;
-    return {};
-}
-
-std::string read_time(std::string_view text, telemetry::Attention& attention) {
-    std::string why;
-    const auto time = config::parse_duration(text, why);
-    if (!time) return std::string("for: ").append(why);
-    if (*time <= milliseconds(0) || *time > longest_time) return "for is from 1ms to 24h.";
-    attention.until = steady_clock::now() + *time;
-    return {};
-}
-
-std::string read_member(std::string_view name, const json::value& value, const config::Config& config,
-                        telemetry::Attention& attention) {
+Result<void, Error> read_member(std::string_view name, const json::value& value, const config::Config& config,
+                                telemetry::Attention& setting) {
     if (value.is_null()) return {};
-    if (!value.is_string()) return std::string(name).append(" is a text.");
-    const std::string_view text(value.get_string().data(), value.get_string().size());
-    if (name == "level") return read_level(text, attention);
-    if (name == "route") return read_route(text, config, attention);
-    if (name == "for") return read_time(text, attention);
-    return std::string("'").append(name).append("' is not known: there are level, route and for.");
+    if (!value.is_string()) return Error{fmt::format("{} is a text.", name)};
+    const std::string_view text = value.get_string();
+    if (name == "level") {
+        const auto* const found = std::ranges::find(level_names, text);
+        if (found == level_names.end()) return Error{"level is one of debug, info, warning and error."};
+        setting.level = static_cast<config::Log::Level>(found - level_names.begin());
+    } else if (name == "route") {
+        if (std::ranges::count(config.routes, text, &config::Route::name) == 0)
+            return Error{"There is no route of that name."};
+        setting.route = text;
+    } else if (name == "duration") {
+        std::string why;
+        const auto duration = config::parse_duration(text, why);
+        if (!duration) return Error{fmt::format("duration: {}", why)};
+        if (duration->count() <= 0 || *duration > max_duration) return Error{"duration is from 1ms to 24h."};
+        setting.until = steady_clock::now() + *duration;
+    } else {
+        return Error{fmt::format("'{}' is not known: there are level, route and duration.", name)};
+    }
+    return {};
 }
 
 }  // namespace
 
-Answer show_log(telemetry::Logger& log, const config::Config& config) {
-    const auto now = log.attention();
-    json::object shown{{"level", name_of(now.level.value_or(config.log.level))}, {"route", nullptr}, {"for", nullptr}};
-    if (!now.route.empty()) shown["route"] = now.route;
+Task<Response> show_log(const Request& request) {
+    const auto now = request.services.log.attention();
+    const auto level = static_cast<std::size_t>(now.level.value_or(request.services.status.config()->log.level));
+    json::object body{{"level", level_names[level]}, {"route", nullptr}, {"duration", nullptr}};
+    if (!now.route.empty()) body["route"] = now.route;
     if (now.level || !now.route.empty()) {
         const auto left = std::chrono::ceil<std::chrono::seconds>(now.until - steady_clock::now());
-        shown["for"] = std::to_string(std::max<std::int64_t>(left.count(), 1)).append("s");
+        body["duration"] = fmt::format("{}s", std::max<std::int64_t>(left.count(), 1));
     }
-    return {200, "application/json", json::serialize(shown)};
+    co_return json_response(body);
 }
 
-Answer change_log(const json::value& wanted, telemetry::Logger& log, const config::Config& config) {
-    if (!wanted.is_object()) return problem(400, "Send a JSON object.");
-    telemetry::Attention attention;
-    attention.until = steady_clock::now() + usual_time;
-    for (const auto& [name, value] : wanted.get_object()) {
-        const auto wrong = read_member({name.data(), name.size()}, value, config, attention);
-        if (!wrong.empty()) return problem(400, wrong);
-    }
-    log.attend(std::move(attention));
-    return show_log(log, config);
-}
-
-Task<Answer> show_log(const Call& call) { co_return show_log(call.services.log, *call.services.status.config()); }
-
-Task<Answer> change_log(const Call& call) {
+Task<Response> change_log(const Request& request) {
     boost::system::error_code malformed;
-    const auto wanted = json::parse(json::string_view(call.body.data(), call.body.size()), malformed);
+    const auto body = json::parse(request.body, malformed);
     if (malformed) co_return problem(400, "The body is not JSON.");
-    co_return change_log(wanted, call.services.log, *call.services.status.config());
+    if (!body.is_object()) co_return problem(400, "Send a JSON object.");
+    telemetry::Attention setting;
+    setting.until = steady_clock::now() + default_duration;
+    for (const auto& [name, value] : body.get_object()) {
+        if (const auto read = read_member(name, value, *request.services.status.config(), setting); !read)
+            co_return problem(400, read.error().message);
+    }
+    request.services.log.attend(std::move(setting));
+    co_return co_await show_log(request);
 }
 
 }  // namespace oncegate::admin

@@ -3,10 +3,13 @@
 #include <array>
 #include <optional>
 
+#include <fmt/format.h>
 #include "admin/console.hpp"
 #include "admin/log_level.hpp"
 #include "admin/records/attempts.hpp"
-#include "admin/records/handlers.hpp"
+#include "admin/records/erase.hpp"
+#include "admin/records/list.hpp"
+#include "admin/records/update.hpp"
 #include "admin/status.hpp"
 #include "http/target.hpp"
 
@@ -23,7 +26,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/v1/log", Access::operators, show_log},
     Endpoint{"PUT", "/v1/log", Access::operators, change_log},
 
-    Endpoint{"GET", "/", Access::anyone, lead_to_console},
+    Endpoint{"GET", "/", Access::anyone, redirect_to_console},
     Endpoint{"GET", "/console", Access::anyone, show_console},
     Endpoint{"GET", "/console/style.css", Access::anyone, show_console_style},
     Endpoint{"GET", "/console/page.js", Access::anyone, show_console_script},
@@ -47,42 +50,36 @@ std::optional<std::string_view> match(std::string_view pattern, std::string_view
     const auto brace = pattern.find("{}");
     if (brace == std::string_view::npos) return path == pattern ? std::optional(std::string_view()) : std::nullopt;
     const auto before = pattern.substr(0, brace);
-    const auto behind = pattern.substr(brace + 2);
-    if (path.size() <= before.size() + behind.size() || !path.starts_with(before) || !path.ends_with(behind))
+    const auto after = pattern.substr(brace + 2);
+    if (path.size() <= before.size() + after.size() || !path.starts_with(before) || !path.ends_with(after))
         return std::nullopt;
-    const auto place = path.substr(before.size(), path.size() - before.size() - behind.size());
-    return place.find('/') == std::string_view::npos ? std::optional(place) : std::nullopt;
-}
-
-Answer wrong_method(const std::string& allowed) {
-    auto answer = problem(405, "Use " + allowed + ".");
-    answer.fields.add("Allow", allowed);
-    return answer;
+    const auto path_parameter = path.substr(before.size(), path.size() - before.size() - after.size());
+    return path_parameter.find('/') == std::string_view::npos ? std::optional(path_parameter) : std::nullopt;
 }
 
 }  // namespace
 
-Result<Admitted, Answer> admit(const http::RequestHead& head, const config::Admin& admin) {
+Result<RouteMatch, Response> route_request(const http::RequestHead& head, const config::Admin& admin) {
     const auto path = http::split_target(head.target).path;
     const std::string_view method = head.method == "HEAD" ? "GET" : std::string_view(head.method);
     std::string allowed;
     Access access = Access::observers;
     for (const auto& endpoint : endpoints) {
-        const auto place = match(endpoint.path, path);
-        if (!place) continue;
+        const auto path_parameter = match(endpoint.path, path);
+        if (!path_parameter) continue;
         if (endpoint.method != method) {
             allowed.append(allowed.empty() ? "" : ", ").append(endpoint.method);
             access = endpoint.access;
             continue;
         }
-        if (auto refusal = objection(endpoint.access, head, admin)) return std::move(*refusal);
-        return Admitted{&endpoint, *place};
+        if (const auto checked = check_access(endpoint.access, head, admin); !checked) return checked.error();
+        return RouteMatch{&endpoint, *path_parameter};
     }
     // What there is, is no business of those who may not see it.
-    http::RequestHead question = head;
-    question.method = "GET";
-    if (auto refusal = objection(access, question, admin)) return std::move(*refusal);
-    if (!allowed.empty()) return wrong_method(allowed);
+    http::RequestHead query = head;
+    query.method = "GET";
+    if (const auto checked = check_access(access, query, admin); !checked) return checked.error();
+    if (!allowed.empty()) return problem(405, fmt::format("Use {}.", allowed), {{"Allow", allowed}});
     return problem(404, "There is nothing here. The endpoints are listed in config/README.md, \"The admin API\".");
 }
 

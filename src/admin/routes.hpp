@@ -13,19 +13,19 @@ namespace oncegate::admin {
 
 struct Endpoint {
     std::string_view method;  ///< GET answers HEAD too
-    std::string_view path;    ///< `{}` stands for one segment, which is Call::place
+    std::string_view path;    ///< `{}` stands for one segment, which is Request::path_parameter
     Access access;
     /// Called when the caller is let in and the whole body is there. Goes on to its end even when the program is told
     /// to stop, so it must be of bounded length.
-    Task<Answer> (*answer)(const Call& call);
+    Task<Response> (*handler)(const Request& request);
 };
 
-struct Admitted {
+struct RouteMatch {
     const Endpoint* endpoint;
-    std::string_view place;  ///< a view into the head's target
+    std::string_view path_parameter;  ///< a view into the head's target
 };
 
 /// The endpoint that a request asks for, or why it is refused.
-Result<Admitted, Answer> admit(const http::RequestHead& head, const config::Admin& admin);
+Result<RouteMatch, Response> route_request(const http::RequestHead& head, const config::Admin& admin);
 
 }  // namespace oncegate::admin

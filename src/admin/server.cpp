@@ -23,7 +23,7 @@ constexpr milliseconds head_limit{10'000};
 constexpr milliseconds write_limit{10'000};
 constexpr net::Lingering lingering{milliseconds(1'000), milliseconds(10'000)};
 
-std::string response_bytes(const http::RequestHead& request, const Answer& answer, codec::Persistence persistence) {
+std::string response_bytes(const http::RequestHead& request, const Response& answer, codec::Persistence persistence) {
     http::ResponseHead head;
     head.status = answer.status;
     head.reason = std::string(http::reason_phrase(answer.status));
@@ -87,13 +87,13 @@ Task<AdminServer::Reply> AdminServer::reply_to(net::BufferedStream& connection, 
     reply.read = framing->kind == http::Framing::Kind::none;
     const std::string peer = connection.stream().peer_address();
     const auto config = services_.status.config();
-    const auto admitted = admit(head, config->admin);
+    const auto admitted = route_request(head, config->admin);
     if (admitted.has_error()) {
         reply.answer = admitted.error();
         if (reply.answer.status == 401) services_.log.limited("admin", "no admin token in a request from " + peer);
         co_return reply;
     }
-    BodyShare share(body_bytes_);
+    MemoryReservation share(body_bytes_);
     std::string body;
     if (!is_read(head.method)) {  // what only reads has no use for a body, and its connection ends
         auto content = co_await read_content(connection, head, *framing, share);
@@ -104,18 +104,18 @@ Task<AdminServer::Reply> AdminServer::reply_to(net::BufferedStream& connection, 
         }
         body = std::move(*content);
     }
-    const Call call{services_, head, admitted->place, body, peer};
+    const Request call{services_, head, admitted->path_parameter, body, peer};
     reply.answer = co_await ask(*admitted->endpoint, call);
     co_return reply;
 }
 
-Task<Answer> AdminServer::ask(const Endpoint& endpoint, const Call& call) {
+Task<Response> AdminServer::ask(const Endpoint& endpoint, const Request& call) {
     // An operator's change must not stay half done because the program is told to stop.
     co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-    Answer answer;
+    Response answer;
     std::string escaped;
     try {
-        answer = co_await endpoint.answer(call);
+        answer = co_await endpoint.handler(call);
     } catch (const std::exception& failure) {
         escaped = failure.what();
     }
@@ -127,11 +127,11 @@ Task<Answer> AdminServer::ask(const Endpoint& endpoint, const Call& call) {
     co_return answer;
 }
 
-Task<Answer> AdminServer::answer(http::RequestHead head, std::string body, std::string peer) {
+Task<Response> AdminServer::answer(http::RequestHead head, std::string body, std::string peer) {
     const auto config = services_.status.config();
-    const auto admitted = admit(head, config->admin);
+    const auto admitted = route_request(head, config->admin);
     if (admitted.has_error()) co_return admitted.error();
-    const Call call{services_, head, admitted->place, body, peer};
+    const Request call{services_, head, admitted->path_parameter, body, peer};
     co_return co_await ask(*admitted->endpoint, call);
 }
 

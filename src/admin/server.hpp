@@ -29,18 +29,18 @@ class AdminServer {
     void close() { closing_ = true; }
 
     /// The answer to one request whose body is there; for tests.
-    Task<Answer> answer(http::RequestHead head, std::string body, std::string peer);
+    Task<Response> answer(http::RequestHead head, std::string body, std::string peer);
 
  private:
     struct Reply {
-        Answer answer;
+        Response answer;
         bool read = false;  ///< the whole request was
     };
     enum class After : std::uint8_t { next_request, close, close_unread };
 
     Task<After> serve_request(net::BufferedStream& connection, const http::RequestHead& head);
     Task<Reply> reply_to(net::BufferedStream& connection, const http::RequestHead& head);
-    Task<Answer> ask(const Endpoint& endpoint, const Call& call);
+    Task<Response> ask(const Endpoint& endpoint, const Request& call);
 
     Services services_;
     std::size_t body_bytes_ = 0;  ///< of all requests that are being answered

@@ -2,8 +2,6 @@
 
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
-#include <boost/json/serialize.hpp>
-#include <utility>
 
 #include "idempotency/discovery/page.hpp"
 
@@ -11,30 +9,21 @@ namespace oncegate::admin {
 
 namespace json = boost::json;
 
-Task<Answer> show_health(const Call&) {
-    Answer answer;
-    answer.body = "ok\n";
-    co_return answer;
+Task<Response> show_health(const Request&) { co_return Response{.body = "ok\n"}; }
+
+Task<Response> show_readiness(const Request& request) {
+    const auto reasons = request.services.status.reasons_not_ready();
+    const json::object body{{"ready", reasons.empty()}, {"reasons", json::array(reasons.begin(), reasons.end())}};
+    co_return json_response(body, reasons.empty() ? 200 : 503);
 }
 
-Task<Answer> show_readiness(const Call& call) {
-    json::array reasons;
-    for (const auto& reason : call.services.status.reasons_not_ready()) reasons.emplace_back(reason);
-    const bool ready = reasons.empty();
-    auto answer = json_answer(json::serialize(json::object{{"ready", ready}, {"reasons", std::move(reasons)}}));
-    if (!ready) answer.status = 503;
-    co_return answer;
+Task<Response> show_metrics(const Request& request) {
+    co_return Response{200, "text/plain; version=0.0.4; charset=utf-8", request.services.metrics.text()};
 }
 
-Task<Answer> show_metrics(const Call& call) {
-    Answer answer;
-    answer.content_type = "text/plain; version=0.0.4; charset=utf-8";
-    answer.body = call.services.metrics.text();
-    co_return answer;
-}
-
-Task<Answer> show_policies(const Call& call) {
-    co_return json_answer(idempotency::policy_page_json(*call.services.status.config(), "/.well-known/idempotency"));
+Task<Response> show_policies(const Request& request) {
+    co_return json_text_response(
+        idempotency::policy_page_json(*request.services.status.config(), "/.well-known/idempotency"));
 }
 
 }  // namespace oncegate::admin

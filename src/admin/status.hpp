@@ -7,9 +7,9 @@
 
 namespace oncegate::admin {
 
-Task<Answer> show_health(const Call& call);
-Task<Answer> show_readiness(const Call& call);
-Task<Answer> show_metrics(const Call& call);
-Task<Answer> show_policies(const Call& call);
+Task<Response> show_health(const Request& request);
+Task<Response> show_readiness(const Request& request);
+Task<Response> show_metrics(const Request& request);
+Task<Response> show_policies(const Request& request);
 
 }  // namespace oncegate::admin

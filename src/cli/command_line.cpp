@@ -5,6 +5,7 @@
 
 #include "cli/config_commands.hpp"
 #include "cli/demo/upstream.hpp"
+#include "cli/exit_code.hpp"
 #include "cli/health.hpp"
 #include "cli/keys_command.hpp"
 #include "cli/serve.hpp"
@@ -21,21 +22,16 @@ void add_config_option(CLI::App& command, std::string& file) {
     command.add_option("-c,--config", file, "the configuration file")->required()->type_name("FILE");
 }
 
-/// CLI11 has codes of its own; the contract has three.
-int exit_code_of(const CLI::App& program, const CLI::ParseError& error) {
-    return program.exit(error) == 0 ? exit_ok : exit_bad_input;
-}
-
-CLI::App* add_health(CLI::App& program, HealthQuestion& question) {
+CLI::App* add_health(CLI::App& program, HealthOptions& options) {
     auto* health = program.add_subcommand("health", "ask a running proxy whether it takes requests; exit code 0 or 1");
-    auto* file = health->add_option("-c,--config", question.config_file, "finds the admin listener in this file");
+    auto* file = health->add_option("-c,--config", options.config_file, "finds the admin listener in this file");
     file->type_name("FILE");
-    health->add_option("--admin", question.admin, "where the admin listener is")
+    health->add_option("--admin", options.admin, "where the admin listener is")
         ->capture_default_str()
         ->type_name("URL")
         ->excludes(file);
-    const auto life = [&question](std::int64_t) { question.subject = HealthQuestion::Subject::life; };
-    health->add_flag("--live", life, "ask only whether the process runs, whatever its store does");
+    const auto liveness = [&options](std::int64_t) { options.subject = HealthOptions::Subject::liveness; };
+    health->add_flag("--live", liveness, "ask only whether the process runs, whatever its store does");
     return health;
 }
 
@@ -53,7 +49,7 @@ int run(int argc, char** argv) {
     std::vector<std::string> headers;
     std::string bind = "127.0.0.1:9000";
     bool print_only = false;
-    KeysOptions keys_options;
+    int exit_code = exit_ok;
 
     auto* serve = program.add_subcommand("serve", "run the proxy in the foreground");
     add_config_option(*serve, config_file);
@@ -68,24 +64,24 @@ int run(int argc, char** argv) {
     auto* migrate = program.add_subcommand("migrate", "bring the store's schema up to date");
     add_config_option(*migrate, config_file);
     migrate->add_flag("--print", print_only, "show the SQL and change nothing");
-    HealthQuestion question;
-    const auto* health = add_health(program, question);
-    auto* keys = add_keys_command(program, keys_options);
+    HealthOptions health_options;
+    const auto* health = add_health(program, health_options);
+    add_keys_command(program, exit_code);
     auto* demo = program.add_subcommand("demo-upstream", "a small payments API for trying things out");
     demo->add_option("--bind", bind, "address to listen on")->capture_default_str()->type_name("ADDR");
 
     try {
         program.parse(argc, argv);
     } catch (const CLI::ParseError& error) {
-        return exit_code_of(program, error);
+        return program.exit(error) == 0 ? exit_ok : exit_bad_input;  // CLI11 has its own exit codes
     }
     if (*serve) return run_serve(config_file);
     if (*check) return run_check(config_file);
     if (*explain) return run_explain(config_file, method, url, headers);
     if (*migrate) return run_migrate(config_file, print_only ? Migration::print : Migration::apply);
-    if (*health) return run_health(question);
-    if (*keys) return run_keys(keys_options);
-    return run_demo_upstream(bind, std::cout);
+    if (*health) return run_health(health_options);
+    if (*demo) return run_demo_upstream(bind, std::cout);
+    return exit_code;  // `keys` runs in a parser callback
 }
 
 }  // namespace oncegate::cli

@@ -2,7 +2,7 @@
 
 #include <iostream>
 
-#include "cli/command_line.hpp"
+#include "cli/exit_code.hpp"
 #include "config/explain.hpp"
 #include "config/load/load.hpp"
 #include "proxy/config_snapshot.hpp"
@@ -20,9 +20,9 @@ std::optional<config::Config> load_or_report(const std::string& file) {
 int run_check(const std::string& file) {
     auto config = load_or_report(file);
     if (!config) return exit_bad_input;
-    telemetry::Metrics nobody_asks(server::version());
+    telemetry::Metrics metrics(server::version());
     telemetry::Logger log(config->log);
-    const auto usable = proxy::ConfigSnapshot::make(std::move(*config), nobody_asks, log, nullptr);
+    const auto usable = proxy::ConfigSnapshot::make(std::move(*config), metrics, log, nullptr);
     if (usable.has_error()) {
         std::cerr << file << ": " << usable.error() << '\n';
         return exit_bad_input;
@@ -45,25 +45,16 @@ int run_explain(const std::string& file, const std::string& method, const std::s
     return exit_ok;
 }
 
-namespace {
-
-/// Nothing when the URL means no store, which is then said.
-std::unique_ptr<store::Database> open_or_complain(const config::Store& options) {
-    try {
-        return store::open_database(store::DatabaseOptions{options.url, options.schema, options.timeout});
-    } catch (const std::exception& failure) {
-        std::cerr << "oncegate: store: " << failure.what() << '\n';
-        return nullptr;
-    }
-}
-
-}  // namespace
-
 int run_migrate(const std::string& file, Migration migration) {
     const auto config = load_or_report(file);
     if (!config) return exit_bad_input;
-    const auto database = open_or_complain(config->store);
-    if (!database) return exit_could_not_run;
+    std::unique_ptr<store::Database> database;
+    try {
+        database = store::open_database({config->store.url, config->store.schema, config->store.timeout});
+    } catch (const std::exception& error) {
+        std::cerr << "oncegate: store: " << error.what() << '\n';
+        return exit_runtime_error;
+    }
     if (migration == Migration::print) {
         std::cout << "-- The whole schema, as for an empty database; the store was not asked.\n"
                   << database->migration_sql();
@@ -72,7 +63,7 @@ int run_migrate(const std::string& file, Migration migration) {
     const auto failure = database->migrate();
     if (!failure.empty()) {
         std::cerr << "oncegate: " << failure << '\n';
-        return exit_could_not_run;
+        return exit_runtime_error;
     }
     if (const auto begun = database->begun(); !begun.empty())
         std::cout << "a new database was begun: " << begun << '\n';

@@ -6,7 +6,7 @@
 #include <iterator>
 #include <optional>
 
-#include "cli/command_line.hpp"
+#include "cli/exit_code.hpp"
 #include "config/addresses.hpp"
 #include "config/load/admin_address.hpp"
 #include "net/listener.hpp"
@@ -26,7 +26,7 @@ std::string url_of(const std::string& bind) {
     return "http://" + (everywhere ? "127.0.0.1" : host == "[::]" ? "[::1]" : host) + bind.substr(colon);
 }
 
-std::optional<config::UpstreamServer> listener_of(const HealthQuestion& question) {
+std::optional<config::UpstreamServer> listener_of(const HealthOptions& question) {
     std::string url = question.admin;
     if (!question.config_file.empty()) {
         const auto bind = config::admin_bind_of(question.config_file, config::process_environment());
@@ -44,10 +44,10 @@ std::optional<config::UpstreamServer> listener_of(const HealthQuestion& question
 
 }  // namespace
 
-int run_health(const HealthQuestion& question) {
+int run_health(const HealthOptions& question) {
     const auto server = listener_of(question);
     if (!server) return exit_bad_input;
-    const std::string path = question.subject == HealthQuestion::Subject::life ? "/healthz" : "/readyz";
+    const std::string path = question.subject == HealthOptions::Subject::liveness ? "/healthz" : "/readyz";
 
     boost::asio::ip::tcp::iostream connection;
     connection.expires_after(patience);

@@ -7,8 +7,8 @@
 
 namespace oncegate::cli {
 
-struct HealthQuestion {
-    enum class Subject : std::uint8_t { readiness, life };
+struct HealthOptions {
+    enum class Subject : std::uint8_t { readiness, liveness };
 
     std::string config_file;  ///< says where the admin listener is; empty: `admin` does
     std::string admin = "http://127.0.0.1:9901";
@@ -16,6 +16,6 @@ struct HealthQuestion {
 };
 
 /// Returns 0 when the answer is yes and 1 for everything else, never 2: health checks know no third answer.
-int run_health(const HealthQuestion& question);
+int run_health(const HealthOptions& question);
 
 }  // namespace oncegate::cli

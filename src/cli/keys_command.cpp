@@ -4,19 +4,28 @@
 #include <boost/json/array.hpp>
 #include <boost/json/parse.hpp>
 #include <boost/json/serialize.hpp>
-#include <boost/json/value_to.hpp>
 #include <fstream>
 #include <iostream>
 #include <iterator>
 #include <stdexcept>
 #include <utility>
-#include <vector>
 
+#include <fmt/format.h>
+#include <pwd.h>
+#include <unistd.h>
+#include <CLI/CLI.hpp>
+#include <boost/url/encode.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
+#include <cstdlib>
+#include <functional>
+#include <limits>
+#include <memory>
+#include <vector>
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
 #include "cli/admin_client.hpp"
-#include "cli/command_line.hpp"
 #include "cli/config_commands.hpp"
+#include "cli/exit_code.hpp"
 #include "cli/keys_output.hpp"
 #include "config/addresses.hpp"
 
@@ -26,49 +35,64 @@ namespace json = boost::json;
 
 namespace {
 
-using Task = KeysOptions::Task;
+struct KeysOptions {
+    std::string admin_url;  ///< empty: as config_file says, or the default
+    std::string token_file;
+    std::string config_file;
+    bool json = false;  ///< print JSON instead of text
 
-/// Exit code 1.
-class BadInput : public std::runtime_error {
- public:
-    using std::runtime_error::runtime_error;
+    // Which records: one by its id, or by route, scope and key; for a list and an erasure some of these alone.
+    std::string id;
+    std::string route;
+    std::vector<std::string> scope;  ///< "header:Authorization=Bearer ..."
+    std::vector<std::string> key;    ///< several: the parts of a compound key
+    std::string state;
+    bool all = false;              ///< that --route leaves
+    bool allow_duplicate = false;  ///< redeliver requests that may have been executed
+    std::string cursor;
+    std::size_t limit = 100;
+
+    // Of a change.
+    std::string reason;
+    std::string actor;
+
+    // Of a resolution.
+    int status = 0;
+    std::vector<std::string> headers;  ///< "Name: value"
+    std::string body;
+    std::string body_file;
 };
 
-std::string content_of(const std::string& path) {
+/// Invalid arguments, or a request that the admin API rejects. The exit code is 1.
+using BadInput = std::invalid_argument;
+
+std::string read_file(const std::string& path) {
     std::ifstream file(path, std::ios::binary);
-    if (!file) throw BadInput("the file " + path + " cannot be read");
+    if (!file) throw BadInput(fmt::format("the file {} cannot be read", path));
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
-std::string in_query(std::string_view text) {
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string out;
-    for (const char c : text) {
-        const auto byte = static_cast<unsigned char>(c);
-        if (base::is_alpha(c) || base::is_digit(c) || std::string_view("-._~").find(c) != std::string_view::npos) {
-            out.push_back(c);
-        } else {
-            out.append("%").append(1, digits[byte >> 4]).append(1, digits[byte & 0xF]);
-        }
-    }
-    return out;
+std::string url_encode(const std::string& text) { return boost::urls::encode(text, boost::urls::unreserved_chars); }
+
+/// Returns a string member, or an empty string if the member is missing or has another type.
+std::string string_at(const json::object& object, std::string_view name) {
+    const auto* value = object.if_contains(name);
+    return value != nullptr && value->is_string() ? std::string(value->get_string()) : std::string();
 }
 
-/// The answer, unless the listener refuses.
-json::object object_of(const AdminReply& reply) {
+/// Returns the body of a successful response. Throws BadInput or AdminUnreachable for any other response.
+json::object parse_response(const AdminReply& reply) {
     boost::system::error_code error;
-    auto value = json::parse(json::string_view(reply.body), error);
+    auto value = json::parse(reply.body, error);
     if (error || !value.is_object()) throw AdminUnreachable("its answer is not understood: is it an admin listener?");
-    auto answer = std::move(value.get_object());
-    if (reply.status < 300) return answer;
-    const auto* detail = answer.if_contains("detail");
-    const auto text = detail != nullptr && detail->is_string() ? json::value_to<std::string>(*detail)
-                                                               : "status " + std::to_string(reply.status);
-    if (reply.status >= 500) throw AdminUnreachable(text);
-    throw BadInput(text);
+    if (reply.status < 300) return std::move(value.get_object());
+    auto detail = string_at(value.get_object(), "detail");
+    if (detail.empty()) detail = fmt::format("status {}", reply.status);
+    if (reply.status >= 500) throw AdminUnreachable(detail);
+    throw BadInput(detail);
 }
 
-AdminClient client_of(const KeysOptions& options) {
+AdminClient make_client(const KeysOptions& options) {
     config::Admin admin;
     if (!options.config_file.empty()) {
         auto config = load_or_report(options.config_file);
@@ -86,246 +110,267 @@ AdminClient client_of(const KeysOptions& options) {
         server = *parsed;
     }
     if (!options.token_file.empty()) {
-        admin.token = content_of(options.token_file);
+        admin.token = read_file(options.token_file);
         while (admin.token.ends_with('\n') || admin.token.ends_with('\r')) admin.token.pop_back();
     }
     return AdminClient(std::move(server), std::move(admin.token));
 }
 
-/// One run of the command.
-class Keys {
- public:
-    explicit Keys(const KeysOptions& options) : options_(options), admin_(client_of(options)) {}
-
-    void run() const {
-        switch (options_.task) {
-            case Task::list: return list();
-            case Task::show: return show();
-            case Task::release: return change("release", release());
-            case Task::resolve: return change("resolve", resolution());
-            case Task::redeliver: return options_.all ? redeliver_all() : change("redeliver", redelivery());
-            case Task::erase: return erase();
-        }
-    }
-
- private:
-    void list() const;
-    void show() const;
-    void change(const std::string& name, const json::object& body) const;
-    std::vector<json::object> all_in(const std::string& state) const;
-    void redeliver_all() const;
-    struct Erased {
-        int requests = 0;
-        std::int64_t erased = 0;
-        std::int64_t in_flight = 0;
-    };
-    Erased erase_once(json::object question) const;
-    void erase() const;
-
-    json::object why() const {
-        json::object body{{"reason", options_.reason}};
-        if (!options_.by.empty()) body["by"] = options_.by;
-        return body;
-    }
-    json::object release() const {
-        auto body = why();
-        if (!options_.state.empty()) body["state"] = options_.state;
-        return body;
-    }
-    json::object redelivery() const {
-        auto body = why();
-        if (options_.perhaps_executed) body["perhaps_executed"] = true;
-        return body;
-    }
-    json::object resolution() const;
-    json::object scope() const;
-    /// As it was given, or looked up.
-    std::string id() const;
-    bool as_json() const { return options_.form == KeysOptions::Form::json; }
-
-    const KeysOptions& options_;
-    AdminClient admin_;
-};
-
-json::object Keys::scope() const {
-    if (options_.route.empty()) throw BadInput("--route is needed: whose key it is");
+json::object scope_body(const KeysOptions& options) {
+    if (options.route.empty()) throw BadInput("--route is needed: whose key it is");
     json::object values;
-    for (const auto& part : options_.scope) {
+    for (const auto& part : options.scope) {
         const auto equals = part.find('=');
         if (equals == std::string::npos) throw BadInput("--scope is written PART=VALUE, 'header:Authorization=...'");
         values[part.substr(0, equals)] = part.substr(equals + 1);
     }
-    return {{"route", options_.route}, {"scope", std::move(values)}};
+    return {{"route", options.route}, {"scope", std::move(values)}};
 }
 
-std::string Keys::id() const {
-    const bool by_key = !options_.key.empty();
-    if (by_key == !options_.id.empty()) throw BadInput("say which record: by its ID, or by --route, --scope and --key");
-    if (!by_key) return options_.id;
-    auto question = scope();
-    json::array parts(options_.key.begin(), options_.key.end());
-    question["key"] = parts.size() == 1 ? parts.front() : json::value(std::move(parts));
-    const auto record = object_of(admin_.post("/v1/records/lookup", question));
-    return json::value_to<std::string>(record.at("id"));
+/// Returns the API path of the selected record. Looks up its ID if the options give a key.
+std::string record_path(const AdminClient& admin, const KeysOptions& options) {
+    if (options.key.empty() == options.id.empty())
+        throw BadInput("say which record: by its ID, or by --route, --scope and --key");
+    if (options.key.empty()) return "/v1/records/" + url_encode(options.id);
+    auto body = scope_body(options);
+    json::array parts(options.key.begin(), options.key.end());
+    body["key"] = parts.size() == 1 ? parts.front() : json::value(std::move(parts));
+    return "/v1/records/" + url_encode(string_at(parse_response(admin.post("/v1/records/lookup", body)), "id"));
 }
 
-json::object Keys::resolution() const {
-    json::array pairs;
-    for (const auto& line : options_.headers) {
-        const auto colon = line.find(':');
-        if (colon == std::string::npos) throw BadInput("--header is written 'Name: value'");
-        pairs.push_back(json::array{line.substr(0, colon), base::trim_ows(std::string_view(line).substr(colon + 1))});
-    }
-    auto body = why();
-    body["status"] = options_.status;
-    body["headers"] = std::move(pairs);
-    body["body"] = base::encode_base64(options_.body_file.empty() ? options_.body : content_of(options_.body_file));
+/// Adds the audit members and the preconditions of a change to `body`.
+json::object change_body(const KeysOptions& options, json::object body = {}) {
+    body["reason"] = options.reason;
+    if (!options.actor.empty()) body["actor"] = options.actor;
+    if (!options.state.empty()) body["state"] = options.state;
+    if (options.allow_duplicate) body["maybe_executed"] = true;
     return body;
 }
 
-void Keys::list() const {
-    constexpr std::size_t page_max = 1000;
-    if (options_.limit == 0) throw BadInput("--limit must be at least 1");
-    json::array records;
-    std::string next = options_.cursor;
-    do {
-        const auto room = std::min(options_.limit - records.size(), page_max);
-        const auto reply =
-            admin_.get("/v1/records?state=" + in_query(options_.state) + "&route=" + in_query(options_.route) +
-                       "&cursor=" + in_query(next) + "&limit=" + std::to_string(room));
-        auto page = object_of(reply);
-        if (as_json()) {  // one page, as it came
-            std::cout << reply.body << '\n';
-            return;
-        }
-        for (auto& record : page.at("records").as_array()) records.push_back(std::move(record));
-        next = page.at("next").is_string() ? json::value_to<std::string>(page.at("next")) : "";
-    } while (!next.empty() && records.size() < options_.limit);
-    std::cout << table_of(records);
-    if (!next.empty()) std::cerr << "There may be more: --limit, or --cursor '" << next << "'\n";
-}
-
-void Keys::show() const {
-    const auto reply = admin_.get("/v1/records/" + in_query(id()));
-    const auto record = object_of(reply);
-    std::cout << (as_json() ? reply.body + "\n" : sheet_of(record));
-}
-
-void Keys::change(const std::string& name, const json::object& body) const {
-    const auto reply = admin_.post("/v1/records/" + in_query(id()) + "/" + name, body);
-    const auto answer = object_of(reply);
-    if (as_json()) {
-        std::cout << reply.body << '\n';
-        return;
+json::object supplied_response(const KeysOptions& options) {
+    json::array headers;
+    for (const std::string_view line : options.headers) {
+        const auto colon = line.find(':');
+        if (colon == std::string_view::npos) throw BadInput("--header is written 'Name: value'");
+        headers.push_back(json::array{line.substr(0, colon), base::trim_ows(line.substr(colon + 1))});
     }
-    const auto word = [&](const char* member) { return json::value_to<std::string>(answer.at(member)); };
-    const std::string route = word("route");  // empty: the record could not be read
-    std::cout << route << (route.empty() ? "" : " ") << word("id") << " was " << word("was") << ", is " << word("now")
-              << " now\n";
+    const auto body = options.body_file.empty() ? options.body : read_file(options.body_file);
+    return {{"status", options.status}, {"headers", std::move(headers)}, {"body", base::encode_base64(body)}};
 }
 
-/// Of --route, or of all. Collected first: what is changed moves in the list.
-std::vector<json::object> Keys::all_in(const std::string& state) const {
-    std::vector<json::object> records;
-    std::string next;
+AdminReply fetch_page(const AdminClient& admin, const KeysOptions& query, std::size_t limit) {
+    constexpr std::size_t page_max = 1000;
+    return admin.get(fmt::format("/v1/records?state={}&route={}&cursor={}&limit={}", url_encode(query.state),
+                                 url_encode(query.route), url_encode(query.cursor), std::min(limit, page_max)));
+}
+
+/// Fetches up to `limit` records and advances `query.cursor`, which is empty after the last page.
+json::array fetch_records(const AdminClient& admin, KeysOptions& query, std::size_t limit) {
+    json::array records;
     do {
-        auto page = object_of(admin_.get("/v1/records?limit=1000&state=" + state +
-                                         "&route=" + in_query(options_.route) + "&cursor=" + in_query(next)));
-        for (auto& record : page.at("records").as_array()) records.push_back(std::move(record.as_object()));
-        next = page.at("next").is_string() ? json::value_to<std::string>(page.at("next")) : "";
-    } while (!next.empty());
+        auto page = parse_response(fetch_page(admin, query, limit - records.size()));
+        for (auto& record : page.at("records").as_array()) records.push_back(std::move(record));
+        query.cursor = string_at(page, "next");
+    } while (!query.cursor.empty() && records.size() < limit);
     return records;
 }
 
-/// Each is asked for by itself, so that the log has a line for each.
-void Keys::redeliver_all() const {
-    if (!options_.id.empty() || !options_.key.empty()) throw BadInput("--all and a single record exclude each other");
+/// Prints a successful response unchanged, so that numbers in a recovery point keep their precision.
+void print_json(const AdminReply& reply) {
+    parse_response(reply);
+    std::cout << reply.body << '\n';
+}
+
+void list_records(const AdminClient& admin, KeysOptions query) {
+    if (query.limit == 0) throw BadInput("--limit must be at least 1");
+    if (query.json) return print_json(fetch_page(admin, query, query.limit));
+    std::cout << format_table(fetch_records(admin, query, query.limit));
+    if (!query.cursor.empty()) std::cerr << "There may be more: --limit, or --cursor '" << query.cursor << "'\n";
+}
+
+void show_record(const AdminClient& admin, const KeysOptions& options) {
+    const auto reply = admin.get(record_path(admin, options));
+    if (options.json) return print_json(reply);
+    std::cout << format_record(parse_response(reply));
+}
+
+void update_record(const AdminClient& admin, const KeysOptions& options, const char* action, json::object body = {}) {
+    const auto reply = admin.post(record_path(admin, options) + action, change_body(options, std::move(body)));
+    if (options.json) return print_json(reply);
+    const auto result = parse_response(reply);
+    const auto route = string_at(result, "route");  // empty if the record was unreadable
+    if (!route.empty()) fmt::print("{} ", route);
+    fmt::print("{} was {}, is {} now\n", string_at(result, "id"), string_at(result, "was"), string_at(result, "now"));
+}
+
+/// With --all, sends one request per record, so that each gets an audit line.
+void redeliver_records(const AdminClient& admin, const KeysOptions& options) {
+    if (!options.all) return update_record(admin, options, "/redeliver");
+    if (!options.id.empty() || !options.key.empty()) throw BadInput("--all and a single record exclude each other");
     std::size_t due = 0;
-    std::size_t moved_on = 0;
-    std::size_t perhaps_executed = 0;
-    // In this order, or those that were given up would be met again among those that wait.
+    std::size_t superseded = 0;
+    std::size_t skipped = 0;
+    auto query = options;
+    // A redelivered dead letter becomes in_flight, so the reverse order would process it twice.
     for (const char* state : {"in_flight", "undelivered"}) {
-        for (const auto& record : all_in(state)) {
+        query.state = state;
+        for (const auto& record : fetch_records(admin, query, std::numeric_limits<std::size_t>::max())) {
             const auto& delivery = record.at("delivery");
-            if (delivery.is_null()) continue;  // a client waits for it
-            const auto id = json::value_to<std::string>(record.at("id"));
-            const auto reply = admin_.post("/v1/records/" + id + "/redeliver", redelivery());
-            const bool is_refused = reply.status == 404 || reply.status == 409;
-            if (!is_refused) {
-                object_of(reply);
-                ++due;
-            } else if (!options_.perhaps_executed && delivery.at("perhaps_executed").as_bool()) {
-                ++perhaps_executed;
+            if (delivery.is_null()) continue;  // the record has no stored request
+            const auto path = fmt::format("/v1/records/{}/redeliver", string_at(record.as_object(), "id"));
+            const auto reply = admin.post(path, change_body(options));
+            if (reply.status == 404 || reply.status == 409) {
+                ++(!options.allow_duplicate && delivery.at("maybe_executed").as_bool() ? skipped : superseded);
             } else {
-                ++moved_on;  // somebody else was quicker
+                parse_response(reply);
+                ++due;
             }
         }
     }
-    if (as_json()) {
-        std::cout << json::serialize(
-                         json::object{{"due", due}, {"moved_on", moved_on}, {"perhaps_executed", perhaps_executed}})
-                  << '\n';
-        return;
-    }
+    const json::object counts{{"due", due}, {"superseded", superseded}, {"maybe_executed", skipped}};
+    if (options.json) return fmt::print("{}\n", json::serialize(counts));
     std::cout << due << " requests are due now\n";
-    if (perhaps_executed == 0) return;
-    std::cout << perhaps_executed
-              << " were left, for they may have been executed. Ask the service; what was not done is "
-              << "sent again with --perhaps-executed\n";
+    if (skipped == 0) return;
+    std::cout << skipped << " were left, for they may have been executed. Ask the service; what was not done is "
+              << "sent again with --allow-duplicate\n";
 }
 
-/// One walk through all that is to go, in as many requests as it takes.
-Keys::Erased Keys::erase_once(json::object question) const {
-    Erased sum;
-    for (json::value next = ""; !next.is_null(); ++sum.requests) {
-        question["cursor"] = next;
-        const auto answer = object_of(admin_.post("/v1/records/erase", question));
-        sum.erased += answer.at("erased").to_number<std::int64_t>();
-        sum.in_flight += answer.at("in_flight").to_number<std::int64_t>();
-        next = answer.at("next");
-    }
-    return sum;
-}
-
-void Keys::erase() const {
-    if (options_.scope.empty() && !options_.all)
+void erase_records(const AdminClient& admin, const KeysOptions& options) {
+    if (options.scope.empty() && !options.all)
         throw BadInput("--scope is needed: whose records; or --all: every record of the route");
-    if (!options_.scope.empty() && options_.all) throw BadInput("--all and --scope exclude each other");
-    auto question = scope();
-    if (options_.all) {
-        question.erase("scope");
-        question["all"] = true;
-    }
-    for (const auto& member : why()) question[member.key()] = member.value();
+    if (!options.scope.empty() && options.all) throw BadInput("--all and --scope exclude each other");
+    auto body = change_body(options, scope_body(options));
+    body["all"] = options.all;
+    if (options.all) body.erase("scope");
     std::int64_t erased = 0;
-    auto walk = erase_once(question);
-    // What moved during a long walk can have been missed.
-    for (; walk.requests > 1 && walk.erased > 0; walk = erase_once(question)) erased += walk.erased;
-    erased += walk.erased;
-    const auto in_flight = walk.in_flight;
-    if (as_json()) {
-        std::cout << json::serialize(json::object{{"erased", erased}, {"in_flight", in_flight}}) << '\n';
-        return;
+    std::int64_t in_flight = 0;
+    for (bool rescan = true; rescan;) {
+        const auto before = erased;
+        in_flight = 0;
+        int requests = 0;
+        for (body["cursor"] = ""; !body["cursor"].is_null(); ++requests) {
+            const auto result = parse_response(admin.post("/v1/records/erase", body));
+            erased += result.at("erased").to_number<std::int64_t>();
+            in_flight += result.at("in_flight").to_number<std::int64_t>();
+            body["cursor"] = result.at("next");
+        }
+        rescan = requests > 1 && erased > before;  // a scan that spans requests can miss records that move
     }
+    const json::object counts{{"erased", erased}, {"in_flight", in_flight}};
+    if (options.json) return fmt::print("{}\n", json::serialize(counts));
     std::cout << erased << " records erased\n";
     if (in_flight > 0) std::cout << in_flight << " are in flight: erase again when they have ended\n";
 }
 
-}  // namespace
+void release_record(const AdminClient& admin, const KeysOptions& options) { update_record(admin, options, "/release"); }
 
-int run_keys(const KeysOptions& options) {
+void resolve_record(const AdminClient& admin, const KeysOptions& options) {
+    update_record(admin, options, "/resolve", supplied_response(options));
+}
+
+using Command = std::function<void(const AdminClient&, const KeysOptions&)>;
+
+int run_command(const Command& command, const KeysOptions& options) {
     try {
-        Keys(options).run();
+        command(make_client(options), options);
         return exit_ok;
     } catch (const AdminUnreachable& failure) {
         const bool by_default = options.admin_url.empty() && options.config_file.empty();
         std::cerr << "oncegate: the admin listener: " << failure.what()
                   << (by_default ? "; say where it is with -c FILE or --admin URL" : "") << '\n';
-        return exit_could_not_run;
+        return exit_runtime_error;
     } catch (const std::exception& failure) {
         std::cerr << "oncegate: " << failure.what() << '\n';
         return exit_bad_input;
     }
+}
+
+std::string user_name() {
+    for (const char* name : {"SUDO_USER", "USER", "LOGNAME"}) {
+        if (const char* value = std::getenv(name); value != nullptr && *value != '\0') return value;
+    }
+    const auto* user = ::getpwuid(::geteuid());
+    return user != nullptr ? user->pw_name : std::string();
+}
+
+void add_common_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--admin", options.admin_url, "the admin listener; else http://127.0.0.1:9901")
+        ->type_name("URL");
+    command.add_option("--token-file", options.token_file, "a file with the admin token")->type_name("FILE");
+    command.add_option("-c,--config", options.config_file, "the program's configuration, which says both")
+        ->type_name("FILE");
+    command.add_flag("--json", options.json, "the answer as the admin API gives it");
+}
+
+void add_scope_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--route", options.route, "the route whose key it is")->type_name("NAME");
+    command.add_option("--scope", options.scope, "'header:Authorization=Bearer ...'; may be repeated")
+        ->type_name("PART=VALUE")
+        ->allow_extra_args(false);
+}
+
+void add_record_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("ID", options.id,
+                       "the record's id, or its key_hash in a log; or say --route, --scope and --key");
+    add_scope_options(command, options);
+    command.add_option("--key", options.key, "the key as it was sent; repeated: the parts of a compound key")
+        ->type_name("KEY")
+        ->allow_extra_args(false);
+}
+
+void add_audit_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--reason", options.reason, "why; it is written into the program's log")->required();
+    command.add_option("--actor", options.actor, "who, for the log")->capture_default_str();
+}
+
+}  // namespace
+
+void add_keys_command(CLI::App& program, int& exit_code) {
+    const auto parsed = std::make_shared<KeysOptions>();  // owned by the callbacks
+    auto& options = *parsed;
+    options.actor = user_name();
+    auto* keys = program.add_subcommand("keys", "look into and mend records, through the admin API");
+    keys->require_subcommand(1);
+    const auto add = [&](const Command& run, const char* name, const char* help) -> CLI::App& {
+        auto& command = *keys->add_subcommand(name, help);
+        add_common_options(command, options);
+        return *command.callback([run, parsed, &exit_code] { exit_code = run_command(run, *parsed); });
+    };
+
+    auto& list = add(list_records, "list", "records, roughly the youngest first");
+    list.add_option("--state", options.state,
+                    "in_flight, unknown, undelivered, completed, not_replayable or tombstone");
+    list.add_option("--route", options.route, "of one route")->type_name("NAME");
+    list.add_option("--limit", options.limit, "at most so many")->capture_default_str();
+    list.add_option("--cursor", options.cursor, "go on behind a page: its `next`");
+
+    auto& show = add(show_record, "show", "one record with its response");
+
+    auto& release = add(release_record, "release",
+                        "take a record away: a retry is executed. Only when nothing can still be at work on it");
+    release.add_option("--state", options.state,
+                       "only while the record is in this state; needed for what was executed");
+
+    auto& resolve = add(resolve_record, "resolve", "give a record of unknown outcome its response, for every retry");
+    resolve.add_option("--status", options.status, "the response's status")->required();
+    resolve.add_option("--header", options.headers, "a header line, 'Name: value'; may be repeated")
+        ->type_name("LINE")
+        ->allow_extra_args(false);
+    auto* body = resolve.add_option("--body", options.body, "the response's body")->type_name("TEXT");
+    resolve.add_option("--body-file", options.body_file, "a file that holds it")->type_name("FILE")->excludes(body);
+
+    auto& redeliver = add(redeliver_records, "redeliver", "have the request that is kept beside a record sent again");
+    redeliver.add_flag("--all", options.all,
+                       "every one that was given up or waits for its next try; with --route those of one route");
+    redeliver.add_flag("--allow-duplicate", options.allow_duplicate,
+                       "also what may have been executed and is never repeated by itself: ask the service first");
+
+    auto& erase = add(erase_records, "erase", "take away all records of one scope, or of a route");
+    add_scope_options(erase, options);
+    erase.add_flag("--all", options.all, "instead of --scope: every record of the route, whoever's it is");
+
+    for (auto* command : {&show, &release, &resolve, &redeliver}) add_record_options(*command, options);
+    for (auto* command : {&release, &resolve, &redeliver, &erase}) add_audit_options(*command, options);
 }
 
 }  // namespace oncegate::cli

@@ -1,11 +1,14 @@
 #pragma once
 // `oncegate keys`: what an operator does with records, through the admin listener of a running program.
 
-#include "cli/keys_options.hpp"
+namespace CLI {  // NOLINT(readability-identifier-naming): the library's own name
+class App;
+}
 
 namespace oncegate::cli {
 
-/// Returns the exit code: 1 where the listener refuses what is asked for, 2 where nobody answers or the store is away.
-int run_keys(const KeysOptions& options);
+/// Adds the command to `program`. If it is selected, parsing runs it and sets `exit_code`: 1 if the admin API rejects
+/// the request, 2 if the listener or the store is unavailable. `exit_code` must outlive the parsing.
+void add_keys_command(CLI::App& program, int& exit_code);
 
 }  // namespace oncegate::cli

@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include <fmt/format.h>
 #include "base/text/base64.hpp"
 #include "base/text/utf8.hpp"
 
@@ -18,7 +19,7 @@ namespace {
 constexpr std::size_t body_shown_max = 16U << 10;
 
 /// Control characters but line ends and tabs: C0, DEL, and C1 as UTF-8 has them.
-std::string harmless(std::string_view text) {
+std::string sanitize(std::string_view text) {
     std::string out;
     for (std::size_t i = 0; i < text.size(); ++i) {
         const auto byte = static_cast<unsigned char>(text[i]);
@@ -30,25 +31,25 @@ std::string harmless(std::string_view text) {
     return out;
 }
 
-/// Empty for what is missing or null.
+std::string display_text(const json::value& value) {
+    if (value.is_string()) return sanitize(value.get_string());
+    return value.is_null() ? "" : json::serialize(value);
+}
+
+/// Returns an empty string if the member is missing or null.
 std::string text_at(const json::object& record, std::string_view name) {
-    const auto* value = record.if_contains(json::string_view(name));
-    if (value == nullptr || value->is_null()) return {};
-    if (!value->is_string()) return json::serialize(*value);
-    return harmless({value->get_string().data(), value->get_string().size()});
+    return record.contains(name) ? display_text(record.at(name)) : "";
 }
 
 /// "2026-01-31T12:00:00.250Z" to the second, as people read it.
-std::string moment(std::string text) {
+std::string display_time(std::string text) {
     if (const auto fraction = text.find('.'); fraction != std::string::npos) text.resize(fraction);
     std::replace(text.begin(), text.end(), 'T', ' ');
     return text;
 }
 
 void append_line(std::string& out, std::string_view name, const std::string& value) {
-    constexpr std::size_t width = 16;
-    if (value.empty()) return;
-    out.append(name).append(width - name.size(), ' ').append(value).push_back('\n');
+    if (!value.empty()) out += fmt::format("{:16}{}\n", name, value);
 }
 
 void append_response(std::string& out, const json::object& record) {
@@ -56,8 +57,7 @@ void append_response(std::string& out, const json::object& record) {
     if (headers != nullptr && headers->is_array()) {
         for (const auto& pair : headers->get_array()) {
             if (!pair.is_array() || pair.get_array().size() != 2) continue;
-            const json::object both{{"name", pair.get_array()[0]}, {"value", pair.get_array()[1]}};
-            out.append("  ").append(text_at(both, "name")).append(": ").append(text_at(both, "value")).push_back('\n');
+            out += fmt::format("  {}: {}\n", display_text(pair.at(0)), display_text(pair.at(1)));
         }
     }
     const auto encoded = text_at(record, "body");
@@ -66,20 +66,21 @@ void append_response(std::string& out, const json::object& record) {
     if (body.has_error() || body->size() > body_shown_max || !base::is_utf8(*body)) {
         out.append("\n(the body is no short text: --json has it as base64)\n");
     } else {
-        out.append("\n").append(harmless(*body)).push_back('\n');
+        out += fmt::format("\n{}\n", sanitize(*body));
     }
 }
 
 }  // namespace
 
-std::string table_of(const json::array& records) {
+std::string format_table(const json::array& records) {
     constexpr std::size_t columns = 6;
     using Row = std::array<std::string, columns>;
     std::vector<Row> rows{{"STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "ANSWER", "ID"}};
     for (const auto& value : records) {
         const auto& record = value.as_object();
-        rows.push_back({text_at(record, "state"), text_at(record, "attempt"), moment(text_at(record, "created_at")),
-                        text_at(record, "route"), text_at(record, "status"), text_at(record, "id")});
+        rows.push_back({text_at(record, "state"), text_at(record, "attempt"),
+                        display_time(text_at(record, "created_at")), text_at(record, "route"),
+                        text_at(record, "status"), text_at(record, "id")});
     }
     std::array<std::size_t, columns> widths{};
     for (const auto& row : rows) {
@@ -93,23 +94,21 @@ std::string table_of(const json::array& records) {
     return out;
 }
 
-std::string sheet_of(const json::object& record) {
+std::string format_record(const json::object& record) {
     std::string out;
-    append_line(out, "id", text_at(record, "id"));
-    append_line(out, "route", text_at(record, "route"));
-    append_line(out, "state", text_at(record, "state"));
-    append_line(out, "reason", text_at(record, "reason"));
-    append_line(out, "attempt", text_at(record, "attempt"));
-    append_line(out, "created", moment(text_at(record, "created_at")));
-    append_line(out, "lease until", moment(text_at(record, "lease_until")));
-    append_line(out, "completed", moment(text_at(record, "completed_at")));
-    append_line(out, "expires", moment(text_at(record, "expires_at")));
+    for (const char* name : {"id", "route", "state", "reason", "attempt"})
+        append_line(out, name, text_at(record, name));
+    append_line(out, "created", display_time(text_at(record, "created_at")));
+    append_line(out, "lease until", display_time(text_at(record, "lease_until")));
+    append_line(out, "completed", display_time(text_at(record, "completed_at")));
+    append_line(out, "expires", display_time(text_at(record, "expires_at")));
     append_line(out, "key_hash", text_at(record, "key_hash"));
     append_line(out, "trace_id", text_at(record, "trace_id"));
     append_line(out, "recovery point", text_at(record, "recovery_point"));
     append_line(out, "delivery", text_at(record, "delivery"));
     const auto status = text_at(record, "status");
-    if (!status.empty()) append_line(out, "response", status + ", " + text_at(record, "body_bytes") + " bytes");
+    if (!status.empty())
+        append_line(out, "response", fmt::format("{}, {} bytes", status, text_at(record, "body_bytes")));
     append_response(out, record);
     return out;
 }

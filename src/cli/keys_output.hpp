@@ -9,9 +9,9 @@
 namespace oncegate::cli {
 
 /// A line a record, below a line of headings.
-std::string table_of(const boost::json::array& records);
+std::string format_table(const boost::json::array& records);
 
 /// One record with all that is known of it, its response last.
-std::string sheet_of(const boost::json::object& record);
+std::string format_record(const boost::json::object& record);
 
 }  // namespace oncegate::cli

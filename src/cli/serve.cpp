@@ -6,8 +6,8 @@
 #include <csignal>
 #include <iostream>
 
-#include "cli/command_line.hpp"
 #include "cli/config_commands.hpp"
+#include "cli/exit_code.hpp"
 #include "server/server.hpp"
 
 namespace oncegate::cli {
@@ -23,12 +23,12 @@ void raise_descriptor_limit() {
 }
 
 /// Keys, answers and secrets lie in memory: a crash leaves no core dump, whatever the system's settings are.
-void leave_no_core_dump() { prctl(PR_SET_DUMPABLE, 0); }
+void disable_core_dumps() { prctl(PR_SET_DUMPABLE, 0); }
 
 }  // namespace
 
 int run_serve(const std::string& config_file) {
-    leave_no_core_dump();
+    disable_core_dumps();
     auto config = load_or_report(config_file);
     if (!config) return exit_bad_input;
     raise_descriptor_limit();
@@ -42,7 +42,7 @@ int run_serve(const std::string& config_file) {
         return exit_bad_input;
     } catch (const std::exception& failure) {
         std::cerr << "oncegate: " << failure.what() << '\n';
-        return exit_could_not_run;
+        return exit_runtime_error;
     }
 }
 

@@ -79,7 +79,7 @@ class Desk {
  public:
     Desk() : here_(database) {}
 
-    admin::Answer ask(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
+    admin::Response ask(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
         return run(here_.io, server_.answer(request(std::move(method), std::move(target), std::move(fields)),
                                             std::move(body), "192.0.2.1"));
     }
@@ -87,8 +87,8 @@ class Desk {
 
     /// Has `meanwhile` happen between the first thing that the answer asks of the store and the next.
     template <class Meanwhile>
-    admin::Answer ask_while(std::string target, std::string body, Meanwhile meanwhile) {
-        std::optional<admin::Answer> answer;
+    admin::Response ask_while(std::string target, std::string body, Meanwhile meanwhile) {
+        std::optional<admin::Response> answer;
         database.hold();
         boost::asio::co_spawn(
             here_.io,
@@ -110,6 +110,7 @@ class Desk {
     FixedStatus status;
     config::Config& config = *status.loaded;
     telemetry::Metrics metrics{"1.2.3"};
+    telemetry::Logger log{config::Log()};
 
  private:
     static http::RequestHead request(std::string method, std::string target, http::Fields fields) {
@@ -122,10 +123,9 @@ class Desk {
     }
 
     Elsewhere here_;
-    telemetry::Logger log_{config::Log()};
     core::LogIdCodec log_names_{"test"};
     telemetry::RecentRequests recent_;
-    admin::AdminServer server_{admin::Services{status, metrics, *here_.store, log_, log_names_, recent_}};
+    admin::AdminServer server_{admin::Services{status, metrics, *here_.store, log, log_names_, recent_}};
 };
 
 /// The id that Elsewhere::claim(key) has, in hexadecimal.

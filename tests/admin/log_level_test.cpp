@@ -1,6 +1,6 @@
 // What `/v1/log` shows and changes, without sockets.
 
-#include "admin/log_level.hpp"
+#include "admin/fixture.hpp"
 
 #include <boost/json/parse.hpp>
 
@@ -13,28 +13,23 @@ namespace json = boost::json;
 
 namespace {
 
-struct Log {
+struct Log : test::Desk {
     Log() {
         config.log.level = config::Log::Level::warning;
         config.routes.emplace_back().name = "pay";
     }
-    admin::Answer put(std::string_view text) {
-        return admin::change_log(json::parse({text.data(), text.size()}), log, config);
-    }
-    json::value shown() { return json::parse(admin::show_log(log, config).body); }
-
-    config::Config config;
-    telemetry::Logger log{config.log};
+    admin::Response put(std::string_view text) { return ask("PUT", "/v1/log", std::string(text)); }
+    json::value shown() { return get("/v1/log"); }
 };
 
 }  // namespace
 
 TEST_CASE("level and route are asked for together and hold for a while") {
     Log log;
-    CHECK(log.shown() == json::parse(R"({"level":"warning","route":null,"for":null})"));
-    const auto answer = log.put(R"({"level":"error","route":"pay","for":"2h"})");
+    CHECK(log.shown() == json::parse(R"({"level":"warning","route":null,"duration":null})"));
+    const auto answer = log.put(R"({"level":"error","route":"pay","duration":"2h"})");
     CHECK(answer.status == 200);
-    CHECK(json::parse(answer.body) == json::parse(R"({"level":"error","route":"pay","for":"7200s"})"));
+    CHECK(json::parse(answer.body) == json::parse(R"({"level":"error","route":"pay","duration":"7200s"})"));
     CHECK(log.log.watches("pay"));
     CHECK_FALSE(log.log.watches("rest"));
     CHECK_FALSE(log.log.watches(""));
@@ -43,12 +38,12 @@ TEST_CASE("level and route are asked for together and hold for a while") {
 TEST_CASE("what is not asked for again is over") {
     Log log;
     log.put(R"({"level":"error","route":"pay"})");
-    CHECK(log.shown().at("for") == "600s");
+    CHECK(log.shown().at("duration") == "600s");
     log.put(R"({"level":"info"})");
     CHECK_FALSE(log.log.watches("pay"));
     CHECK(log.shown().at("level") == "info");
     log.put("{}");
-    CHECK(log.shown() == json::parse(R"({"level":"warning","route":null,"for":null})"));
+    CHECK(log.shown() == json::parse(R"({"level":"warning","route":null,"duration":null})"));
 }
 
 TEST_CASE("attention ends by itself") {
@@ -64,8 +59,8 @@ TEST_CASE("a mistake changes nothing and is named") {
     const std::initializer_list<std::pair<std::string_view, std::string_view>> mistakes{
         {R"({"level":"loud"})", "debug, info, warning and error"},
         {R"({"route":"nobody"})", "no route of that name"},
-        {R"({"for":"5"})", "no unit"},
-        {R"({"for":"25h"})", "24h"},
+        {R"({"duration":"5"})", "no unit"},
+        {R"({"duration":"25h"})", "24h"},
         {R"({"level":3})", "level is a text"},
         {R"({"levels":"info"})", "'levels' is not known"},
         {R"(["pay"])", "JSON object"}};

@@ -47,7 +47,7 @@ class Console(SystemCase):
         answer = proxy.post("k")
         self.assertEqual((answer.status, answer.body), (201, b'{"id":"pay_1"}'))
         lines = [json.loads(line) for line in proxy.stderr_text().splitlines() if '"audit"' in line]
-        self.assertEqual([(line["audit"]["by"], line["audit"]["outcome"], line["audit"]["reason"]) for line in lines],
+        self.assertEqual([(line["audit"]["actor"], line["audit"]["outcome"], line["audit"]["reason"]) for line in lines],
                          [("console", "completed", "found in the ledger"), ("console", "refused: is completed", "not in the ledger")])
         self.assertEqual(upstream.hits(), 1)
 

@@ -113,9 +113,9 @@ class Inbox(SystemCase):
         (record,) = json.loads(proxy.keys("list", "--state", "undelivered", "--json").stdout)["records"]
         refused = proxy.keys("redeliver", record["id"], "--reason", "r")
         self.assertEqual(refused.returncode, 1)
-        self.assertIn("--perhaps-executed", refused.stderr)
+        self.assertIn("--allow-duplicate", refused.stderr)
         self.assertEqual((upstream.hits('"open"'), upstream.hits('"refused"')), (1, 2))
-        insisted = proxy.keys("redeliver", record["id"], "--perhaps-executed", "--reason", "the service has never seen it")
+        insisted = proxy.keys("redeliver", record["id"], "--allow-duplicate", "--reason", "the service has never seen it")
         self.assertEqual(insisted.returncode, 0, insisted)
         self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="delivered")
 

@@ -161,8 +161,8 @@ class SlowAndWatched(SystemCase):
 
         proxy.post('"before"')
         proxy.access_log(1)  # it has ended, not only been answered
-        answer = put({"route": "pay", "for": "1h"})
-        self.assertEqual((answer.status, answer.json()), (200, {"level": "info", "route": "pay", "for": "3600s"}))
+        answer = put({"route": "pay", "duration": "1h"})
+        self.assertEqual((answer.status, answer.json()), (200, {"level": "info", "route": "pay", "duration": "3600s"}))
         self.assertEqual(proxy.operate("GET", "/v1/log").json()["route"], "pay")
         proxy.ask("GET", "/plain")
         proxy.post('"k"')
@@ -173,7 +173,7 @@ class SlowAndWatched(SystemCase):
         self.assertEqual([" begins" in line for line in lines], [True, False, True, False])
         self.assertIn("whose body differs", lines[3])
         self.assertEqual(put({"route": "nobody"}).status, 400)
-        self.assertEqual(put({}).json(), {"level": "info", "route": None, "for": None})
+        self.assertEqual(put({}).json(), {"level": "info", "route": None, "duration": None})
         proxy.post('"after"')
         proxy.access_log(5)
         self.assertEqual(proxy.stderr_text().count("route pay"), 4)

@@ -13,7 +13,7 @@ from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
-WHY = {"reason": "ticket 4711", "by": "alice"}
+WHY = {"reason": "ticket 4711", "actor": "alice"}
 SCOPED = {"scope": ["route", "header:Authorization"]}
 
 
@@ -68,7 +68,7 @@ class OnCall(Records):
         self.assertIn("reason", shown.stdout)
 
         done = proxy.keys("resolve", record_id, "--status", "201", "--header", "Content-Type: application/json",
-                          "--body", '{"id":"pay_1"}', "--reason", "found in the bank's own log", "--by", "alice")
+                          "--body", '{"id":"pay_1"}', "--reason", "found in the bank's own log", "--actor", "alice")
         self.assertEqual(done.returncode, 0, done)
         answer = proxy.post('"order-1"', BODY)
         self.assertEqual((answer.status, answer.body, answer.replayed), (201, b'{"id":"pay_1"}', True))
@@ -79,7 +79,7 @@ class OnCall(Records):
 
         audit, = audits(proxy)
         expected = {"action": "resolve", "record": record_id, "route": "pay", "outcome": "completed",
-                    "reason": "found in the bank's own log", "by": "alice", "from": "127.0.0.1"}
+                    "reason": "found in the bank's own log", "actor": "alice", "from": "127.0.0.1"}
         self.assertEqual({name: audit[name] for name in expected}, expected)
         self.assertEqual(audit["key_hash"], proxy.access_log(1)[0]["key_hash"])
         self.assertNotIn("order-1", proxy.stderr_text())

@@ -4,9 +4,9 @@
 // reaches.
 
 #include <cstdint>
-#include <optional>
 
 #include "admin/api/response.hpp"
+#include "base/result.hpp"
 #include "config/config.hpp"
 #include "http/message.hpp"
 
@@ -20,9 +20,9 @@ enum class Access : std::uint8_t {
     attempts,   ///< whoever has the attempt's own token, which is in the path: an upstream needs no power over others
 };
 
-/// Why the request is refused; nothing when it may go on. What changes something must be JSON by its own word, and
-/// come from no other origin: a browser sends neither for a page of somebody else.
-std::optional<Answer> objection(Access access, const http::RequestHead& head, const config::Admin& admin);
+/// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
+/// another origin, which prevents cross-site request forgery.
+Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin);
 
 /// Whether the method only reads.
 bool is_read(std::string_view method);

@@ -7,31 +7,27 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/api/request.hpp"
-#include "core/record/record.hpp"
 
 namespace oncegate::admin {
 
-/// A change, as its request names it.
-struct Deed {
-    std::string action;    ///< "release"
+struct AuditEvent {
+    std::string action;    ///< for example "release"
     std::string reason;    ///< never empty
-    std::string by;        ///< what the caller calls himself; empty: not said
-    std::string record{};  ///< id in hexadecimal; of a whole scope, what its ids begin with and `*`; of a route `*`
+    std::string actor;     ///< supplied by the caller and not verified; may be empty
+    std::string record{};  ///< the hexadecimal ID; for a scope, the ID prefix and `*`; for a route, `*`
     std::string key_hash{};
     std::string route{};
 };
 
-/// Takes `reason`, which is needed, and `by`.
-Deed read_deed(std::string_view action, Members& members);
-Deed read_deed(std::string_view action, const core::RecordId& id, const Call& call, Members& members);
+/// Reads the required member `reason` and the optional member `actor`.
+AuditEvent read_audit_event(std::string_view action, JsonBody& body);
 
-/// How a change ended: for the caller, and in a few words for the log.
-struct End {
-    Answer answer;
-    std::string outcome;  ///< what was done; what was not begins with "refused" or "failed"
+struct AuditResult {
+    Response response;
+    std::string outcome;  ///< for the log; starts with "refused" or "failed" if the change was not made
 };
 
-/// Writes the line, and gives the answer.
-Answer ended(const Call& call, const Deed& deed, End end);
+/// Writes the audit line and returns the response in `result`.
+Response write_audit(const Request& request, const AuditEvent& event, AuditResult result);
 
 }  // namespace oncegate::admin

@@ -9,7 +9,7 @@
 
 namespace oncegate::admin {
 
-using Content = Result<std::string, Answer>;
+using Content = Result<std::string, Response>;
 
 namespace {
 
@@ -18,18 +18,18 @@ constexpr std::size_t body_bytes_max = 8U << 20;
 constexpr std::size_t all_bytes_max = 64U << 20;
 constexpr std::chrono::milliseconds piece_limit{10'000};
 
-Answer too_large() {
+Response too_large() {
     return problem(413, "The body is longer than 8 MiB. A larger response gets into its record through the proxy.");
 }
 
-Answer broken(const codec::BodyFault& fault) {
+Response broken(const codec::BodyFault& fault) {
     if (fault.kind == codec::BodyFault::Kind::timed_out) return problem(408, "The body did not arrive in time.");
     return problem(400, "The body broke off, or its framing is malformed.");
 }
 
 }  // namespace
 
-bool BodyShare::take(std::size_t bytes) {
+bool MemoryReservation::take(std::size_t bytes) {
     if (taken_ + bytes > all_bytes_max) return false;
     taken_ += bytes;
     mine_ += bytes;
@@ -37,7 +37,7 @@ bool BodyShare::take(std::size_t bytes) {
 }
 
 Task<Content> read_content(net::BufferedStream& connection, const http::RequestHead& head, http::Framing framing,
-                           BodyShare& share) {
+                           MemoryReservation& share) {
     if (framing.kind == http::Framing::Kind::length && framing.bytes > body_bytes_max) co_return too_large();
     if (base::iequals(head.fields.find("Expect").value_or(""), "100-continue")) {
         constexpr std::string_view go_on = "HTTP/1.1 100 Continue\r\n\r\n";

@@ -14,13 +14,13 @@
 namespace oncegate::admin {
 
 /// What one request's body takes of the memory that there is for all of them, for as long as it lives.
-class BodyShare {
+class MemoryReservation {
  public:
     /// `taken`: by all together.
-    explicit BodyShare(std::size_t& taken) : taken_(taken) {}
-    ~BodyShare() { taken_ -= mine_; }
-    BodyShare(const BodyShare&) = delete;
-    BodyShare& operator=(const BodyShare&) = delete;
+    explicit MemoryReservation(std::size_t& taken) : taken_(taken) {}
+    ~MemoryReservation() { taken_ -= mine_; }
+    MemoryReservation(const MemoryReservation&) = delete;
+    MemoryReservation& operator=(const MemoryReservation&) = delete;
 
     /// False when there is no room for so many more.
     bool take(std::size_t bytes);
@@ -31,7 +31,7 @@ class BodyShare {
 };
 
 /// The body, or why there is none; the rest of it is then still to come. Meets `Expect: 100-continue`.
-Task<Result<std::string, Answer>> read_content(net::BufferedStream& connection, const http::RequestHead& head,
-                                               http::Framing framing, BodyShare& share);
+Task<Result<std::string, Response>> read_content(net::BufferedStream& connection, const http::RequestHead& head,
+                                                 http::Framing framing, MemoryReservation& share);
 
 }  // namespace oncegate::admin

@@ -1,15 +1,18 @@
 #include "admin/api/json_body.hpp"
 
-#include <algorithm>
 #include <boost/json/parse.hpp>
 #include <utility>
 
+#include <fmt/format.h>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::admin {
 
 namespace json = boost::json;
 
+namespace {
+
+/// Returns false if the text contains a C0 or C1 control character, which must not reach the log or the database.
 bool is_printable(std::string_view text) {
     for (std::size_t i = 0; i < text.size(); ++i) {
         const auto byte = static_cast<unsigned char>(text[i]);
@@ -20,53 +23,61 @@ bool is_printable(std::string_view text) {
     return true;
 }
 
-Members::Members(std::string_view body) {
+}  // namespace
+
+JsonBody::JsonBody(std::string_view body) {
     boost::system::error_code error;
     auto value = json::parse(json::string_view(body), error);
     if (!error && value.is_object()) {
         members_ = std::move(value.get_object());
     } else {
-        complain("The body must be a JSON object.");
+        add_error("The body must be a JSON object.");
     }
 }
 
-void Members::complain(std::string_view what) {
-    if (complaint_.empty()) complaint_ = what;
+void JsonBody::add_error(std::string_view message) {
+    if (error_.empty()) error_ = message;
 }
 
-const json::value* Members::take(std::string_view name) {
+const json::value* JsonBody::take(std::string_view name) {
     taken_.emplace(name);
     const auto* value = members_.if_contains(json::string_view(name));
     return value == nullptr || value->is_null() ? nullptr : value;
 }
 
-std::string Members::text(std::string_view name, std::size_t bytes_max) {
+std::string JsonBody::text(std::string_view name, std::size_t bytes_max) {
     const auto* value = take(name);
     if (value == nullptr) return {};
-    const auto wrong = [&](std::string_view what) {
-        complain(std::string("\"").append(name).append("\" ").append(what));
+    const auto wrong = [&](std::string_view message) {
+        add_error(fmt::format("\"{}\" {}", name, message));
         return std::string();
     };
     if (!value->is_string()) return wrong("must be a string.");
-    const auto given = view_of(value->get_string());
-    if (given.size() > bytes_max) return wrong("is longer than " + std::to_string(bytes_max) + " bytes.");
+    const std::string_view given = value->get_string();
+    if (given.size() > bytes_max) return wrong(fmt::format("is longer than {} bytes.", bytes_max));
     if (!is_printable(given)) return wrong("holds a control character.");
     return std::string(base::trim_ows(given));
 }
 
-std::string Members::need_text(std::string_view name, std::size_t bytes_max) {
+std::string JsonBody::required_text(std::string_view name, std::size_t bytes_max) {
     auto given = text(name, bytes_max);
-    if (given.empty()) complain(std::string("\"").append(name).append("\" is needed: a text that is not empty."));
+    if (given.empty()) add_error(fmt::format("\"{}\" is needed: a text that is not empty.", name));
     return given;
 }
 
-std::optional<Answer> Members::fault() {
+bool JsonBody::flag(std::string_view name) {
+    const auto* value = take(name);
+    if (value != nullptr && !value->is_bool()) add_error(fmt::format("\"{}\" must be true or false.", name));
+    return value != nullptr && value->is_bool() && value->get_bool();
+}
+
+Result<void, Response> JsonBody::validate() {
     for (const auto& member : members_) {
-        const std::string_view name(member.key().data(), member.key().size());
-        if (!taken_.contains(name)) complain(std::string("Nothing here is called \"").append(name).append("\"."));
+        const std::string_view name = member.key();
+        if (!taken_.contains(name)) add_error(fmt::format("Nothing here is called \"{}\".", name));
     }
-    if (complaint_.empty()) return std::nullopt;
-    return problem(400, complaint_);
+    if (error_.empty()) return {};
+    return problem(400, error_);
 }
 
 }  // namespace oncegate::admin

@@ -5,7 +5,7 @@
 
 namespace oncegate::admin {
 
-std::vector<std::pair<std::string, std::string>> parameters_of(const http::RequestHead& head) {
+std::vector<std::pair<std::string, std::string>> query_parameters(const http::RequestHead& head) {
     std::vector<std::pair<std::string, std::string>> parameters;
     auto query = http::split_target(head.target).query;
     if (!query.empty()) query.remove_prefix(1);

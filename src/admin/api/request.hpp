@@ -2,7 +2,6 @@
 // One request as an endpoint sees it, and what endpoints work with.
 
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -38,15 +37,15 @@ struct Services {
     const telemetry::RecentRequests& recent;
 };
 
-struct Call {
+struct Request {
     const Services& services;
     const http::RequestHead& head;
-    std::string_view place;  ///< what stands in the path where the endpoint has `{}`
+    std::string_view path_parameter;  ///< what stands in the path where the endpoint has `{}`
     std::string_view body;
     std::string_view peer;  ///< the caller's address
 };
 
 /// The parameters of the query, decoded, in their order.
-std::vector<std::pair<std::string, std::string>> parameters_of(const http::RequestHead& head);
+std::vector<std::pair<std::string, std::string>> query_parameters(const http::RequestHead& head);
 
 }  // namespace oncegate::admin

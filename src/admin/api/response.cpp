@@ -1,9 +1,9 @@
 #include "admin/api/response.hpp"
 
-#include <boost/json/object.hpp>
 #include <boost/json/serialize.hpp>
 #include <utility>
 
+#include <fmt/format.h>
 #include "core/policy/problem.hpp"
 
 namespace oncegate::admin {
@@ -11,32 +11,24 @@ namespace oncegate::admin {
 namespace json = boost::json;
 using store::StoreError;
 
-Answer json_answer(std::string text) {
-    Answer answer;
-    answer.content_type = "application/json";
-    answer.body = std::move(text);
-    return answer;
+Response json_text_response(std::string text) { return {200, "application/json", std::move(text)}; }
+
+Response json_response(const json::object& body, int status) {
+    return {status, "application/json", json::serialize(body)};
 }
 
-Answer problem(int status, std::string_view detail) {
-    Answer answer;
-    answer.status = status;
-    answer.content_type = "application/problem+json";
-    answer.body =
-        json::serialize(json::object{{"title", http::reason_phrase(status)}, {"status", status}, {"detail", detail}});
-    return answer;
+Response problem(int status, std::string_view detail, http::Fields fields) {
+    const json::object body{{"title", http::reason_phrase(status)}, {"status", status}, {"detail", detail}};
+    return {status, "application/problem+json", json::serialize(body), std::move(fields)};
 }
 
-Answer problem(const StoreError& fault) {
-    std::string detail = "The store: ";
-    detail.append(fault.detail).append(".");
-    if (fault.kind == StoreError::Kind::unreadable || fault.kind == StoreError::Kind::refused)
+Response problem(const StoreError& error) {
+    auto detail = fmt::format("The store: {}.", error.detail);
+    if (error.kind == StoreError::Kind::unreadable || error.kind == StoreError::Kind::refused)
         return problem(500, detail);
-    if (fault.certainty == StoreError::Certainty::uncertain)
-        detail.append(" It is not known whether it did what was asked: look, and ask again.");
-    auto answer = problem(503, detail);
-    answer.fields.add("Retry-After", "1");
-    return answer;
+    if (error.certainty == StoreError::Certainty::uncertain)
+        detail += " It is not known whether it did what was asked: look, and ask again.";
+    return problem(503, detail, {{"Retry-After", "1"}});
 }
 
 }  // namespace oncegate::admin

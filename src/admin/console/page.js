@@ -130,7 +130,7 @@ const changes = {
   resolve: ['Record an answer', 'Every retry gets this answer from now on, and the upstream is not asked again.'],
   redeliver: ['Deliver again', 'The stored request is sent to the upstream again. It may do again what was done already.'],
 };
-const perhaps_executed = 'The last attempt may have been executed, and this route repeats nothing by itself. Ask the service first: sent again, it is done twice.';
+const maybe_executed = 'The last attempt may have been executed, and this route repeats nothing by itself. Ask the service first: sent again, it is done twice.';
 
 function confirm_change(record, action) {
   const dialog = $('#change');
@@ -138,17 +138,17 @@ function confirm_change(record, action) {
   const [title, meaning] = changes[action];
   form.reset();
   $('#change-title').textContent = title;
-  const insisting = action === 'redeliver' && record.delivery.perhaps_executed;
-  $('#change-means').textContent = insisting ? perhaps_executed : meaning;
+  const allow_duplicate = action === 'redeliver' && record.delivery.maybe_executed;
+  $('#change-means').textContent = allow_duplicate ? maybe_executed : meaning;
   $('#response').hidden = action !== 'resolve';
   $('[type=submit]', form).textContent = title;
   $('.fault', form).textContent = '';
   form.onsubmit = async (event) => {
     event.preventDefault();
     const given = Object.fromEntries(new FormData(form));
-    const content = { reason: given.reason, by: 'console' };
+    const content = { reason: given.reason, actor: 'console' };
     if (action === 'release') content.state = record.state; // as it is shown here: nothing that came meanwhile is taken away
-    if (insisting) content.perhaps_executed = true; // the dialog has said so
+    if (allow_duplicate) content.maybe_executed = true; // the dialog has said so
     if (action === 'resolve') Object.assign(content, { status: Number(given.status), headers: [['Content-Type', given.type]], body_text: given.body });
     await guarded(form, async () => {
       await ask(`/v1/records/${record.id}/${action}`, content);

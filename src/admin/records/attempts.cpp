@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <boost/json/object.hpp>
-#include <boost/json/serialize.hpp>
 #include <chrono>
 #include <utility>
 
@@ -29,16 +28,16 @@ using Clock = std::chrono::steady_clock;
 namespace {
 
 /// Longer than the store takes to look for a record: what it found must not be told by the time it took.
-constexpr std::chrono::milliseconds refusal_time{50};
+constexpr std::chrono::milliseconds rejection_delay{50};
 
 constexpr std::size_t derived_keys_max = 100;
 constexpr std::size_t name_bytes_max = 255;
 constexpr std::size_t checkpoint_bytes_max = 64U << 10;
 
-Task<Answer> refuse(Clock::time_point began) {
+Task<Response> reject_token(Clock::time_point start) {
     Timer timer(co_await asio::this_coro::executor);
-    const auto periods = (Clock::now() - began) / refusal_time + 1;
-    timer.expires_at(began + periods * refusal_time);
+    const auto periods = (Clock::now() - start) / rejection_delay + 1;
+    timer.expires_at(start + periods * rejection_delay);
     co_await timer.async_wait(as_result);
     co_return problem(409,
                       "This attempt has no say any more: its key was taken over, settled or released, or the token is "
@@ -46,62 +45,59 @@ Task<Answer> refuse(Clock::time_point began) {
 }
 
 /// Upstreams are told less of the store than operators.
-Answer unavailable() {
-    auto answer = problem(503, "The store cannot be reached. It is safe to send the same request again.");
-    answer.fields.add("Retry-After", "1");
-    return answer;
+Response unavailable() {
+    return problem(503, "The store cannot be reached. It is safe to send the same request again.",
+                   {{"Retry-After", "1"}});
 }
 
-using AttemptLookup = store::StoreResult<std::optional<Record>>;
-
-/// The record that the token's attempt still has, in flight, unknown or settled by it. Malformed tokens are looked for
-/// as well.
-Task<AttemptLookup> find_attempt(const Call& call) {
-    const auto named = core::read_attempt_token(call.place);
+/// Returns the record that the token's attempt still owns, or the error response. A malformed token also causes a
+/// lookup, so that it takes the same time. `start` is the time at which the handler started.
+Task<Result<Record, Response>> find_attempt(const Request& request, Clock::time_point start) {
+    const auto named = core::read_attempt_token(request.path_parameter);
     const auto attempt = named.value_or(core::NamedAttempt());
     const store::Lookup lookup{attempt.id};
-    auto found = co_await call.services.store.lookup(lookup);
-    const bool unreadable = found.has_error() && found.error().kind == store::StoreError::Kind::unreadable;
-    if (unreadable) co_return std::optional<Record>();  // it was settled; who may know more must ask as an operator
-    if (found.has_error() || !*found) co_return found;
-    const auto& record = **found;
-    const bool same = CRYPTO_memcmp(record.owner.data(), attempt.owner.data(), attempt.owner.size()) == 0;
-    if (!named || !same || record.attempt != attempt.attempt || record.state == State::tombstone)
-        co_return std::optional<Record>();
-    co_return found;
+    auto found = co_await request.services.store.lookup(lookup);
+    // Only operators may learn that a record is unreadable.
+    if (found.has_error() && found.error().kind != store::StoreError::Kind::unreadable) co_return unavailable();
+    if (found.has_value() && *found) {
+        auto& record = **found;
+        const bool same = CRYPTO_memcmp(record.owner.data(), attempt.owner.data(), attempt.owner.size()) == 0;
+        if (named && same && record.attempt == attempt.attempt && record.state != State::tombstone)
+            co_return std::move(record);
+    }
+    co_return co_await reject_token(start);
 }
 
-std::string attempt_json(const Record& record, State state, const std::optional<store::Checkpoint>& checkpoint,
-                         const json::object* derived = nullptr) {
-    json::object out{{"route", record.route}, {"attempt", record.attempt}, {"state", word(state)}};
+Response attempt_response(const Record& record, State state, const std::optional<store::Checkpoint>& checkpoint,
+                          const json::object* derived = nullptr) {
+    json::object out{{"route", record.route}, {"attempt", record.attempt}, {"state", to_string(state)}};
     if (derived != nullptr && !derived->empty()) out["derived_keys"] = *derived;
-    auto text = json::serialize(out);
-    text.pop_back();
-    return text.append(",\"recovery_point\":").append(recovery_point_json(checkpoint)).append("}");
+    return json_text_response(with_recovery_point(out, checkpoint));
 }
 
 /// Whether the attempt itself has recorded this very response. A Date that was only added here says nothing.
-Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& record, const Stated& stated) {
+Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& record,
+                                           const SuppliedResponse& supplied) {
     if (record.state != State::completed || record.reason != core::committed_by_upstream) co_return false;
     auto recorded = record.response->fields;
-    auto wanted = stated.response->fields;
-    if (!stated.dated) {
+    auto wanted = supplied.response->fields;
+    if (!supplied.has_date) {
         recorded.remove("Date");
         wanted.remove("Date");
     }
-    const bool same_head = record.response->status == stated.response->status && recorded == wanted;
-    if (!same_head || record.response->body_bytes != stated.response->body_bytes) co_return false;
-    const auto body = co_await body_of(store, record);
+    const bool same_head = record.response->status == supplied.response->status && recorded == wanted;
+    if (!same_head || record.response->body_bytes != supplied.response->body_bytes) co_return false;
+    const auto body = co_await load_body(store, record);
     if (body.has_error()) co_return body.error();
-    co_return *body&&** body == stated.response->body;
+    co_return *body == supplied.response->body;
 }
 
-Task<Answer> with_checkpoint(const Call& call, const Record& record, State state,
-                             const json::object* derived = nullptr) {
-    const store::GetCheckpoint question{record.id, record.created_ms};
-    const auto checkpoint = co_await call.services.store.ask(question);
+Task<Response> with_checkpoint(const Request& request, const Record& record, State state,
+                               const json::object* derived = nullptr) {
+    const store::GetCheckpoint query{record.id, record.created_ms};
+    const auto checkpoint = co_await request.services.store.ask(query);
     if (checkpoint.has_error()) co_return unavailable();
-    co_return json_answer(attempt_json(record, state, *checkpoint, derived));
+    co_return attempt_response(record, state, *checkpoint, derived);
 }
 
 bool is_name(std::string_view text) {
@@ -126,72 +122,66 @@ std::optional<store::Checkpoint> read_checkpoint(std::string_view body) {
 
 }  // namespace
 
-Task<Answer> show_attempt(const Call& call) {
-    const auto began = Clock::now();
+Task<Response> show_attempt(const Request& request) {
+    const auto start = Clock::now();
     std::vector<std::string> names;
-    for (auto& [parameter, value] : parameters_of(call.head)) {
+    for (auto& [parameter, value] : query_parameters(request.head)) {
         const bool name = !value.empty() && value.size() <= name_bytes_max && base::is_utf8(value);
         if (parameter != "derive" || !name || names.size() == derived_keys_max)
             co_return problem(400, "The only parameter is derive=NAME, of up to 255 bytes, and up to 100 times.");
         names.push_back(std::move(value));
     }
-    const auto found = co_await find_attempt(call);
-    if (found.has_error()) co_return unavailable();
-    if (!*found) co_return co_await refuse(began);
-    const Record& record = **found;
+    const auto record = co_await find_attempt(request, start);
+    if (record.has_error()) co_return record.error();
     json::object derived;
-    for (const auto& name : names) derived[name] = core::derived_key(record.id, record.created_ms, name);
-    co_return co_await with_checkpoint(call, record, record.state, &derived);
+    for (const auto& name : names) derived[name] = core::derived_key(record->id, record->created_ms, name);
+    co_return co_await with_checkpoint(request, *record, record->state, &derived);
 }
 
-Task<Answer> put_response(const Call& call) {
-    const auto began = Clock::now();
-    Members members(call.body);
-    const auto stated = read_response(members);
-    if (auto fault = members.fault()) co_return std::move(*fault);
-    auto& store = call.services.store;
+Task<Response> put_response(const Request& request) {
+    const auto start = Clock::now();
+    JsonBody body(request.body);
+    const auto supplied = read_response(body);
+    if (const auto valid = body.validate(); !valid) co_return valid.error();
+    auto& store = request.services.store;
     // Twice: the same request may be under way on another connection, and come first.
-    for (int looks = 0; looks < 2; ++looks) {
-        const auto found = co_await find_attempt(call);
-        if (found.has_error()) co_return unavailable();
-        if (!*found) break;
-        const Record& record = **found;
-        const auto recorded = co_await is_recorded(store, record, stated);
+    for (int round = 0; round < 2; ++round) {
+        const auto record = co_await find_attempt(request, start);
+        if (record.has_error()) co_return record.error();
+        const auto recorded = co_await is_recorded(store, *record, supplied);
         if (recorded.has_error()) co_return unavailable();
-        if (*recorded) co_return co_await with_checkpoint(call, record, State::completed);
+        if (*recorded) co_return co_await with_checkpoint(request, *record, State::completed);
         store::Complete completion;
-        completion.hold = store::fencing_token(record);
-        completion.response = stated.response;
+        completion.hold = store::fencing_token(*record);
+        completion.response = supplied.response;
         completion.by = store::Complete::By::upstream;
         const auto changed = co_await store.complete(std::move(completion));
         if (changed.has_error()) co_return unavailable();
-        if (*changed == WriteResult::applied) co_return co_await with_checkpoint(call, record, State::completed);
+        if (*changed == WriteResult::applied) co_return co_await with_checkpoint(request, *record, State::completed);
     }
-    co_return co_await refuse(began);
+    co_return co_await reject_token(start);
 }
 
-Task<Answer> put_checkpoint(const Call& call) {
-    const auto began = Clock::now();
-    const auto checkpoint = read_checkpoint(call.body);
+Task<Response> put_checkpoint(const Request& request) {
+    const auto start = Clock::now();
+    const auto checkpoint = read_checkpoint(request.body);
     if (!checkpoint) {
         co_return problem(400,
                           "Send {\"name\": ..., \"state\": ...}, 64 KiB at most: the name has 1 to 255 visible ASCII "
                           "characters, the state is any JSON value.");
     }
-    const auto found = co_await find_attempt(call);
-    if (found.has_error()) co_return unavailable();
-    if (!*found) co_return co_await refuse(began);
-    const Record& record = **found;
-    store::PutCheckpoint putting{store::fencing_token(record), *checkpoint};
-    const auto changed = co_await call.services.store.ask(std::move(putting));
+    const auto record = co_await find_attempt(request, start);
+    if (record.has_error()) co_return record.error();
+    store::PutCheckpoint command{store::fencing_token(*record), *checkpoint};
+    const auto changed = co_await request.services.store.ask(std::move(command));
     if (changed.has_error() && changed.error().kind == store::StoreError::Kind::refused) {
         co_return problem(400,
                           "The store cannot hold this state. PostgreSQL takes no \\u0000 in a text, for one, and no "
                           "number beyond its range.");
     }
     if (changed.has_error()) co_return unavailable();
-    if (*changed != WriteResult::applied) co_return co_await refuse(began);
-    co_return json_answer(attempt_json(record, record.state, checkpoint));
+    if (*changed != WriteResult::applied) co_return co_await reject_token(start);
+    co_return attempt_response(*record, record->state, checkpoint);
 }
 
 }  // namespace oncegate::admin

@@ -10,9 +10,9 @@
 
 namespace oncegate::admin {
 
-Task<Answer> show_attempt(const Call& call);
+Task<Response> show_attempt(const Request& request);
 /// Applied too when the very same response is there from this attempt.
-Task<Answer> put_response(const Call& call);
-Task<Answer> put_checkpoint(const Call& call);
+Task<Response> put_response(const Request& request);
+Task<Response> put_checkpoint(const Request& request);
 
 }  // namespace oncegate::admin

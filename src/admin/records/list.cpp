@@ -1,18 +1,18 @@
-// Finding records and looking at them.
+#include "admin/records/list.hpp"
 
 #include <boost/json/serialize.hpp>
 #include <charconv>
 #include <chrono>
 #include <utility>
 
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <vector>
 #include "admin/api/json_body.hpp"
-#include "admin/records/handlers.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 
 namespace oncegate::admin {
-
-using core::Record;
 
 namespace {
 
@@ -20,170 +20,131 @@ constexpr std::size_t page_default = 100;
 constexpr std::size_t page_max = 1000;
 
 /// A page of a large store that has few records of the wanted kind is cut short, and the next one goes on.
-constexpr std::chrono::milliseconds search_time{1'000};
+constexpr std::chrono::milliseconds search_time_limit{1'000};
 
-struct Question {
+struct ListQuery {
     std::string state;  ///< empty: any
     std::string route;
     std::string cursor;
     std::size_t limit = page_default;
 };
 
-Result<Question, Answer> read_question(const Call& call) {
-    Question question;
-    for (auto& [name, value] : parameters_of(call.head)) {
+Result<ListQuery, Response> read_list_query(const Request& request) {
+    ListQuery query;
+    for (auto& [name, value] : query_parameters(request.head)) {
         if (name == "state") {
-            if (!value.empty() && states_called(value).empty()) {
-                return problem(400, "state must be one of " + std::string(state_words) + ".");
-            }
-            question.state = std::move(value);
+            if (!value.empty() && stored_states(value).empty())
+                return problem(400, fmt::format("state must be one of {}.", state_names));
+            query.state = std::move(value);
         } else if (name == "route") {
-            question.route = std::move(value);
+            query.route = std::move(value);
         } else if (name == "cursor") {
-            question.cursor = std::move(value);
+            query.cursor = std::move(value);
         } else if (name == "limit") {
             const auto* const end = value.data() + value.size();
-            const auto [stopped, error] = std::from_chars(value.data(), end, question.limit);
+            const auto [stopped, error] = std::from_chars(value.data(), end, query.limit);
             const bool number = error == std::errc() && stopped == end;
-            if (!number || question.limit == 0 || question.limit > page_max)
+            if (!number || query.limit == 0 || query.limit > page_max)
                 return problem(400, "limit must be a number from 1 to 1000.");
         } else {
             return problem(400, "The parameters are state, route, limit and cursor.");
         }
     }
-    return question;
+    return query;
 }
 
-/// The answer as it grows.
-class Listing {
- public:
-    explicit Listing(const Call& call, const Question& question) : call_(call), question_(question) {}
+using PageResult = Result<store::ListRecords::Page, Response>;
 
-    /// Adds the record when it is of the wanted state; what became of its request decides with.
-    Task<std::optional<store::StoreError>> add(const Record& record) {
-        auto beside = co_await look_beside(call_.services.store, record, Shown::in_a_list);
-        if (beside.has_error()) co_return std::move(beside).error();
-        if (!question_.state.empty() && state_of(record, *beside) != question_.state) co_return std::nullopt;
-        text_.append(count_++ == 0 ? "" : ",");
-        text_.append(record_json(record, *beside, call_.services.log_names, Shown::in_a_list));
-        co_return std::nullopt;
-    }
-
-    std::size_t room() const { return question_.limit - count_; }
-    bool goes_on() const { return room() > 0 && std::chrono::steady_clock::now() - began_ < search_time; }
-
-    Answer answer(const std::string& next) const {
-        std::string quoted = "null";
-        if (!next.empty()) quoted = boost::json::serialize(boost::json::string_view(next));
-        return json_answer("{\"records\":[" + text_ + "],\"next\":" + quoted + "}");
-    }
-
- private:
-    const Call& call_;
-    const Question& question_;
-    std::chrono::steady_clock::time_point began_ = std::chrono::steady_clock::now();
-    std::string text_;
-    std::size_t count_ = 0;
-};
-
-/// A cursor that is none is the caller's fault, whatever the store says of it.
-Answer listing_fault(const store::StoreError& fault, const Question& question) {
-    if (fault.kind == store::StoreError::Kind::refused && !question.cursor.empty())
-        return problem(400, "The store cannot go on from this cursor: take it from the page before, or begin anew.");
-    return problem(fault);
+Task<PageResult> read_page(store::Store& store, const ListQuery& query) {
+    store::ListRecords command;
+    command.route = query.route;
+    command.cursor = query.cursor;
+    command.states = stored_states(query.state);
+    command.limit = query.limit;
+    auto page = co_await store.ask(command);
+    if (page.has_value()) co_return std::move(*page);
+    if (page.error().kind != store::StoreError::Kind::refused || query.cursor.empty()) co_return problem(page.error());
+    co_return problem(400, "The store cannot go on from this cursor: take it from the page before, or begin anew.");
 }
 
-Task<Answer> list_by_state(const Call& call, Question question) {
-    Listing listing(call, question);
-    store::ListRecords wanted;
-    wanted.route = question.route;
-    wanted.cursor = question.cursor;
-    wanted.states = states_called(question.state);
-    do {
-        wanted.limit = listing.room();
-        auto page = co_await call.services.store.ask(wanted);
-        if (page.has_error()) co_return listing_fault(page.error(), question);
-        for (const auto& record : page->records) {
-            const auto fault = co_await listing.add(record);
-            if (fault) co_return problem(*fault);
-        }
-        wanted.cursor = std::move(page->next);
-    } while (!wanted.cursor.empty() && listing.goes_on());
-    co_return listing.answer(wanted.cursor);
+/// Reads the stored requests instead of scanning all records, because dead letters are rare.
+Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& query) {
+    store::ListDeadLetters command;
+    command.limit = query.limit;
+    command.after = read_id(query.cursor);
+    if (!command.after && !query.cursor.empty()) co_return problem(400, "This cursor is none.");
+    const auto letters = co_await store.ask(command);
+    if (letters.has_error()) co_return problem(letters.error());
+    store::ListRecords::Page page;
+    for (const auto& letter : *letters) {
+        if (!query.route.empty() && letter.route != query.route) continue;
+        const store::Lookup lookup{letter.id};
+        auto record = co_await store.lookup(lookup);
+        if (record.has_error()) co_return problem(record.error());
+        if (*record) page.records.push_back(std::move(**record));
+    }
+    if (letters->size() == query.limit) page.next = base::to_hex(letters->back().id);
+    co_return page;
 }
 
-/// Requests that were given up are found by themselves: they are few, and their records many.
-Task<Answer> list_undelivered(const Call& call, Question question) {
-    Listing listing(call, question);
-    store::ListDeadLetters wanted;
-    if (!question.cursor.empty()) {
-        wanted.after = read_id(question.cursor);
-        if (!wanted.after) co_return problem(400, "This cursor is none.");
-    }
-    for (bool more = true; more && listing.goes_on();) {
-        wanted.limit = listing.room();
-        const auto page = co_await call.services.store.ask(wanted);
-        if (page.has_error()) co_return problem(page.error());
-        for (const auto& request : *page) {
-            wanted.after = request.id;
-            if (!question.route.empty() && request.route != question.route) continue;
-            const store::Lookup lookup{request.id};
-            const auto record = co_await call.services.store.lookup(lookup);
-            if (record.has_error()) co_return problem(record.error());
-            if (!*record) continue;
-            const auto fault = co_await listing.add(**record);
-            if (fault) co_return problem(*fault);
-        }
-        more = page->size() == wanted.limit;
-        if (!more) wanted.after.reset();
-    }
-    co_return listing.answer(wanted.after ? base::to_hex(*wanted.after) : std::string());
-}
-
-/// `without`: what is said when there is none.
-Task<Answer> show(const Call& call, core::RecordId id, std::string_view without) {
-    auto& store = call.services.store;
+Task<Response> show(const Request& request, core::RecordId id, std::string_view not_found_detail) {
+    auto& store = request.services.store;
     const store::Lookup lookup{id};
     const auto record = co_await store.lookup(lookup);
     if (record.has_error()) co_return problem(record.error());
-    if (!*record) co_return problem(404, without);
-    const auto beside = co_await look_beside(store, **record, Shown::whole);
-    if (beside.has_error()) co_return problem(beside.error());
-    co_return json_answer(record_json(**record, *beside, call.services.log_names, Shown::whole));
+    if (!*record) co_return problem(404, not_found_detail);
+    const auto details = co_await load_details(store, **record, Detail::full);
+    if (details.has_error()) co_return problem(details.error());
+    co_return json_text_response(record_json(**record, *details, request.services.log_names, Detail::full));
 }
 
 }  // namespace
 
-Task<Answer> list_records(const Call& call) {
-    auto question = read_question(call);
-    if (question.has_error()) co_return std::move(question).error();
-    if (question->state == undelivered) co_return co_await list_undelivered(call, std::move(*question));
-    co_return co_await list_by_state(call, std::move(*question));
+Task<Response> list_records(const Request& request) {
+    auto query = read_list_query(request);
+    if (query.has_error()) co_return std::move(query).error();
+    const auto read = query->state == undelivered ? read_dead_letter_page : read_page;
+    const auto deadline = std::chrono::steady_clock::now() + search_time_limit;
+    std::vector<std::string> records;
+    do {
+        const auto page = co_await read(request.services.store, *query);
+        if (page.has_error()) co_return page.error();
+        for (const auto& record : page->records) {
+            const auto details = co_await load_details(request.services.store, record, Detail::summary);
+            if (details.has_error()) co_return problem(details.error());
+            if (!query->state.empty() && state_of(record, *details) != query->state) continue;
+            records.push_back(record_json(record, *details, request.services.log_names, Detail::summary));
+            --query->limit;
+        }
+        query->cursor = page->next;
+    } while (!query->cursor.empty() && query->limit > 0 && std::chrono::steady_clock::now() < deadline);
+    const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
+    co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}}})", fmt::join(records, ","), next));
 }
 
-Task<Answer> show_record(const Call& call) {
-    const auto id = co_await named_record(call);
+Task<Response> show_record(const Request& request) {
+    const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
-    co_return co_await show(call, *id, "There is no such record: its key is free.");
+    co_return co_await show(request, *id, "There is no such record: its key is free.");
 }
 
-Task<Answer> look_up_record(const Call& call) {
+Task<Response> look_up_record(const Request& request) {
     constexpr std::size_t name_bytes_max = 1024;
-    Members members(call.body);
-    const auto name = members.need_text("route", name_bytes_max);
-    const auto* scope = members.take("scope");
-    const auto* key = members.take("key");
-    if (key == nullptr) members.complain("\"key\" is needed.");
-    if (auto fault = members.fault()) co_return std::move(*fault);
+    JsonBody body(request.body);
+    const auto name = body.required_text("route", name_bytes_max);
+    const auto* scope = body.take("scope");
+    const auto* key = body.take("key");
+    if (key == nullptr) body.add_error("\"key\" is needed.");
+    if (const auto valid = body.validate(); !valid) co_return valid.error();
 
-    const auto config = call.services.status.config();
+    const auto config = request.services.status.config();
     const auto* route = find_keyed_route(*config, name);
     if (route == nullptr) co_return problem(404, "No route of this name has an idempotency policy.");
     const auto values = read_scope(*route, scope);
-    if (values.has_error()) co_return problem(400, values.error());
+    if (values.has_error()) co_return problem(400, values.error().message);
     const auto text = read_key(route->policy->key, *key);
     if (!text) co_return problem(400, "\"key\" must be a text, or an array of the texts that make it.");
-    co_return co_await show(call, core::make_record_id(*values, *text),
+    co_return co_await show(request, core::make_record_id(*values, *text),
                             "No record has this key in this scope: it is free there, or the scope was another one.");
 }
 

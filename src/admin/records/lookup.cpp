@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <boost/json/serialize.hpp>
-#include <charconv>
 #include <limits>
 #include <utility>
 
-#include "admin/api/json_body.hpp"
+#include <fmt/format.h>
+#include <boost/algorithm/hex.hpp>
 #include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
 #include "core/key/key.hpp"
@@ -17,12 +17,12 @@ namespace oncegate::admin {
 
 namespace json = boost::json;
 using core::ScopePart;
-using Scope = Result<std::vector<core::ScopeValue>, std::string>;
+using Scope = Result<std::vector<core::ScopeValue>, Error>;
 
 namespace {
 
 /// As read_scope() of core finds it in a request (core/scope).
-std::string as_read(const ScopePart& part, std::string_view text) {
+std::string normalize_scope_value(const ScopePart& part, std::string_view text) {
     switch (part.kind) {
         case ScopePart::Kind::host: return base::to_lower(http::host_of(text));
         case ScopePart::Kind::path: return http::normalise_path(text);
@@ -44,22 +44,15 @@ std::string known_value(const config::Route& route, const ScopePart& part) {
     return one_method ? route.enforced_methods.front() : std::string();
 }
 
-const json::key_value_pair* find_member(const json::object& given, std::string_view name) {
-    const auto* const found = std::find_if(given.begin(), given.end(), [&](const auto& member) {
-        return base::iequals({member.key().data(), member.key().size()}, name);
-    });
-    return found == given.end() ? nullptr : found;
-}
-
 std::string parts_of(const config::Route& route) {
     std::string parts;
     for (const auto& part : route.policy->scope) {
-        parts.append(parts.empty() ? "" : ", ").append(core::name_of(part)).append(part.optional ? "?" : "");
+        parts += fmt::format("{}{}{}", parts.empty() ? "" : ", ", core::name_of(part), part.optional ? "?" : "");
     }
     return parts;
 }
 
-std::string one_key(const core::KeyRule& rule, std::string_view text) {
+std::string normalize_key(const core::KeyRule& rule, std::string_view text) {
     core::KeyRule lenient = rule;
     lenient.min_length = 1;
     lenient.max_length = std::numeric_limits<std::size_t>::max();
@@ -76,12 +69,8 @@ std::string one_key(const core::KeyRule& rule, std::string_view text) {
 
 std::optional<core::RecordId> read_id(std::string_view hex) {
     core::RecordId id{};
-    if (hex.size() != 2 * id.size()) return std::nullopt;
-    for (std::size_t i = 0; i < id.size(); ++i) {
-        const auto* const end = hex.data() + 2 * i + 2;
-        const auto [stopped, error] = std::from_chars(hex.data() + 2 * i, end, id[i], 16);
-        if (error != std::errc() || stopped != end) return std::nullopt;
-    }
+    if (hex.size() != 2 * id.size() || hex.find_first_not_of("0123456789abcdefABCDEF") != hex.npos) return std::nullopt;
+    boost::algorithm::unhex(hex.begin(), hex.end(), id.begin());
     return id;
 }
 
@@ -91,62 +80,55 @@ const config::Route* find_keyed_route(const config::Config& config, std::string_
     return found == config.routes.end() ? nullptr : &*found;
 }
 
-Scope read_scope(const config::Route& route, const json::value* given, Unsaid unsaid) {
+Scope read_scope(const config::Route& route, const json::value* given, MissingPart missing) {
     static const json::object nothing;
-    if (given != nullptr && !given->is_object()) return std::string("\"scope\" must be an object of names and texts.");
+    if (given != nullptr && !given->is_object()) return Error{"\"scope\" must be an object of names and texts."};
     const auto& values = given == nullptr ? nothing : given->get_object();
     std::vector<core::ScopeValue> scope;
     std::size_t used = 0;
     for (const auto& part : route.policy->scope) {
         const auto name = core::name_of(part);
         auto value = known_value(route, part);
-        const auto* const member = find_member(values, name);
-        if (member != nullptr) {
+        const auto* member = std::ranges::find_if(values, [&](const auto& m) { return base::iequals(m.key(), name); });
+        if (member != values.end()) {
             ++used;
-            const auto& said = member->value();
-            if (said.is_structured()) return std::string("\"").append(name).append("\" of the scope must be a text.");
-            // A claim can be a number or a truth value.
-            if (!said.is_null()) {
-                value = as_read(part, said.is_string() ? std::string(view_of(said.get_string()))
-                                                       : std::string(json::serialize(said)));
-            }
+            const auto& supplied = member->value();
+            if (supplied.is_structured()) return Error{fmt::format("\"{}\" of the scope must be a text.", name)};
+            // A JWT claim can be a number or a Boolean.
+            const auto text = supplied.is_string() ? std::string(supplied.get_string()) : json::serialize(supplied);
+            if (!supplied.is_null()) value = normalize_scope_value(part, text);
         }
         if (value.empty() && !part.optional)
-            return std::string("The scope needs ")
-                .append(name)
-                .append(": it is [")
-                .append(parts_of(route))
-                .append("].");
-        if (value.empty() && member == nullptr && unsaid == Unsaid::refused)
-            return std::string("The scope needs ")
-                .append(name)
-                .append(" too: null, or an empty text, for the requests that came without it.");
+            return Error{fmt::format("The scope needs {}: it is [{}].", name, parts_of(route))};
+        if (value.empty() && member == values.end() && missing == MissingPart::rejected)
+            return Error{fmt::format(
+                "The scope needs {} too: null, or an empty text, for the requests that came without it.", name)};
         scope.push_back({name, value.empty() ? std::nullopt : std::optional(std::move(value))});
     }
     if (used == values.size()) return scope;
-    return std::string("The scope of this route is [").append(parts_of(route)).append("] and nothing else.");
+    return Error{fmt::format("The scope of this route is [{}] and nothing else.", parts_of(route))};
 }
 
 std::optional<std::string> read_key(const core::KeyRule& rule, const json::value& given) {
-    if (given.is_string()) return one_key(rule, view_of(given.get_string()));
+    if (given.is_string()) return normalize_key(rule, given.get_string());
     if (!given.is_array() || given.get_array().empty()) return std::nullopt;
     std::vector<std::string> parts;
     for (const auto& part : given.get_array()) {
         if (!part.is_string()) return std::nullopt;
-        parts.push_back(one_key(rule, view_of(part.get_string())));
+        parts.push_back(normalize_key(rule, part.get_string()));
     }
     return core::join_key(parts);
 }
 
-Task<Result<core::RecordId, Answer>> named_record(const Call& call) {
-    if (const auto id = read_id(call.place)) co_return *id;
-    const auto beginning = call.services.log_names.record_called(call.place);
+Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request) {
+    if (const auto id = read_id(request.path_parameter)) co_return *id;
+    const auto beginning = request.services.log_names.record_called(request.path_parameter);
     if (!beginning)
         co_return problem(404, "A record is named by its id (64 hexadecimal digits) or by its key_hash (32 of them).");
     store::ListRecords wanted;
     wanted.beginning.assign(beginning->begin(), beginning->end());
     do {
-        auto page = co_await call.services.store.ask(wanted);
+        auto page = co_await request.services.store.ask(wanted);
         if (page.has_error()) co_return problem(page.error());
         if (!page->records.empty()) co_return page->records.front().id;
         wanted.cursor = std::move(page->next);

@@ -26,14 +26,13 @@ const config::Route* find_keyed_route(const config::Config& config, std::string_
 
 /// What an optional part of a scope is of which nothing was said. For one record that is absent: a wrong guess finds
 /// none. Where all of a scope are meant, a wrong guess leaves most of them and looks like success.
-enum class Unsaid : std::uint8_t { absent, refused };
+enum class MissingPart : std::uint8_t { absent, rejected };
 
 /// The scope that a route reads from a request with these values: `{"header:Authorization": "Bearer ..."}`; an optional
 /// part that is null or empty is absent. What the route itself says (its name, its only method) may be left out.
 /// `given` may be null. The error says what is missing or is no part of the scope, without any value.
-Result<std::vector<core::ScopeValue>, std::string> read_scope(const config::Route& route,
-                                                              const boost::json::value* given,
-                                                              Unsaid unsaid = Unsaid::absent);
+Result<std::vector<core::ScopeValue>, Error> read_scope(const config::Route& route, const boost::json::value* given,
+                                                        MissingPart missing = MissingPart::absent);
 
 /// The key that a route reads from this text: as it is sent on the wire, or without the quotes of `key.syntax: string`.
 /// An array holds the parts of a compound key. The limits of today do not count: the record may be of another day.
@@ -42,6 +41,6 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const boost::json
 
 /// The id at the call's place. A name from a log (`key_hash`) is looked up in the store, an id is taken as it is: there
 /// may be no such record. The error is the answer to a call that names none.
-Task<Result<core::RecordId, Answer>> named_record(const Call& call);
+Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request);
 
 }  // namespace oncegate::admin

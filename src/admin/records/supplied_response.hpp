@@ -9,15 +9,15 @@
 
 namespace oncegate::admin {
 
-struct Stated {
+struct SuppliedResponse {
     /// With the whole body, however large: in one piece it is recorded at once or not at all, while pieces could be
     /// mixed with those of the same attempt's answer that comes over HTTP meanwhile.
     std::shared_ptr<const core::StoredResponse> response;
-    bool dated = true;  ///< it came with a Date of its own; else one was added
+    bool has_date = true;  ///< it came with a Date of its own; else one was added
 };
 
 /// Takes `status`, `headers` and `body` (base64) or `body_text`. Fields that belong to one connection or frame a body
 /// are left out, as from any answer of an upstream. What is wrong is noted in `members`.
-Stated read_response(Members& members);
+SuppliedResponse read_response(JsonBody& body);
 
 }  // namespace oncegate::admin

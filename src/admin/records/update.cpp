@@ -1,14 +1,12 @@
-// Changes of single records. An unknown record changes only in hands that hold it: the change claims it like a retry
-// would, so that neither a retry nor a late answer can come in between and be undone.
+#include "admin/records/update.hpp"
 
 #include <boost/json/object.hpp>
-#include <boost/json/serialize.hpp>
 #include <chrono>
-#include <optional>
 #include <utility>
 
+#include <fmt/format.h>
+#include <optional>
 #include "admin/api/audit.hpp"
-#include "admin/records/handlers.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "admin/records/supplied_response.hpp"
@@ -29,23 +27,20 @@ namespace {
 /// again after it.
 constexpr std::chrono::milliseconds change_lease{30'000};
 
-End refused(int status, std::string_view outcome, std::string_view detail) {
-    return {problem(status, detail), "refused: " + std::string(outcome)};
+AuditResult refused(int status, std::string_view outcome, std::string_view detail) {
+    return {problem(status, detail), fmt::format("refused: {}", outcome)};
 }
 
-End failed(const StoreError& fault) { return {problem(fault), "failed: " + fault.detail}; }
+AuditResult failed(const StoreError& error) { return {problem(error), "failed: " + error.detail}; }
 
-End gone() { return refused(404, "not found", "There is no such record: its key is free."); }
+AuditResult not_found() { return refused(404, "not found", "There is no such record: its key is free."); }
 
-End changed(const Record& record, std::string_view was, std::string_view now) {
-    const json::object answer{{"id", base::to_hex(record.id)}, {"route", record.route}, {"was", was}, {"now", now}};
-    return {json_answer(json::serialize(answer)), std::string(now)};
+AuditResult superseded() {
+    return refused(409, "changed meanwhile", "The record has changed meanwhile. Look at it again.");
 }
-
-End moved_on() { return refused(409, "changed meanwhile", "The record has changed meanwhile. Look at it again."); }
 
 /// Why a record in this state is not the one to be changed.
-End stands(State state) {
+AuditResult state_conflict(State state) {
     switch (state) {
         case State::in_flight:
             return refused(409, "is in_flight",
@@ -63,26 +58,21 @@ End stands(State state) {
             return refused(409, "is tombstone", "The record has expired; only its key is remembered.");
         case State::unknown: break;
     }
-    return moved_on();
+    return superseded();
 }
 
-End is_another(std::string_view state) {
-    const auto outcome = std::string("is ").append(state);
-    return refused(409, outcome, "The record " + outcome + " by now, so nothing was done to it.");
-}
-
-/// What keeps a record from being released. What holds retries back is let go only by somebody who names its state
-/// (`wanted`, which may be empty): whoever saw an unknown outcome and releases it a minute later must not take away the
-/// answer that a colleague has recorded meanwhile. `is`: the record's state for people.
-std::optional<End> objection_to_release(State state, std::string_view is, std::string_view wanted) {
-    if (!wanted.empty() && wanted != is) return is_another(is);
-    // Asking the store to take it away would take the answer that may have come by now.
-    if (state == State::in_flight) return stands(state);
-    if (!wanted.empty()) return std::nullopt;
-    const std::string name_it = " Where that is what you want, name the state: \"" + std::string(is) + "\".";
+/// Checks that a record may be released. `name` is its state as the API shows it. The operator must pass that state as
+/// `expected` to release a finished record, so that a stale view cannot delete a response that was recorded since.
+Result<void, AuditResult> validate_release(State state, std::string_view name, std::string_view expected) {
+    const auto outcome = fmt::format("is {}", name);
+    if (!expected.empty() && expected != name)
+        return refused(409, outcome, fmt::format("The record is {} by now, so nothing was done to it.", name));
+    // The attempt may have completed since the lookup, and a delete would then remove its response.
+    if (state == State::in_flight) return state_conflict(state);
+    if (!expected.empty()) return {};
+    const auto hint = fmt::format(" Where that is what you want, name the state: \"{}\".", name);
     const auto executed_again = [&](std::string_view why) {
-        return refused(409, "is " + std::string(is),
-                       std::string(why) + ": released, the next retry would be executed again." + name_it);
+        return refused(409, outcome, fmt::format("{}: released, the next retry would be executed again.{}", why, hint));
     };
     switch (state) {
         case State::completed: return executed_again("The record is completed, and every retry gets its response");
@@ -91,13 +81,13 @@ std::optional<End> objection_to_release(State state, std::string_view is, std::s
         case State::unknown:
         case State::in_flight: break;
     }
-    if (is != in_flight) return std::nullopt;
+    if (name != in_flight) return {};
     return refused(409, "its request will be sent again",
-                   "The proxy keeps this request and sends it again by itself: released, it would be lost." + name_it);
+                   "The proxy keeps this request and sends it again by itself: released, it would be lost." + hint);
 }
 
-/// Takes the unknown record `seen` over. The error says why it is not in our hands.
-Task<Result<store::FencingToken, End>> take_over(store::Store& store, const Record& seen) {
+/// Claims the unknown record `seen` as a retry would, so that no retry or late response can race with the change.
+Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Record& seen) {
     store::Claim claim;
     claim.id = seen.id;
     claim.owner = core::new_owner_token(std::chrono::system_clock::now());
@@ -121,7 +111,7 @@ Task<Result<store::FencingToken, End>> take_over(store::Store& store, const Reco
             co_await store.mark_unknown(std::move(unknown));
         co_return failed(outcome.error());
     }
-    if (const auto* standing = std::get_if<Record>(&*outcome)) co_return stands(standing->state);
+    if (const auto* existing = std::get_if<Record>(&*outcome)) co_return state_conflict(existing->state);
     const auto& claimed = std::get<store::Claimed>(*outcome);
     hold.attempt = claimed.attempt;
     hold.created_ms = claimed.created_ms;
@@ -130,180 +120,154 @@ Task<Result<store::FencingToken, End>> take_over(store::Store& store, const Reco
     if (claimed.took_over) {
         store::MarkUnknown unknown{hold, seen.reason};
         co_await store.mark_unknown(std::move(unknown));
-        co_return moved_on();
+        co_return superseded();
     }
     const store::Release undone{hold};
     co_await store.release(undone);
-    co_return gone();
+    co_return not_found();
 }
 
-struct Found {
+/// The record that a request changes.
+struct Target {
     Record record;
-    std::string_view is;  ///< its state for people
-    bool perhaps_executed = false;
+    std::string_view state;  ///< as the API shows it, before the change
+    bool maybe_executed = false;
 };
 
-/// By value: the record is moved on.
-Task<Result<Found, End>> with_state(store::Store& store, Record record) {
-    const auto beside = co_await look_beside(store, record, Shown::in_a_list);
-    if (beside.has_error()) co_return failed(beside.error());
-    const auto is = state_of(record, *beside);
-    co_return Found{std::move(record), is, is_perhaps_executed(*beside)};
-}
-
-/// The record, or how the change ends for want of it.
-Task<Result<Found, End>> find(store::Store& store, core::RecordId id) {
+Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordId id, AuditEvent& event) {
     const store::Lookup lookup{id};
-    auto seen = co_await store.lookup(lookup);
-    if (seen.has_error()) co_return failed(seen.error());
-    if (!*seen) co_return gone();
-    auto found = with_state(store, std::move(**seen));
-    co_return co_await std::move(found);
-}
-
-/// `was`: the record's state for people, before the change.
-End end_of(const store::StoreResult<WriteResult>& outcome, const Record& record, std::string_view was,
-           std::string_view now) {
-    if (outcome.has_error()) return failed(outcome.error());
-    return *outcome == WriteResult::applied ? changed(record, was, now) : moved_on();
-}
-
-/// A finished record.
-Task<End> take_away(store::Store& store, const Record& seen, const Deed& deed) {
-    store::Delete withdrawal{seen.id, deed.reason};
-    const auto outcome = co_await store.withdraw(std::move(withdrawal));
-    if (outcome.has_value() && *outcome == WriteResult::stale) co_return stands(State::in_flight);
-    co_return end_of(outcome, seen, word(seen.state), "released");
-}
-
-/// `wanted`: the state that the caller believes it to be in, or nothing.
-Task<End> try_release(store::Store& store, core::RecordId id, Deed& deed, std::string_view wanted) {
-    const store::Lookup lookup{id};
-    auto read = co_await store.lookup(lookup);
-    if (read.has_error()) {
-        // What cannot be read is never executed again, unless somebody takes it away here.
-        if (read.error().kind != StoreError::Kind::unreadable) co_return failed(read.error());
-        Record unseen;
-        unseen.id = id;
-        unseen.state = State::completed;
-        auto objection = objection_to_release(unseen.state, word(unseen.state), wanted);
-        if (objection) co_return std::move(*objection);
-        co_return co_await take_away(store, unseen, deed);
+    auto found = co_await store.lookup(lookup);
+    if (found.has_error()) {
+        if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
+            co_return failed(found.error());
+        // Only a release can free the key of an unreadable record, so it treats that record as completed.
+        Record unreadable;
+        unreadable.id = id;
+        unreadable.state = State::completed;
+        found = std::optional(std::move(unreadable));
     }
-    if (!*read) co_return gone();
-    deed.route = (*read)->route;
-    auto looking = with_state(store, std::move(**read));
-    const auto found = co_await std::move(looking);
-    if (found.has_error()) co_return found.error();
-    const auto& seen = found->record;
-    const auto is = found->is;
-    auto objection = objection_to_release(seen.state, is, wanted);
-    if (objection) co_return std::move(*objection);
-    if (seen.state != State::unknown) co_return co_await take_away(store, seen, deed);
-    const auto ours = co_await take_over(store, seen);
-    if (ours.has_error()) co_return ours.error();
-    const store::Release ending{*ours};
-    const auto outcome = co_await store.release(ending);
-    co_return end_of(outcome, seen, is, "released");
+    if (!*found) co_return not_found();
+    const Record& record = **found;
+    event.route = record.route;
+    const auto details = co_await load_details(store, record, Detail::summary);
+    if (details.has_error()) co_return failed(details.error());
+    co_return Target{record, state_of(record, *details), is_perhaps_executed(*details)};
 }
 
-Task<End> try_resolve(store::Store& store, core::RecordId id, Deed& deed, Stated stated) {
-    const auto found = co_await find(store, id);
-    if (found.has_error()) co_return found.error();
-    const auto& seen = found->record;
-    const auto is = found->is;
-    deed.route = seen.route;
-    if (seen.state != State::unknown) co_return stands(seen.state);
-    const auto ours = co_await take_over(store, seen);
-    if (ours.has_error()) co_return ours.error();
+AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target, std::string_view now) {
+    if (outcome.has_error()) return failed(outcome.error());
+    if (*outcome != WriteResult::applied) return superseded();
+    const json::object body{
+        {"id", base::to_hex(target.record.id)}, {"route", target.record.route}, {"was", target.state}, {"now", now}};
+    return {json_response(body), std::string(now)};
+}
+
+std::string read_expected_state(JsonBody& body) {
+    constexpr std::size_t state_bytes_max = 20;
+    auto state = body.text("state", state_bytes_max);
+    if (!state.empty() && stored_states(state).empty())
+        body.add_error(fmt::format("\"state\" must be one of {}.", state_names));
+    return state;
+}
+
+Task<AuditResult> try_release(const Services& services, const Target& target, const AuditEvent& event,
+                              const std::string& expected) {
+    const auto& seen = target.record;
+    if (const auto valid = validate_release(seen.state, target.state, expected); !valid) co_return valid.error();
+    if (seen.state != State::unknown) {
+        store::Delete deletion{seen.id, event.reason};
+        const auto deleted = co_await services.store.withdraw(std::move(deletion));
+        if (deleted.has_value() && *deleted == WriteResult::stale) co_return state_conflict(State::in_flight);
+        co_return audit_result(deleted, target, "released");
+    }
+    const auto token = co_await take_over(services.store, seen);
+    if (token.has_error()) co_return token.error();
+    const store::Release release{*token};
+    const auto outcome = co_await services.store.release(release);
+    co_return audit_result(outcome, target, "released");
+}
+
+Task<AuditResult> try_resolve(const Services& services, const Target& target, const AuditEvent& event,
+                              const SuppliedResponse& supplied) {
+    auto& store = services.store;
+    const auto& seen = target.record;
+    if (seen.state != State::unknown) co_return state_conflict(seen.state);
+    const auto token = co_await take_over(store, seen);
+    if (token.has_error()) co_return token.error();
     store::Complete completion;
-    completion.hold = *ours;
-    completion.response = std::move(stated.response);
-    completion.reason = "resolved by an operator: " + deed.reason;
+    completion.hold = *token;
+    completion.response = supplied.response;
+    completion.reason = "resolved by an operator: " + event.reason;
     const auto outcome = co_await store.complete(std::move(completion));
     if (outcome.has_error()) {
-        store::MarkUnknown unknown{*ours, seen.reason, store::fencing_token(seen)};
+        store::MarkUnknown unknown{*token, seen.reason, store::fencing_token(seen)};
         co_await store.mark_unknown(std::move(unknown));  // changes nothing where it was completed after all
     }
-    co_return end_of(outcome, seen, is, "completed");
+    co_return audit_result(outcome, target, "completed");
 }
 
 /// Whether the policy in force lets a request be sent again that may have been executed. A route that is not there
 /// promises nothing, and the one that takes its place may.
-bool repeats(const config::Config& config, const std::string& route) {
+bool allows_duplicates(const config::Config& config, const std::string& route) {
     const auto* found = find_keyed_route(config, route);
     return found != nullptr && !core::sends_once(*found->policy);
 }
 
-enum class Insisting : std::uint8_t { no, yes };
+bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); }
 
-Task<End> try_redeliver(const Call& call, core::RecordId id, Deed& deed, Insisting insisting) {
-    auto& store = call.services.store;
-    const auto found = co_await find(store, id);
-    if (found.has_error()) co_return found.error();
-    const auto& seen = found->record;
-    const auto is = found->is;
-    deed.route = seen.route;
-    if (seen.state != State::unknown) co_return stands(seen.state);
-    const bool needs_a_word = found->perhaps_executed && !repeats(*call.services.status.config(), seen.route);
-    if (needs_a_word && insisting == Insisting::no) {
+Task<AuditResult> try_redeliver(const Services& services, const Target& target, const AuditEvent& event,
+                                bool allow_duplicate) {
+    const auto& seen = target.record;
+    if (seen.state != State::unknown) co_return state_conflict(seen.state);
+    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), seen.route)) {
         co_return refused(409, "perhaps executed",
                           "The last attempt of this request may have been executed, and its route repeats nothing "
                           "(unknown_outcome: hold). Ask the service. Where it was not done, say so and it is sent "
-                          "again: \"perhaps_executed\": true, or --perhaps-executed.");
+                          "again: \"maybe_executed\": true, or --allow-duplicate.");
     }
-    store::Reschedule postponement;
-    postponement.id = id;
-    postponement.created_ms = seen.created_ms;
-    postponement.after = std::chrono::milliseconds(0);
-    postponement.reason = "an operator asked for it: " + deed.reason;
-    postponement.tries = store::Reschedule::Tries::begin_anew;
-    const auto outcome = co_await store.ask(std::move(postponement));
+    store::Reschedule reschedule;
+    reschedule.id = seen.id;
+    reschedule.created_ms = seen.created_ms;
+    reschedule.after = std::chrono::milliseconds(0);
+    reschedule.reason = "an operator asked for it: " + event.reason;
+    reschedule.tries = store::Reschedule::Tries::begin_anew;
+    const auto outcome = co_await services.store.ask(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return refused(409, "no request is kept",
                           "No request is kept beside this record: only its client can send it again.");
     }
-    co_return end_of(outcome, seen, is, "due");
+    co_return audit_result(outcome, target, "due");
+}
+
+/// Runs one audited change. `read` takes the argument of the action from the body, and `apply` changes the record.
+template <class Read, class Apply>
+Task<Response> update_record(const Request& request, std::string_view action, Read read, Apply apply) {
+    const auto id = co_await resolve_record_id(request);
+    if (id.has_error()) co_return id.error();
+    JsonBody body(request.body);
+    auto event = read_audit_event(action, body);
+    event.record = base::to_hex(*id);
+    event.key_hash = request.services.log_names.of_record(*id);
+    const auto argument = read(body);
+    if (const auto valid = body.validate(); !valid) co_return valid.error();
+    const auto target = co_await load_target(request.services.store, *id, event);
+    if (target.has_error()) co_return write_audit(request, event, target.error());
+    auto result = co_await apply(request.services, *target, event, argument);
+    co_return write_audit(request, event, std::move(result));
 }
 
 }  // namespace
 
-Task<Answer> release_record(const Call& call) {
-    constexpr std::size_t state_bytes_max = 20;
-    const auto id = co_await named_record(call);
-    if (id.has_error()) co_return id.error();
-    Members members(call.body);
-    auto deed = read_deed("release", *id, call, members);
-    const auto state = members.text("state", state_bytes_max);
-    if (!state.empty() && states_called(state).empty())
-        members.complain("\"state\" must be one of " + std::string(state_words) + ".");
-    if (auto fault = members.fault()) co_return std::move(*fault);
-    auto end = co_await try_release(call.services.store, *id, deed, state);
-    co_return ended(call, deed, std::move(end));
+Task<Response> release_record(const Request& request) {
+    return update_record(request, "release", read_expected_state, try_release);
 }
 
-Task<Answer> resolve_record(const Call& call) {
-    const auto id = co_await named_record(call);
-    if (id.has_error()) co_return id.error();
-    Members members(call.body);
-    auto deed = read_deed("resolve", *id, call, members);
-    auto stated = read_response(members);
-    if (auto fault = members.fault()) co_return std::move(*fault);
-    auto end = co_await try_resolve(call.services.store, *id, deed, std::move(stated));
-    co_return ended(call, deed, std::move(end));
+Task<Response> resolve_record(const Request& request) {
+    return update_record(request, "resolve", read_response, try_resolve);
 }
 
-Task<Answer> redeliver_record(const Call& call) {
-    const auto id = co_await named_record(call);
-    if (id.has_error()) co_return id.error();
-    Members members(call.body);
-    auto deed = read_deed("redeliver", *id, call, members);
-    const auto* insisting = members.take("perhaps_executed");
-    if (insisting != nullptr && !insisting->is_bool()) members.complain("\"perhaps_executed\" must be true or false.");
-    if (auto fault = members.fault()) co_return std::move(*fault);
-    const bool insists = insisting != nullptr && insisting->get_bool();
-    auto end = co_await try_redeliver(call, *id, deed, insists ? Insisting::yes : Insisting::no);
-    co_return ended(call, deed, std::move(end));
+Task<Response> redeliver_record(const Request& request) {
+    return update_record(request, "redeliver", read_allow_duplicate, try_redeliver);
 }
 
 }  // namespace oncegate::admin

@@ -7,15 +7,15 @@
 #include <cstdint>
 #include <deque>
 #include <map>
-#include <optional>
 #include <string>
 #include <string_view>
 
+#include <boost/json/object.hpp>
 #include "http/message.hpp"
 
 namespace oncegate::cli {
 
-struct DemoReply {
+struct DemoResponse {
     http::ResponseHead head;
     std::string body;
     std::chrono::milliseconds delay{0};  ///< to wait before answering
@@ -32,29 +32,22 @@ class DemoPayments {
     ///   POST /v1/echo                executes, and answers with the bytes it got
     ///   GET  /count                  how many operations were executed, in all and by key
     ///   GET  /healthz
-    DemoReply answer(const http::RequestHead& head, std::string_view body, std::int64_t unix_seconds);
+    DemoResponse handle(const http::RequestHead& head, std::string_view body, std::int64_t unix_seconds);
 
  private:
-    struct Payment {
-        std::string id;
-        std::int64_t amount = 0;
-        std::string currency;
-        std::uint64_t execution = 0;
-    };
-
-    DemoReply get(std::string_view path) const;
-    DemoReply post(const http::RequestHead& head, std::string_view path, std::string_view query, std::string_view body);
-    DemoReply create_payment(const http::RequestHead& head, std::string_view body);
-    DemoReply list_payments() const;
-    DemoReply show_payment(std::string_view id) const;
-    DemoReply counts() const;
+    DemoResponse get(std::string_view path) const;
+    DemoResponse post(const http::RequestHead& head, std::string_view path, std::string_view query,
+                      std::string_view body);
+    DemoResponse create_payment(const http::RequestHead& head, std::string_view body);
+    DemoResponse list_payments() const;
+    DemoResponse counts() const;
 
     /// Counts one operation and returns its number.
     std::uint64_t execute(const http::RequestHead& head);
 
     std::uint64_t executions_ = 0;
     std::uint64_t created_ = 0;
-    std::deque<Payment> payments_;
+    std::deque<boost::json::object> payments_;
     std::map<std::string, std::uint64_t, std::less<>> executions_by_key_;
     std::deque<std::string> keys_in_order_;
 };

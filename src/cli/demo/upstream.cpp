@@ -87,7 +87,7 @@ Task<Received> receive(net::BufferedStream& connection) {
     co_return out;
 }
 
-Task<bool> send(net::BufferedStream& connection, const http::RequestHead& request, const DemoReply& reply,
+Task<bool> send(net::BufferedStream& connection, const http::RequestHead& request, const DemoResponse& reply,
                 codec::Persistence persistence) {
     const http::Framing framing{http::Framing::Kind::length, reply.body.size()};
     auto head = codec::response_head_bytes(reply.head, framing, request.version, persistence);
@@ -98,8 +98,8 @@ Task<bool> send(net::BufferedStream& connection, const http::RequestHead& reques
     co_return !sent.error;
 }
 
-DemoReply refusal(int status) {
-    DemoReply out;
+DemoResponse refusal(int status) {
+    DemoResponse out;
     out.head.status = status;
     out.head.reason = http::reason_phrase(status);
     return out;
@@ -110,9 +110,9 @@ Task<void> serve(DemoPayments& payments, std::unique_ptr<net::Stream> stream) {
     net::BufferedStream connection(std::move(stream));
     for (bool open = true; open;) {
         const Received request = co_await receive(connection);
-        DemoReply reply;
+        DemoResponse reply;
         if (request.complete) {
-            reply = payments.answer(request.head, request.body, unix_now());
+            reply = payments.handle(request.head, request.body, unix_now());
         } else if (request.refusal != 0) {
             reply = refusal(request.refusal);
         } else {

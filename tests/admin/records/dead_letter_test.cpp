@@ -49,7 +49,7 @@ TEST_CASE("a request that was given up is listed as undelivered, and not as unkn
     const auto record = desk.get("/v1/records/" + id_of(1));
     CHECK(record.at("state") == "undelivered");
     CHECK(record.at("reason") == "refused five times");
-    CHECK(record.at("delivery").at("next_at").is_null());
+    CHECK(record.at("delivery").at("next_attempt_at").is_null());
 }
 
 TEST_CASE("what the proxy will send again by itself is in flight, and nobody's unknown outcome", "[R67]") {
@@ -59,7 +59,7 @@ TEST_CASE("what the proxy will send again by itself is in flight, and nobody's u
     desk.proxy.claim(3);
     CHECK(listed(desk, "state=in_flight&limit=1") == std::vector<std::string>(2, "in_flight"));
     CHECK(listed(desk, "state=unknown") == std::vector<std::string>{"unknown"});
-    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("next_at").is_string());
+    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("next_attempt_at").is_string());
 
     // Released, it would be lost: only who says that it is not yet done means it.
     const auto release = "/v1/records/" + id_of(1) + "/release";
@@ -92,11 +92,11 @@ TEST_CASE("what may have been executed is sent again where the policy repeats it
     route.policy.emplace().unknown_outcome = rule;
     give_up(desk, desk.proxy.claim_with_request(1),
             core::reason_to_give_up(core::Disposition::unknown, "it broke off"));
-    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("perhaps_executed").as_bool());
+    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("maybe_executed").as_bool());
     const auto redeliver = "/v1/records/" + id_of(1) + "/redeliver";
     CHECK(desk.ask("POST", redeliver, R"({"reason":"r"})").status == (is_repeated ? 200 : 409));
     CHECK(due(desk) == (is_repeated ? 1 : 0));
-    CHECK(desk.ask("POST", redeliver, R"({"reason":"r","perhaps_executed":true})").status == 200);
+    CHECK(desk.ask("POST", redeliver, R"({"reason":"r","maybe_executed":true})").status == 200);
     CHECK(due(desk) == 1);
 }
 

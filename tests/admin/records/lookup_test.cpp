@@ -67,7 +67,7 @@ TEST_CASE("a scope that lacks a part, or has one too many, is refused without it
         const auto named = admin::read_scope(route, &given);
         INFO(text);
         REQUIRE(named.has_error());
-        CHECK(named.error().find("secret") == std::string::npos);
+        CHECK(named.error().message.find("secret") == std::string::npos);
     }
 }
 
@@ -76,12 +76,12 @@ TEST_CASE("what may be absent is absent for one record, and must be said where a
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", true}});
     const auto absent = admin::read_scope(route, nullptr);
     REQUIRE(absent.has_value());
-    const auto unsaid = admin::read_scope(route, nullptr, admin::Unsaid::refused);
+    const auto unsaid = admin::read_scope(route, nullptr, admin::MissingPart::rejected);
     REQUIRE(unsaid.has_error());
-    CHECK(unsaid.error().find("header:Authorization") != std::string::npos);
+    CHECK(unsaid.error().message.find("header:Authorization") != std::string::npos);
     for (const auto* text : {R"({"header:Authorization": ""})", R"({"header:Authorization": null})"}) {
         const auto given = boost::json::parse(text);
-        const auto said = admin::read_scope(route, &given, admin::Unsaid::refused);
+        const auto said = admin::read_scope(route, &given, admin::MissingPart::rejected);
         REQUIRE(said.has_value());
         CHECK(core::prefix_of(*said) == core::prefix_of(*absent));
     }

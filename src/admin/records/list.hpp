@@ -1,0 +1,17 @@
+#pragma once
+// The endpoints that read records. config/README.md documents their requests and responses.
+
+#include "admin/api/request.hpp"
+#include "admin/api/response.hpp"
+#include "async/task.hpp"
+
+namespace oncegate::admin {
+
+/// Returns one page of records, filtered by state and route.
+Task<Response> list_records(const Request& request);
+/// Returns the record that the path identifies.
+Task<Response> show_record(const Request& request);
+/// Returns the record with the route, scope and key in the request body.
+Task<Response> look_up_record(const Request& request);
+
+}  // namespace oncegate::admin
