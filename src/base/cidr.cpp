@@ -2,10 +2,10 @@
 
 #include <arpa/inet.h>
 
+#include <fmt/format.h>
 #include <algorithm>
-#include <charconv>
-#include <cstring>
 #include <string>
+#include "base/text/ascii.hpp"
 
 namespace oncegate::base {
 
@@ -21,11 +21,13 @@ struct Parsed {
 };
 
 std::optional<Parsed> parse_address(std::string_view text) {
-    const std::string terminated(text);
+    std::array<char, INET6_ADDRSTRLEN> terminated{};
+    if (text.size() >= terminated.size()) return std::nullopt;
+    text.copy(terminated.data(), text.size());
     Parsed parsed;
-    if (inet_pton(AF_INET6, terminated.c_str(), parsed.bytes.data()) == 1) return parsed;
+    if (inet_pton(AF_INET6, terminated.data(), parsed.bytes.data()) == 1) return parsed;
     std::array<std::uint8_t, 4> four{};
-    if (inet_pton(AF_INET, terminated.c_str(), four.data()) != 1) return std::nullopt;
+    if (inet_pton(AF_INET, terminated.data(), four.data()) != 1) return std::nullopt;
     parsed.v4 = true;
     parsed.bytes = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, four[0], four[1], four[2], four[3]};
     return parsed;
@@ -44,15 +46,6 @@ std::string text_of(const Bytes& bytes) {
     return text.data();
 }
 
-bool same_prefix(const Bytes& a, const Bytes& b, unsigned bits) {
-    const unsigned whole = bits / 8;
-    if (std::memcmp(a.data(), b.data(), whole) != 0) return false;
-    const unsigned rest = bits % 8;
-    if (rest == 0) return true;
-    const auto mask = static_cast<std::uint8_t>(0xffU << (8 - rest));
-    return (a[whole] & mask) == (b[whole] & mask);
-}
-
 }  // namespace
 
 std::optional<std::string> canonical_address(std::string_view text) {
@@ -65,13 +58,14 @@ std::optional<Cidr> Cidr::parse(std::string_view text) {
     const auto slash = text.find('/');
     const auto parsed = parse_address(text.substr(0, slash));
     if (!parsed) return std::nullopt;
-    const unsigned most = parsed->v4 ? 32 : 128;
-    unsigned bits = most;
+    const unsigned max_bits = parsed->v4 ? 32 : 128;
+    unsigned bits = max_bits;
     if (slash != std::string_view::npos) {
         const auto digits = text.substr(slash + 1);
         if (digits.size() > 1 && digits.front() == '0') return std::nullopt;
-        const auto [end, fault] = std::from_chars(digits.data(), digits.data() + digits.size(), bits);
-        if (fault != std::errc() || end != digits.data() + digits.size() || bits > most) return std::nullopt;
+        const auto length = parse_integer<unsigned>(digits);
+        if (!length || *length > max_bits) return std::nullopt;
+        bits = *length;
     }
     return Cidr{parsed->bytes, bits + (parsed->v4 ? mapped_prefix_bits : 0)};
 }
@@ -90,12 +84,12 @@ std::string Cidr::text() const {
     auto out = text_of(address);
     const unsigned shown = v4 ? bits - mapped_prefix_bits : bits;
     if (shown == (v4 ? 32 : 128)) return out;
-    return out.append("/").append(std::to_string(shown));
+    return fmt::format("{}/{}", out, shown);
 }
 
 bool Cidr::contains(std::string_view text) const {
     const auto parsed = parse_address(text.substr(0, text.find('%')));
-    return parsed && same_prefix(address, parsed->bytes, bits);
+    return parsed && Cidr{parsed->bytes, bits}.masked() == masked();
 }
 
 bool is_among(std::string_view address, const std::vector<Cidr>& networks) {

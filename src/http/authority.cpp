@@ -1,86 +1,26 @@
 #include "http/authority.hpp"
 
+#include <boost/url/authority_view.hpp>
+#include <boost/url/grammar/parse.hpp>
+#include <boost/url/rfc/pct_encoded_rule.hpp>
+#include <boost/url/rfc/sub_delim_chars.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::http {
 namespace {
 
-constexpr bool is_hex(char c) { return base::is_digit(c) || (base::lower(c) >= 'a' && base::lower(c) <= 'f'); }
-
-/// unreserved and sub-delims of RFC 3986 §2.2, §2.3.
-constexpr bool is_name_char(char c) {
-    return base::is_alpha(c) || base::is_digit(c) ||
-           std::string_view("-._~!$&'()*+,;=").find(c) != std::string_view::npos;
-}
-
-bool is_registered_name(std::string_view text) {
-    if (text.empty()) return false;
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        if (is_name_char(text[i])) continue;
-        if (text[i] != '%' || i + 2 >= text.size() || !is_hex(text[i + 1]) || !is_hex(text[i + 2])) return false;
-        i += 2;
+bool is_uri_host(std::string_view host) {
+    namespace urls = boost::urls;
+    // Boost.URL accepts the IPvFuture prefix only in lower case.
+    if (host.starts_with("[V")) return is_uri_host(base::to_lower(host));
+    if (host.starts_with('[')) {
+        // Recent Boost versions accept an IPv6 zone, which HTTP does not allow.
+        return host.ends_with(']') && host.find('%') == std::string_view::npos && urls::parse_authority(host);
     }
-    return true;
-}
-
-bool is_ipv4(std::string_view text) {
-    int octets = 0;
-    for (;;) {
-        const auto dot = text.find('.');
-        const auto octet = text.substr(0, dot);
-        if (octet.empty() || octet.size() > 3 || (octet.size() > 1 && octet.front() == '0')) return false;
-        int value = 0;
-        for (const char c : octet) {
-            if (!base::is_digit(c)) return false;
-            value = value * 10 + (c - '0');
-        }
-        if (value > 255) return false;
-        ++octets;
-        if (dot == std::string_view::npos) return octets == 4;
-        text.remove_prefix(dot + 1);
-    }
-}
-
-/// Groups of sixteen bits in a colon-separated run, or -1. An IPv4 address may stand for the last two.
-int count_groups(std::string_view run, bool last_run) {
-    if (run.empty()) return 0;
-    int groups = 0;
-    for (;;) {
-        const auto colon = run.find(':');
-        const auto group = run.substr(0, colon);
-        if (colon == std::string_view::npos && last_run && group.find('.') != std::string_view::npos) {
-            return is_ipv4(group) ? groups + 2 : -1;
-        }
-        if (group.empty() || group.size() > 4) return -1;
-        for (const char c : group) {
-            if (!is_hex(c)) return -1;
-        }
-        ++groups;
-        if (colon == std::string_view::npos) return groups;
-        run.remove_prefix(colon + 1);
-    }
-}
-
-bool is_ipv6(std::string_view text) {
-    const auto gap = text.find("::");
-    if (gap == std::string_view::npos) return count_groups(text, true) == 8;
-    const int before = count_groups(text.substr(0, gap), false);
-    const int after = count_groups(text.substr(gap + 2), true);
-    return before >= 0 && after >= 0 && before + after <= 7;
-}
-
-/// "v" 1*HEXDIG "." 1*( unreserved / sub-delims / ":" )
-bool is_ip_future(std::string_view text) {
-    if (text.empty() || base::lower(text.front()) != 'v') return false;
-    const auto dot = text.find('.');
-    if (dot == std::string_view::npos || dot < 2 || dot + 1 == text.size()) return false;
-    for (const char c : text.substr(1, dot - 1)) {
-        if (!is_hex(c)) return false;
-    }
-    for (const char c : text.substr(dot + 1)) {
-        if (!is_name_char(c) && c != ':') return false;
-    }
-    return true;
+    // parse_authority() in Boost 1.81 rejects names that start with an IPv4 address, such as 10.0.0.1.example.com.
+    static constexpr auto name_rule = urls::pct_encoded_rule(urls::unreserved_chars + urls::sub_delim_chars);
+    return !host.empty() && urls::grammar::parse(host, name_rule);
 }
 
 /// Position of the colon before the port, or npos. In brackets a colon belongs to the address.
@@ -93,24 +33,10 @@ std::size_t port_colon(std::string_view authority) {
 
 bool is_host_and_port(std::string_view text, PortRule port) {
     const auto colon = port_colon(text);
-    const auto host = text.substr(0, colon);
-    if (colon != std::string_view::npos) {
-        std::uint32_t number = 0;
-        const auto digits = text.substr(colon + 1);
-        for (const char c : digits) {
-            if (!base::is_digit(c)) return false;
-            number = number * 10 + static_cast<std::uint32_t>(c - '0');
-            if (number > 65535) return false;
-        }
-        if (digits.empty() && port == PortRule::required) return false;
-    } else if (port == PortRule::required) {
-        return false;
-    }
-    if (host.size() > 2 && host.front() == '[' && host.back() == ']') {
-        const auto literal = host.substr(1, host.size() - 2);
-        return is_ipv6(literal) || is_ip_future(literal);
-    }
-    return is_registered_name(host);
+    const auto digits = colon == std::string_view::npos ? std::string_view() : text.substr(colon + 1);
+    // Boost 1.81 does not detect every overflow of the port number.
+    if (digits.empty() ? port == PortRule::required : !base::parse_integer<std::uint16_t>(digits)) return false;
+    return is_uri_host(text.substr(0, colon));
 }
 
 std::string_view host_of(std::string_view authority) {

@@ -8,71 +8,20 @@ namespace oncegate::http {
 
 namespace {
 
-class ParameterReader {
- public:
-    ParameterReader(std::string_view text, std::size_t start) : text_(text), at_(start) {}
-
-    std::size_t position() const { return at_; }
-    bool at_end() const { return at_ == text_.size(); }
-
-    bool take(char c) {
-        if (at_end() || text_[at_] != c) return false;
-        ++at_;
-        return true;
+/// Unlike take_quoted_string(), keeps a backslash before an ordinary character, as browsers send it in file names.
+std::optional<std::string> take_parameter_value(std::string_view& rest) {
+    if (!base::consume(rest, '"')) {
+        const auto token = base::take_while(rest, base::is_tchar);
+        return token.empty() ? std::nullopt : std::optional<std::string>(token);
     }
-
-    void skip_space() {
-        while (!at_end() && (text_[at_] == ' ' || text_[at_] == '\t')) ++at_;
+    for (std::string value; !rest.empty(); rest.remove_prefix(1)) {
+        if (base::consume(rest, '"')) return value;
+        if (rest.starts_with("\\\"") || rest.starts_with("\\\\")) rest.remove_prefix(1);
+        const auto byte = static_cast<unsigned char>(rest.front());
+        if ((byte < 0x20 && byte != '\t') || byte == 0x7F) break;
+        value.push_back(rest.front());
     }
-
-    std::string_view take_token() {
-        const auto begin = at_;
-        while (!at_end() && base::is_tchar(text_[at_])) ++at_;
-        return text_.substr(begin, at_ - begin);
-    }
-
-    std::optional<std::string> take_quoted() {
-        std::string value;
-        while (!at_end()) {
-            char c = text_[at_++];
-            if (c == '"') return value;
-            const bool escaped = c == '\\' && !at_end() && (text_[at_] == '"' || text_[at_] == '\\');
-            if (escaped) c = text_[at_++];
-            const auto byte = static_cast<unsigned char>(c);
-            if ((byte < 0x20 && c != '\t') || byte == 0x7F) return std::nullopt;
-            value.push_back(c);
-        }
-        return std::nullopt;
-    }
-
-    std::optional<std::string> take_value() {
-        if (take('"')) return take_quoted();
-        const auto token = take_token();
-        if (token.empty()) return std::nullopt;
-        return std::string(token);
-    }
-
- private:
-    std::string_view text_;
-    std::size_t at_;
-};
-
-/// False when what follows is malformed.
-bool take_parameter(ParameterReader& reader, ParameterizedValue& result) {
-    FieldParameter parameter;
-    parameter.begin = reader.position();
-    if (!reader.take(';')) return false;
-    reader.skip_space();
-    parameter.name = base::to_lower(reader.take_token());
-    if (parameter.name.empty()) return reader.at_end();  // a semicolon at the end is common and means nothing
-    if (!reader.take('=')) return false;
-    auto value = reader.take_value();
-    if (!value || result.find(parameter.name) != nullptr) return false;
-    parameter.value = std::move(*value);
-    reader.skip_space();
-    parameter.end = reader.position();
-    result.parameters.push_back(std::move(parameter));
-    return true;
+    return std::nullopt;
 }
 
 }  // namespace
@@ -88,12 +37,29 @@ std::optional<ParameterizedValue> parse_parameters(std::string_view field_value)
     const auto head = field_value.substr(0, field_value.find(';'));
     result.value = base::to_lower(base::trim_ows(head));
     if (result.value.empty()) return std::nullopt;
-    ParameterReader reader(field_value, head.size());
-    while (!reader.at_end()) {
-        const bool too_many = result.parameters.size() == parameters_max;
-        if (too_many || !take_parameter(reader, result)) return std::nullopt;
+    for (auto rest = field_value.substr(head.size()); !rest.empty();) {
+        const auto begin = field_value.size() - rest.size();
+        if (result.parameters.size() == parameters_max || !base::consume(rest, ';')) return std::nullopt;
+        base::skip_ows(rest);
+        if (rest.empty()) break;  // A trailing semicolon is common.
+        auto name = base::to_lower(base::take_while(rest, base::is_tchar));
+        if (name.empty() || result.find(name) != nullptr || !base::consume(rest, '=')) return std::nullopt;
+        auto value = take_parameter_value(rest);
+        if (!value) return std::nullopt;
+        base::skip_ows(rest);
+        result.parameters.push_back({std::move(name), std::move(*value), begin, field_value.size() - rest.size()});
     }
     return result;
+}
+
+std::optional<std::string> take_quoted_string(std::string_view& text) {
+    if (!base::consume(text, '"')) return std::nullopt;
+    for (std::string value; !text.empty(); text.remove_prefix(1)) {
+        if (base::consume(text, '"')) return value;
+        if (base::consume(text, '\\') && text.empty()) break;
+        value.push_back(text.front());
+    }
+    return std::nullopt;
 }
 
 }  // namespace oncegate::http

@@ -30,4 +30,8 @@ inline constexpr std::size_t parameters_max = 32;
 /// backslash before anything but a quote or a backslash stands for itself, as browsers send it in file names.
 std::optional<ParameterizedValue> parse_parameters(std::string_view field_value);
 
+/// Removes a quoted-string from the start of `text` and returns its unescaped content (RFC 9110, section 5.6.4).
+/// Returns nullopt if the opening or closing quote is missing.
+std::optional<std::string> take_quoted_string(std::string_view& text);
+
 }  // namespace oncegate::http

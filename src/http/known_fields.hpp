@@ -1,5 +1,5 @@
 #pragma once
-// The field names that mean something to an intermediary, found by one look-up (RFC 9110 §7.6.1, R75, R121). What is
+// The field names that mean something to an intermediary, found by one look-up (RFC 9110 §7.6.1). What is
 // done with them is the caller's to say.
 
 #include <cstdint>

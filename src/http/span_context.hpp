@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <string_view>
+#include "base/text/hex.hpp"
 
 namespace oncegate::http {
 
@@ -33,10 +34,9 @@ class SpanContext {
 
     /// The span of what a span does itself, number by number. Spans that have some end with 00.
     SpanContext child(unsigned char number) const {
-        constexpr std::string_view hex = "0123456789abcdef";
         SpanContext made = *this;
-        made.digits_[all_digits - 2] = hex[number >> 4];
-        made.digits_[all_digits - 1] = hex[number & 0xF];
+        made.digits_[all_digits - 2] = base::hex_digit(number / 16U);
+        made.digits_[all_digits - 1] = base::hex_digit(number);
         return made;
     }
 

@@ -5,7 +5,7 @@
 
 namespace oncegate::http {
 
-/// Returns the registered reason phrase of `status`, or an empty string if there is none (RFC 9110, section 15).
+/// Returns the registered reason phrase of `status`, or "Unknown" if there is none (RFC 9110, section 15).
 std::string_view reason_phrase(int status);
 
 /// Returns false for responses that never have a body, whatever their fields declare (RFC 9110, section 6.4.1).

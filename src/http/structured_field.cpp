@@ -8,16 +8,11 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
+#include "base/text/hex.hpp"
 #include "base/text/utf8.hpp"
 
 namespace oncegate::http::sf {
 namespace {
-
-/// The value of a lower-case hexadecimal digit, or -1 (RFC 9651 §4.2.10 step 6.4: upper case is refused).
-constexpr int lower_hex(char c) {
-    if (base::is_digit(c)) return c - '0';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
 
 constexpr bool is_lcalpha(char c) { return c >= 'a' && c <= 'z'; }
 
@@ -146,6 +141,7 @@ std::optional<BareItem> Parser::number() {
 std::optional<BareItem> Parser::string() {
     ++at_;
     std::string out;
+    if (const auto quote = input_.find('"', at_); quote != std::string_view::npos) out.reserve(quote - at_);
     while (!at_end()) {
         const char c = peek();
         if (c == '\\') {
@@ -218,10 +214,11 @@ std::optional<BareItem> Parser::display_string() {
             ++at_;
             continue;
         }
-        const int high = at_ + 1 < input_.size() ? lower_hex(input_[at_ + 1]) : -1;
-        const int low = at_ + 2 < input_.size() ? lower_hex(input_[at_ + 2]) : -1;
-        if (high < 0 || low < 0) return fail("a percent sign needs two lower-case hexadecimal digits");
-        out += static_cast<char>(high * 16 + low);
+        const auto digits = input_.substr(at_ + 1, 2);
+        const int byte = base::hex_byte(digits);
+        if (byte < 0 || digits != base::to_lower(digits))
+            return fail("a percent sign needs two lower-case hexadecimal digits");
+        out += static_cast<char>(byte);
         at_ += 3;
     }
     return fail("the display string has no closing double quote");

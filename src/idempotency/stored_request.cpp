@@ -13,11 +13,12 @@ namespace {
 void note_place(const proxy::RequestContext& request, const RequestIdentity& ticket, store::StoredRequest& kept) {
     const auto& rule = request.route.policy->order;
     if (!rule) return;
-    const auto place = core::read_place(*rule, request.route.name, ticket.scope, kept.body);
+    const auto place = core::read_sequence_key(*rule, request.route.name, ticket.scope, kept.body);
     if (place.has_error()) {
         request.worker.shared.log.limited(
             std::string("order of ").append(request.route.name),
-            std::string("a message without a place in the order is delivered as it comes: ").append(place.error()));
+            std::string("a message without a place in the order is delivered as it comes: ")
+                .append(place.error().message));
         return;
     }
     kept.entity.assign(place->entity.begin(), place->entity.end());

@@ -143,7 +143,7 @@ std::string ConfigSnapshot::read_token_keys(const config::Route& route) {
         const auto unreadable = config::why_unreadable(path);
         if (!unreadable.empty()) return std::string(place).append(path).append(": cannot be read: ").append(unreadable);
         auto keys = base::parse_token_keys(content_of(path));
-        if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error());
+        if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error().message);
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
     }
     rules.algorithms = route.jwt->algorithms;
@@ -157,7 +157,7 @@ std::string ConfigSnapshot::read_sealing_keys() {
     const auto& path = config_.store.encryption_key_file;
     if (path.empty()) return {};
     auto keys = base::KeyRing::load(path);
-    if (keys.has_error()) return std::string("store.encryption_key_file: ").append(keys.error());
+    if (keys.has_error()) return std::string("store.encryption_key_file: ").append(keys.error().message);
     sealing_keys_ = std::move(*keys);
     return {};
 }

@@ -3,7 +3,7 @@
 
 #include "support/catch.hpp"
 
-namespace oncegate::core::retry_after_test {
+namespace oncegate::http::retry_after_test {
 namespace {
 
 std::int64_t seconds_of(std::string_view value) {
@@ -22,4 +22,4 @@ TEST_CASE("a number of seconds is a pause, anything else is none") {
 }
 
 }  // namespace
-}  // namespace oncegate::core::retry_after_test
+}  // namespace oncegate::http::retry_after_test

@@ -7,10 +7,10 @@
 #include <algorithm>
 #include <cerrno>
 #include <fstream>
-#include <iterator>
 #include <stdexcept>
 #include <system_error>
 
+#include <fmt/format.h>
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
 
@@ -62,7 +62,7 @@ SealingKey::SealingKey(std::string name, const std::array<std::uint8_t, size>& s
 
 SealingKey::~SealingKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
 
-Result<std::shared_ptr<const KeyRing>, std::string> KeyRing::load(const std::string& path) {
+Result<std::shared_ptr<const KeyRing>, Error> KeyRing::load(const std::string& path) {
     errno = 0;
     std::ifstream file(path, std::ios::binary);
     Secret content(std::string(file_bytes_max + 1, '\0'));
@@ -70,39 +70,36 @@ Result<std::shared_ptr<const KeyRing>, std::string> KeyRing::load(const std::str
     const auto size = static_cast<std::size_t>(file.gcount());
     if (!file.eof() && size <= file_bytes_max) {
         const auto reason = errno == 0 ? std::string("it does not open") : std::generic_category().message(errno);
-        return std::string(path).append(": cannot be read: ").append(reason);
+        return Error{fmt::format("{}: cannot be read: {}", path, reason)};
     }
-    if (size > file_bytes_max) return std::string(path).append(": is too large to hold keys alone");
+    if (size > file_bytes_max) return Error{fmt::format("{}: is too large to hold keys alone", path)};
     return parse(std::string_view(content.text).substr(0, size), path);
 }
 
-Result<std::shared_ptr<const KeyRing>, std::string> KeyRing::parse(std::string_view text, const std::string& name) {
+Result<std::shared_ptr<const KeyRing>, Error> KeyRing::parse(std::string_view text, const std::string& name) {
     auto ring = std::make_shared<KeyRing>();
     for (std::size_t number = 1; !text.empty(); ++number) {
-        const auto end = std::min(text.find('\n'), text.size());
-        const auto line = trimmed(text.substr(0, end));
-        text.remove_prefix(std::min(end + 1, text.size()));
+        const auto line = trimmed(take_until(text, '\n'));
         if (line.empty() || line.front() == '#') continue;
-        const auto trouble = ring->add_line(line);
-        if (trouble.empty()) continue;
-        return std::string(name).append(":").append(std::to_string(number)).append(": ").append(trouble);
+        const auto added = ring->add_line(line);
+        if (!added) return Error{fmt::format("{}:{}: {}", name, number, added.error().message)};
     }
-    if (ring->empty()) return std::string(name).append(": holds no key");
+
+    if (ring->empty()) return Error{fmt::format("{}: holds no key", name)};
     return std::shared_ptr<const KeyRing>(std::move(ring));
 }
 
-/// What is wrong with the line, told without any of it but a sound key id: a key may stand in the id's place.
-std::string KeyRing::add_line(std::string_view line) {
+/// What is wrong with the line, told without any of it but a valid key id: a key may stand in the id's place.
+Result<void, Error> KeyRing::add_line(std::string_view line) {
     const auto colon = line.find(':');
-    if (colon == std::string_view::npos) return "must be KEYID:BASE64";
+    if (colon == std::string_view::npos) return Error{"must be KEYID:BASE64"};
     const auto id = line.substr(0, colon);
-    if (!is_key_id(id)) return "the key id must be 1 to 32 letters, digits, '.', '_' or '-'";
-    const auto named = std::string("key ").append(id);
+    if (!is_key_id(id)) return Error{"the key id must be 1 to 32 letters, digits, '.', '_' or '-'"};
     auto decoded = decode_base64(line.substr(colon + 1));
-    if (decoded.has_error()) return std::string(named).append(": what follows the colon is not base64");
+    if (decoded.has_error()) return Error{fmt::format("key {}: what follows the colon is not base64", id)};
     const Secret secret(std::move(*decoded));
     if (secret.text.size() != SealingKey::size) {
-        return std::string(named).append(" must have 32 bytes, not ").append(std::to_string(secret.text.size()));
+        return Error{fmt::format("key {} must have 32 bytes, not {}", id, secret.text.size())};
     }
     std::array<std::uint8_t, SealingKey::size> bytes{};
     std::transform(secret.text.begin(), secret.text.end(), bytes.begin(),
@@ -110,9 +107,9 @@ std::string KeyRing::add_line(std::string_view line) {
     SealingKey key{std::string(id), bytes};
     OPENSSL_cleanse(bytes.data(), bytes.size());
     for (const auto& earlier : keys_) {
-        if (earlier.id == key.id) return std::string(named).append(" is there already");
+        if (earlier.id == key.id) return Error{fmt::format("key {} is there already", id)};
         if (earlier.bytes == key.bytes) {
-            return std::string(named).append(" has the same bytes as key ").append(earlier.id);
+            return Error{fmt::format("key {} has the same bytes as key {}", id, earlier.id)};
         }
     }
     keys_.push_back(std::move(key));

@@ -1,6 +1,6 @@
 #pragma once
-// The keys that recorded responses are sealed with (store.encryption_key_file, R94): one file of lines KEYID:BASE64,
-// read as a whole at the start and whenever it changes. What a key does is in sealing.hpp.
+// The keys that recorded responses are sealed with (store.encryption_key_file): one file of lines KEYID:BASE64,
+// read as a whole at the start and whenever it changes. What a key does is in store/encryption/envelope.hpp.
 
 #include <array>
 #include <atomic>
@@ -41,17 +41,17 @@ class KeyRing {
     KeyRing() = default;
 
     /// Reads the file at `path`; the error names file and line, never a key.
-    static Result<std::shared_ptr<const KeyRing>, std::string> load(const std::string& path);
+    static Result<std::shared_ptr<const KeyRing>, Error> load(const std::string& path);
 
     /// The same of a text; `name` stands for the file in errors.
-    static Result<std::shared_ptr<const KeyRing>, std::string> parse(std::string_view text, const std::string& name);
+    static Result<std::shared_ptr<const KeyRing>, Error> parse(std::string_view text, const std::string& name);
 
     bool empty() const { return keys_.empty(); }
     /// In the file's order: the first seals, all of them open.
     const std::vector<SealingKey>& keys() const { return keys_; }
 
  private:
-    std::string add_line(std::string_view line);
+    Result<void, Error> add_line(std::string_view line);
 
     std::vector<SealingKey> keys_;
 };

@@ -1,40 +1,54 @@
 #include "base/crypto/sha256.hpp"
+#include <stdexcept>
 
 namespace oncegate::base {
 
-// OpenSSL 3 would rather have all hashing done through EVP, which allocates, locks and looks parameters up for each
-// hash: twice the time for the short values that are hashed here.
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+namespace {
 
-Sha256::Sha256() { SHA256_Init(&state_); }
-
-void Sha256::update(std::string_view bytes) { SHA256_Update(&state_, bytes.data(), bytes.size()); }
-
-Digest Sha256::finish() {
-    Digest digest{};
-    SHA256_Final(digest.data(), &state_);
-    return digest;
+void check_sha256(int status) {
+    if (status != 1) throw std::runtime_error("OpenSSL could not compute a SHA-256 hash");
 }
 
-#pragma GCC diagnostic pop
+int init_sha256(EVP_MD_CTX* context) {
+    // Fetching the algorithm takes longer than hashing a short input.
+    static const EVP_MD* const algorithm = EVP_MD_fetch(nullptr, "SHA256", nullptr);
+    return context == nullptr ? 0 : EVP_DigestInit_ex2(context, algorithm, nullptr);
+}
+
+}  // namespace
+
+void Sha256::flush() {
+    if (!context_) {
+        context_.reset(EVP_MD_CTX_new());
+        check_sha256(init_sha256(context_.get()));
+    }
+    check_sha256(EVP_DigestUpdate(context_.get(), buffer_.data(), size_));
+    size_ = 0;
+}
+
+void Sha256::update(std::string_view bytes) {
+    if (bytes.size() > buffer_.size() - size_) flush();
+    if (bytes.size() > buffer_.size())
+        return check_sha256(EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size()));
+    size_ += bytes.copy(buffer_.data() + size_, bytes.size());
+}
+
+void Sha256::update_uint64(std::uint64_t value) {
+    for (int shift = 56; shift >= 0; shift -= 8) update_byte(static_cast<char>(value >> shift));
+}
 
 void Sha256::update_prefixed(std::string_view bytes) {
-    std::array<char, 8> length{};
-    auto rest = static_cast<std::uint64_t>(bytes.size());
-    for (std::size_t i = length.size(); i-- > 0; rest >>= 8) length[i] = static_cast<char>(rest & 0xFF);
-    update({length.data(), length.size()});
+    update_uint64(bytes.size());
     update(bytes);
 }
 
-std::string to_hex(const Digest& digest, std::size_t digits) {
-    constexpr std::string_view alphabet = "0123456789abcdef";
-    std::string out(digits, '0');
-    for (std::size_t i = 0; i < digits; ++i) {
-        const unsigned byte = digest[i / 2];
-        out[i] = alphabet[i % 2 == 0 ? byte >> 4 : byte & 0xF];
-    }
-    return out;
+Digest Sha256::finish() const {
+    thread_local const Context shared(EVP_MD_CTX_new(), &EVP_MD_CTX_free);
+    Digest digest{};
+    check_sha256(shared && context_ ? EVP_MD_CTX_copy_ex(shared.get(), context_.get()) : init_sha256(shared.get()));
+    check_sha256(EVP_DigestUpdate(shared.get(), buffer_.data(), size_));
+    check_sha256(EVP_DigestFinal_ex(shared.get(), digest.data(), nullptr));
+    return digest;
 }
 
 }  // namespace oncegate::base

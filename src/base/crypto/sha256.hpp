@@ -1,36 +1,43 @@
 #pragma once
-// SHA-256, whole or fed in pieces.
+// SHA-256 (FIPS 180-4).
 
-#include <openssl/sha.h>
-
+#include <openssl/evp.h>
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <string>
+#include <memory>
 #include <string_view>
+#include "base/text/hex.hpp"
 
 namespace oncegate::base {
 
 using Digest = std::array<std::uint8_t, 32>;
 
-/// SHA-256 fed in pieces. Its state lies in the object: a keyed request makes ten of them, most of a few bytes. Not
-/// thread-safe.
+/// Computes a hash incrementally. Input is buffered, so small updates are cheap and short inputs share one OpenSSL
+/// context per thread. Not thread-safe. Throws std::runtime_error if OpenSSL fails.
 class Sha256 {
  public:
-    Sha256();
-
     void update(std::string_view bytes);
     void update(const Digest& digest) { update({reinterpret_cast<const char*>(digest.data()), digest.size()}); }
-    /// An 8-byte big-endian length and then the bytes, so that neighbours cannot run into each other (R54).
+    void update_byte(char byte) {
+        if (size_ == buffer_.size()) flush();
+        buffer_[size_++] = byte;
+    }
+    /// Adds `value` as 8 big-endian bytes.
+    void update_uint64(std::uint64_t value);
+    /// Adds the 8-byte length and then the bytes, so that the boundaries between values affect the hash.
     void update_prefixed(std::string_view bytes);
-    /// Ends the hash; the object may not be used after it.
-    Digest finish();
+    /// Returns the hash of the input so far. The caller may add more input afterwards.
+    Digest finish() const;
 
  private:
-    SHA256_CTX state_;
-};
+    using Context = std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)>;
 
-/// The first `digits` (at most 64) lower-case hexadecimal digits, as logs, the admin API and SQL tools show an id.
-std::string to_hex(const Digest& digest, std::size_t digits = 64);
+    void flush();
+
+    Context context_{nullptr, &EVP_MD_CTX_free};  ///< null until the buffer overflows
+    std::array<char, 512> buffer_{};
+    std::size_t size_ = 0;
+};
 
 }  // namespace oncegate::base

@@ -2,9 +2,10 @@
 
 #include <openssl/crypto.h>
 
+#include <openssl/core_names.h>
 #include <algorithm>
-#include <new>
 #include <stdexcept>
+#include <string>
 
 namespace oncegate::base {
 namespace {
@@ -16,24 +17,8 @@ const EVP_CIPHER* aes_gcm() {
     static const EVP_CIPHER* const cipher = EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
     return cipher;
 }
-const EVP_CIPHER* aes_blocks() {
-    static const EVP_CIPHER* const cipher = EVP_CIPHER_fetch(nullptr, "AES-256-ECB", nullptr);
-    return cipher;
-}
-
 const unsigned char* octets(std::string_view bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
 unsigned char* octets(char* bytes) { return reinterpret_cast<unsigned char*>(bytes); }
-
-/// CMAC's first subkey from an encrypted zero block (SP 800-38B §6.1).
-template <std::size_t size>
-void double_in_field(std::array<unsigned char, size>& block) {
-    const bool carry = (block[0] & 0x80U) != 0;
-    for (std::size_t i = 0; i < size; ++i) {
-        const unsigned next = i + 1 < size ? block[i + 1] : 0U;
-        block[i] = static_cast<unsigned char>((block[i] << 1U) | (next >> 7U));
-    }
-    if (carry) block[size - 1] ^= 0x87U;
-}
 
 }  // namespace
 
@@ -46,40 +31,31 @@ struct Xaes::Derived {
     Derived& operator=(const Derived&) = delete;
 };
 
-Xaes::Context Xaes::new_context() {
-    Context context(EVP_CIPHER_CTX_new());
-    if (!context) throw std::bad_alloc();
-    return context;
-}
-
-Xaes::Xaes(const std::array<std::uint8_t, key_bytes>& key) : blocks_(new_context()), gcm_(new_context()) {
-    const std::array<unsigned char, block_bytes> zeros{};
-    int size = 0;
-    if (aes_blocks() == nullptr || aes_gcm() == nullptr ||
-        EVP_EncryptInit_ex(blocks_.get(), aes_blocks(), nullptr, key.data(), nullptr) != 1 ||
-        EVP_CIPHER_CTX_set_padding(blocks_.get(), 0) != 1 ||
-        EVP_EncryptUpdate(blocks_.get(), subkey_.data(), &size, zeros.data(), block_bytes) != 1) {
+Xaes::Xaes(const std::array<std::uint8_t, key_bytes>& key) {
+    static EVP_MAC* const cmac = EVP_MAC_fetch(nullptr, "CMAC", nullptr);
+    if (cmac != nullptr) cmac_.reset(EVP_MAC_CTX_new(cmac));
+    std::string cipher = "AES-256-CBC";
+    const std::array parameters{OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_CIPHER, cipher.data(), 0),
+                                OSSL_PARAM_construct_end()};
+    if (!cmac_ || !gcm_ || aes_gcm() == nullptr ||
+        EVP_MAC_init(cmac_.get(), key.data(), key.size(), parameters.data()) != 1) {
         throw std::runtime_error("OpenSSL offers no AES-256");
     }
-    double_in_field(subkey_);
 }
 
-Xaes::~Xaes() { OPENSSL_cleanse(subkey_.data(), subkey_.size()); }
-
-/// CMAC of two blocks, a message each: a counter, a label, and half the nonce. A message of one whole block is
-/// encrypted with the first subkey added, and that is all.
+/// Each half of the key is the CMAC of a 16-bit counter, the label "X", a zero byte and the first half of the nonce.
 bool Xaes::derive(std::string_view nonce, Derived& key) {
-    std::array<unsigned char, 2 * block_bytes> messages{};
-    for (unsigned char half = 0; half < 2; ++half) {
-        auto* message = messages.data() + half * block_bytes;
-        message[1] = static_cast<unsigned char>(half + 1);  // the counter, in two bytes
-        message[2] = 'X';                                   // the label; a zero byte follows
-        std::copy_n(octets(nonce), derivation_bytes, message + 4);
-        for (std::size_t i = 0; i < block_bytes; ++i) message[i] ^= subkey_[i];
+    std::array<unsigned char, key_bytes / 2> block{0, 0, 'X', 0};
+    std::copy_n(octets(nonce), derivation_bytes, block.begin() + 4);
+    for (std::size_t offset = 0; offset < key_bytes; offset += block.size()) {
+        ++block[1];
+        std::size_t size = 0;
+        if (EVP_MAC_init(cmac_.get(), nullptr, 0, nullptr) != 1 ||
+            EVP_MAC_update(cmac_.get(), block.data(), block.size()) != 1 ||
+            EVP_MAC_final(cmac_.get(), key.bytes.data() + offset, &size, block.size()) != 1)
+            return false;
     }
-    int size = 0;
-    return EVP_EncryptUpdate(blocks_.get(), key.bytes.data(), &size, messages.data(),
-                             static_cast<int>(messages.size())) == 1;
+    return true;
 }
 
 bool Xaes::seal(std::string_view nonce, std::string_view associated, std::string_view plain, char* out) {

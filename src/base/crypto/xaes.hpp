@@ -22,9 +22,6 @@ class Xaes {
 
     /// Throws std::runtime_error when OpenSSL has no AES.
     explicit Xaes(const std::array<std::uint8_t, key_bytes>& key);
-    ~Xaes();
-    Xaes(Xaes&&) noexcept = default;
-    Xaes& operator=(Xaes&&) = delete;
 
     /// Writes the ciphertext and its tag to `out`, which has room for both. A nonce is used once. False: OpenSSL
     /// failed.
@@ -38,16 +35,8 @@ class Xaes {
     struct Derived;
     bool derive(std::string_view nonce, Derived& key);
 
-    struct Free {
-        void operator()(EVP_CIPHER_CTX* context) const { EVP_CIPHER_CTX_free(context); }
-    };
-    using Context = std::unique_ptr<EVP_CIPHER_CTX, Free>;
-    static Context new_context();
-
-    static constexpr std::size_t block_bytes = 16;
-    Context blocks_;  ///< AES alone, with the key
-    Context gcm_;     ///< with whichever key was derived last
-    std::array<unsigned char, block_bytes> subkey_{};
+    std::unique_ptr<EVP_MAC_CTX, decltype(&EVP_MAC_CTX_free)> cmac_{nullptr, &EVP_MAC_CTX_free};
+    std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> gcm_{EVP_CIPHER_CTX_new(), &EVP_CIPHER_CTX_free};
 };
 
 }  // namespace oncegate::base

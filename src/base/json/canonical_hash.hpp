@@ -1,5 +1,5 @@
 #pragma once
-// A hash over JSON values: equal for equal values, however they are spelled, and for no others (R47, R48). It is
+// A hash over JSON values: equal for equal values, however they are spelled, and for no others. It is
 // SHA-256 over one unambiguous spelling of the value, which is nowhere kept.
 
 #include <optional>

@@ -1,7 +1,6 @@
 #pragma once
-// A strict reader of JSON texts (RFC 8259) that keeps numbers as they are written: a general parser would make doubles
-// of them. Whatever two parsers could read differently is refused as a whole (R49). Time is linear in the text but for
-// the sorting of names; no recursion.
+// A JSON document (RFC 8259) that keeps the text of each number, so that no precision is lost. Input that two parsers
+// could interpret differently is rejected.
 
 #include <cstdint>
 #include <optional>
@@ -12,15 +11,16 @@
 
 namespace oncegate::base {
 
-/// Arrays and objects inside each other. What is deeper has no value, so that depth is no way to spend memory.
+/// Limits that bound the time and stack space used for one document. Changing them changes stored fingerprints.
 inline constexpr std::size_t json_depth_max = 128;
+inline constexpr std::size_t json_bytes_max = 1U << 20;
 
 /// A text that was read: its values in the order of the text, each a node with an index. Of an object's member the name
-/// is a node and its value the next one. Refers to the text, which must live as long.
+/// is a node and its value the next one.
 class JsonDocument {
  public:
     using Index = std::uint32_t;
-    enum class Kind : std::uint8_t { null, falsehood, truth, number, string, array, object };
+    enum class Kind : std::uint8_t { null, false_value, true_value, number, string, array, object };
 
     /// Nothing when the text is not JSON, not UTF-8, begins with a byte order mark, has a lone surrogate or two members
     /// of one name in an object, or is larger or deeper than the limits.
@@ -41,20 +41,17 @@ class JsonDocument {
     }
 
  private:
-    class Reader;
-    enum class Place : std::uint8_t { text, unescaped };
+    class Builder;
     struct Node {
         Index end = 0;
         std::uint32_t at = 0;    ///< where its characters begin, or an object's names
         std::uint32_t size = 0;  ///< bytes of its characters, or the number of names
         Kind kind = Kind::null;
-        Place place = Place::text;
     };
 
-    std::string_view text_;
     std::vector<Node> nodes_;
     std::vector<Index> sorted_names_;
-    std::string unescaped_;  ///< of the strings that are not written as they are
+    std::string characters_;  ///< the text of all numbers, strings and names
 };
 
 }  // namespace oncegate::base

@@ -11,12 +11,6 @@ namespace {
 /// What 64 bits hold without a thought.
 constexpr std::size_t small_digits = 18;
 
-std::int64_t small_integer(std::string_view digits) {
-    std::int64_t value = 0;
-    for (const char c : digits) value = value * 10 + (c - '0');
-    return value;
-}
-
 /// To digits so many that no carry can run out of them on the left but for one.
 void add(std::string& digits, std::uint64_t amount) {
     for (auto i = digits.size(); amount > 0 && i-- > 0;) {
@@ -46,7 +40,7 @@ std::string sum(std::string_view written, std::int64_t shift) {
     if (negative || written.starts_with('+')) written.remove_prefix(1);
     written.remove_prefix(std::min(written.find_first_not_of('0'), written.size()));
     if (written.size() <= small_digits) {
-        const auto value = small_integer(written);
+        const auto value = parse_integer<std::int64_t>(written).value_or(0);
         return std::to_string((negative ? -value : value) + shift);
     }
     std::string digits(written);
@@ -60,12 +54,7 @@ std::string sum(std::string_view written, std::int64_t shift) {
     return digits;
 }
 
-std::string_view leading_digits(std::string_view text) {
-    return text.substr(0,
-                       static_cast<std::size_t>(std::find_if_not(text.begin(), text.end(), is_digit) - text.begin()));
-}
-
-std::string_view without_zeros_behind(std::string_view digits) {
+std::string_view trim_trailing_zeros(std::string_view digits) {
     while (digits.ends_with('0')) digits.remove_suffix(1);
     return digits;
 }
@@ -74,20 +63,14 @@ std::string_view without_zeros_behind(std::string_view digits) {
 
 Decimal exact_decimal(std::string_view number) {
     Decimal out;
-    out.sign = number.starts_with('-') ? Decimal::Sign::negative : Decimal::Sign::positive;
-    if (out.sign == Decimal::Sign::negative) number.remove_prefix(1);
-    auto whole = leading_digits(number);
-    number.remove_prefix(whole.size());
-    std::string_view fraction;
-    if (number.starts_with('.')) {
-        fraction = leading_digits(number.substr(1));
-        number.remove_prefix(fraction.size() + 1);
-    }
+    out.sign = consume(number, '-') ? Decimal::Sign::negative : Decimal::Sign::positive;
+    auto whole = take_while(number, is_digit);
+    auto fraction = consume(number, '.') ? take_while(number, is_digit) : std::string_view();
     const auto exponent = number.substr(std::min<std::size_t>(1, number.size()));
 
     auto place = static_cast<std::int64_t>(whole.size()) - 1;
-    fraction = without_zeros_behind(fraction);
-    if (fraction.empty()) whole = without_zeros_behind(whole);
+    fraction = trim_trailing_zeros(fraction);
+    if (fraction.empty()) whole = trim_trailing_zeros(whole);
     if (whole == "0" || whole.empty()) {
         whole = {};
         const auto zeros = std::min(fraction.find_first_not_of('0'), fraction.size());

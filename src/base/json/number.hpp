@@ -1,5 +1,5 @@
 #pragma once
-// JSON numbers as exact decimals, made from their text alone (R48): no digit is lost, whatever the length of the digits
+// JSON numbers as exact decimals, made from their text alone: no digit is lost, whatever the length of the digits
 // or of the exponent. Linear in the text.
 
 #include <cstdint>

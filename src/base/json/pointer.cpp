@@ -1,7 +1,6 @@
 #include "base/json/pointer.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <string>
 
 #include "base/text/ascii.hpp"
@@ -38,13 +37,12 @@ std::optional<Index> member(const JsonDocument& document, Index object, std::str
 
 /// An index has no leading zeros; "-", the place behind the last element, never has a value (RFC 6901 §4).
 std::optional<Index> element(const JsonDocument& document, Index array, std::string_view token) {
-    if (token.empty() || !std::all_of(token.begin(), token.end(), is_digit)) return std::nullopt;
     if (token.size() > 1 && token.front() == '0') return std::nullopt;
-    Index wanted = 0;
-    if (std::from_chars(token.data(), token.data() + token.size(), wanted).ec != std::errc()) return std::nullopt;
+    auto wanted = parse_integer<Index>(token);
+    if (!wanted) return std::nullopt;
     const Index end = document.end(array);
     for (Index node = array + 1; node < end; node = document.end(node)) {
-        if (wanted-- == 0) return node;
+        if ((*wanted)-- == 0) return node;
     }
     return std::nullopt;
 }
@@ -54,21 +52,12 @@ std::optional<Index> element(const JsonDocument& document, Index array, std::str
 std::optional<Index> json_find(const JsonDocument& document, std::string_view pointer) {
     std::optional<Index> node = JsonDocument::root;
     while (node && !pointer.empty()) {
-        if (pointer.front() != '/') return std::nullopt;
-        pointer.remove_prefix(1);
-        const auto end = std::min(pointer.find('/'), pointer.size());
-        const auto token = unescaped(pointer.substr(0, end));
-        pointer.remove_prefix(end);
+        if (!consume(pointer, '/')) return std::nullopt;
+        const auto token = unescaped(take_while(pointer, [](char c) { return c != '/'; }));
         if (!token) return std::nullopt;
-        switch (document.kind(*node)) {
-            case JsonDocument::Kind::object: node = member(document, *node, *token); break;
-            case JsonDocument::Kind::array: node = element(document, *node, *token); break;
-            case JsonDocument::Kind::null:
-            case JsonDocument::Kind::falsehood:
-            case JsonDocument::Kind::truth:
-            case JsonDocument::Kind::number:
-            case JsonDocument::Kind::string: return std::nullopt;
-        }
+        // A scalar has no child nodes, so element() finds nothing in it.
+        const bool is_object = document.kind(*node) == JsonDocument::Kind::object;
+        node = is_object ? member(document, *node, *token) : element(document, *node, *token);
     }
     return node;
 }

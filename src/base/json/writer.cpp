@@ -16,8 +16,8 @@ std::string quoted(std::string_view text) { return boost::json::serialize(boost:
 void write(const JsonDocument& document, Index node, std::string& out) {
     switch (document.kind(node)) {
         case Kind::null: out.append("null"); return;
-        case Kind::falsehood: out.append("false"); return;
-        case Kind::truth: out.append("true"); return;
+        case Kind::false_value: out.append("false"); return;
+        case Kind::true_value: out.append("true"); return;
         case Kind::number: out.append(document.text(node)); return;
         case Kind::string: out.append(quoted(document.text(node))); return;
         case Kind::array:

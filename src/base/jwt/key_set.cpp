@@ -10,15 +10,15 @@
 #include <boost/json/array.hpp>
 #include <boost/json/value.hpp>
 
+#include <algorithm>
 #include "base/jwt/parser.hpp"
-#include "base/text/ascii.hpp"
+#include "base/text/base64.hpp"
 
 namespace oncegate::base {
 
 namespace {
 
 namespace json = boost::json;
-using Made = Result<TokenKey, std::string>;
 
 /// RFC 7518 §3.2: at least as long as the hash, and the shortest of those is SHA-256.
 constexpr std::size_t secret_bytes_min = 32;
@@ -32,6 +32,8 @@ constexpr std::array<Curve, 3> curves{Curve{"P-256", "prime256v1", 32}, Curve{"P
                                       Curve{"P-521", "secp521r1", 66}};
 
 struct KeyDeleter {
+    void operator()(BIO* bio) const { BIO_free(bio); }
+    void operator()(X509* certificate) const { X509_free(certificate); }
     void operator()(OSSL_PARAM_BLD* builder) const { OSSL_PARAM_BLD_free(builder); }
     void operator()(OSSL_PARAM* parameters) const { OSSL_PARAM_free(parameters); }
     void operator()(EVP_PKEY_CTX* context) const { EVP_PKEY_CTX_free(context); }
@@ -43,7 +45,9 @@ using Owned = std::unique_ptr<T, KeyDeleter>;
 /// Nothing when the member is absent or not base64url.
 std::optional<std::string> bytes_of(const json::object& jwk, std::string_view name) {
     const auto text = string_member(jwk, name);
-    return text ? decode_base64url(*text) : std::nullopt;
+    if (!text) return std::nullopt;
+    auto bytes = decode_base64(*text, Base64::url);
+    return bytes ? std::optional(std::move(*bytes)) : std::nullopt;
 }
 
 const unsigned char* key_bytes(const std::string& bytes) {
@@ -98,7 +102,7 @@ PublicKey ed25519_key(const json::object& jwk) {
 }
 
 /// Whether a key of this kind could verify here at all; others are no fault of the set (RFC 7517 §5).
-bool is_of_use(const json::object& jwk) {
+bool is_supported(const json::object& jwk) {
     const auto kty = string_member(jwk, "kty");
     const auto crv = string_member(jwk, "crv");
     if (string_member(jwk, "use").value_or("sig") != "sig") return false;
@@ -109,11 +113,7 @@ bool is_of_use(const json::object& jwk) {
     }
     if (kty == "RSA" || kty == "oct") return true;
     if (kty == "OKP") return crv == "Ed25519";
-    if (kty != "EC") return false;
-    for (const auto& curve : curves) {
-        if (crv == curve.crv) return true;
-    }
-    return false;
+    return kty == "EC" && std::ranges::any_of(curves, [&](const Curve& curve) { return crv == curve.crv; });
 }
 
 PublicKey public_key(const json::object& jwk) {
@@ -126,75 +126,54 @@ PublicKey public_key(const json::object& jwk) {
     return nullptr;
 }
 
-Made make_token_key(const json::object& jwk) {
+Result<TokenKey, Error> make_token_key(const json::object& jwk) {
     TokenKey made;
     made.kid = string_member(jwk, "kid").value_or("");
     made.alg = string_member(jwk, "alg").value_or("");
     if (string_member(jwk, "kty") == "oct") {
         made.type = TokenKey::Type::secret;
         auto secret = bytes_of(jwk, "k");
-        if (!secret) return std::string("a secret in it is not base64url");
-        if (secret->size() < secret_bytes_min) return std::string("a secret in it has fewer than 32 bytes");
+        if (!secret) return Error{"a secret in it is not base64url"};
+        if (secret->size() < secret_bytes_min) return Error{"a secret in it has fewer than 32 bytes"};
         made.secret = std::move(*secret);
         return made;
     }
-    if (jwk.contains("d")) return std::string("it holds a private key; tokens are verified with the public one");
+    if (jwk.contains("d")) return Error{"it holds a private key; tokens are verified with the public one"};
     made.key = public_key(jwk);
-    ERR_clear_error();
-    if (!made.key) return std::string("a key in it cannot be read");
+    if (!made.key) return Error{"a key in it cannot be read"};
     const auto type = token_key_type(made.key.get());
     if (type.has_error()) return type.error();
     made.type = *type;
     return made;
 }
 
-}  // namespace
-
-Result<std::vector<TokenKey>, std::string> parse_jwks(std::string_view text) {
+Result<std::vector<TokenKey>, Error> parse_jwks(std::string_view text) {
     const auto document = parse_jwt_object(text);
-    if (!document) return std::string("it is not a JSON object, or names a member twice");
+    if (!document) return Error{"it is not a JSON object, or names a member twice"};
     const auto* listed = document->members.if_contains("keys");
     json::array alone;
     if (listed == nullptr && document->members.contains("kty")) alone.emplace_back(document->members);
-    if (listed != nullptr && !listed->is_array()) return std::string("its 'keys' is not a list");
+    if (listed != nullptr && !listed->is_array()) return Error{"its 'keys' is not a list"};
     const json::array& jwks = listed == nullptr ? alone : listed->get_array();
 
     std::vector<TokenKey> keys;
-    std::string fault;
+    std::optional<Error> first_error;
     for (const auto& jwk : jwks) {
-        if (!jwk.is_object()) return std::string("a key in it is not a JSON object");
-        if (!is_of_use(jwk.get_object())) continue;
+        if (!jwk.is_object()) return Error{"a key in it is not a JSON object"};
+        if (!is_supported(jwk.get_object())) continue;
         auto made = make_token_key(jwk.get_object());
         if (made.has_value()) {
             keys.push_back(std::move(*made));
         } else if (jwk.get_object().contains("d")) {
             return made.error();
-        } else if (fault.empty()) {
-            fault = made.error();  // one that is of no use is no fault of the others (RFC 7517 §5)
+        } else if (!first_error) {
+            first_error = made.error();  // one that is of no use is no fault of the others (RFC 7517 §5)
         }
     }
-    if (keys.empty() && !fault.empty()) return fault;
-    if (keys.empty()) return std::string("there is no key in it that tokens could be verified with");
+    if (keys.empty() && first_error) return *first_error;
+    if (keys.empty()) return Error{"there is no key in it that tokens could be verified with"};
     return keys;
 }
-
-Result<std::vector<TokenKey>, std::string> parse_token_keys(std::string_view text) {
-    const auto first = text.find_first_not_of(" \t\r\n");
-    if (first != std::string_view::npos && text[first] == '{') return parse_jwks(text);
-    if (text.find("-----BEGIN ") != std::string_view::npos) return parse_pem_keys(text);
-    return std::string(
-        "it is neither PEM nor JSON; an HMAC secret is written as a JWK Set: "
-        "{\"keys\": [{\"kty\": \"oct\", \"k\": \"BASE64URL\"}]}");
-}
-
-namespace {
-
-struct BioFree {
-    void operator()(BIO* bio) const { BIO_free(bio); }
-};
-struct X509Free {
-    void operator()(X509* certificate) const { X509_free(certificate); }
-};
 
 /// One block between BEGIN and END. OpenSSL allocates its three texts.
 struct PemBlock {
@@ -218,37 +197,59 @@ PublicKey public_key_in(const PemBlock& block) {
     const unsigned char* at = block.bytes;
     if (label == PEM_STRING_PUBLIC) return PublicKey(d2i_PUBKEY(nullptr, &at, block.size));
     if (label == PEM_STRING_RSA_PUBLIC) return PublicKey(d2i_PublicKey(EVP_PKEY_RSA, nullptr, &at, block.size));
-    const std::unique_ptr<X509, X509Free> certificate(d2i_X509(nullptr, &at, block.size));
+    const Owned<X509> certificate(d2i_X509(nullptr, &at, block.size));
     return PublicKey(certificate ? X509_get_pubkey(certificate.get()) : nullptr);
 }
 
-bool is_of_a_key(std::string_view label) {
+bool is_public_key_label(std::string_view label) {
     return label == PEM_STRING_PUBLIC || label == PEM_STRING_RSA_PUBLIC || label == PEM_STRING_X509 ||
            label == PEM_STRING_X509_OLD;
 }
 
-std::string plain_error(std::string text) {
-    ERR_clear_error();
-    return text;
-}
-
 /// With 1 everybody signs; RFC 8017 §3.1 wants an odd one of 3 or more.
-bool has_sound_exponent(const EVP_PKEY* key) {
+bool has_valid_exponent(const EVP_PKEY* key) {
     BIGNUM* read = nullptr;
     if (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &read) != 1) return false;
-    const std::unique_ptr<BIGNUM, decltype(&BN_free)> exponent(read, &BN_free);
+    const Owned<BIGNUM> exponent(read);
     return BN_is_odd(exponent.get()) == 1 && BN_num_bits(exponent.get()) > 1;
+}
+
+Result<std::vector<TokenKey>, Error> parse_pem_keys(std::string_view text) {
+    ERR_clear_error();
+    const Owned<BIO> bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
+    if (!bio) throw std::bad_alloc();
+    std::vector<TokenKey> keys;
+    for (;;) {
+        PemBlock block;
+        if (PEM_read_bio(bio.get(), &block.label, &block.header, &block.bytes, &block.size) != 1) break;
+        const std::string_view label(block.label);
+        if (label.ends_with("PRIVATE KEY")) {
+            return Error{"it holds a private key; tokens are verified with the public one"};
+        }
+        if (!is_public_key_label(label)) continue;
+        TokenKey made;
+        made.key = public_key_in(block);
+        if (!made.key) return Error{"a key or certificate in it cannot be read"};
+        const auto type = token_key_type(made.key.get());
+        if (type.has_error()) return type.error();
+        made.type = *type;
+        keys.push_back(std::move(made));
+    }
+    const bool whole = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    if (!whole) return Error{"its PEM form is broken"};
+    if (keys.empty()) return Error{"there is no public key and no certificate in it"};
+    return keys;
 }
 
 }  // namespace
 
-Result<TokenKey::Type, std::string> token_key_type(const EVP_PKEY* key) {
+Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key) {
     constexpr int rsa_bits_min = 2048;
     switch (EVP_PKEY_get_base_id(key)) {
         case EVP_PKEY_ED25519: return TokenKey::Type::ed25519;
         case EVP_PKEY_RSA:
-            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return std::string("an RSA key in it has fewer than 2048 bits");
-            if (!has_sound_exponent(key)) return std::string("an RSA key in it has an exponent that signs nothing");
+            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return Error{"an RSA key in it has fewer than 2048 bits"};
+            if (!has_valid_exponent(key)) return Error{"an RSA key in it has an exponent that signs nothing"};
             return TokenKey::Type::rsa;
         case EVP_PKEY_EC: {
             std::array<char, 32> name{};
@@ -262,34 +263,19 @@ Result<TokenKey::Type, std::string> token_key_type(const EVP_PKEY* key) {
         }
         default: break;
     }
-    return std::string("a key in it is of a kind that tokens are not signed with");
+    return Error{"a key in it is of a kind that tokens are not signed with"};
 }
 
-Result<std::vector<TokenKey>, std::string> parse_pem_keys(std::string_view text) {
-    ERR_clear_error();
-    const std::unique_ptr<BIO, BioFree> bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-    if (!bio) throw std::bad_alloc();
-    std::vector<TokenKey> keys;
-    for (;;) {
-        PemBlock block;
-        if (PEM_read_bio(bio.get(), &block.label, &block.header, &block.bytes, &block.size) != 1) break;
-        const std::string_view label(block.label);
-        if (label.ends_with("PRIVATE KEY")) {
-            return plain_error("it holds a private key; tokens are verified with the public one");
-        }
-        if (!is_of_a_key(label)) continue;
-        TokenKey made;
-        made.key = public_key_in(block);
-        if (!made.key) return plain_error("a key or certificate in it cannot be read");
-        const auto type = token_key_type(made.key.get());
-        if (type.has_error()) return plain_error(type.error());
-        made.type = *type;
-        keys.push_back(std::move(made));
+Result<std::vector<TokenKey>, Error> parse_token_keys(std::string_view text) {
+    const auto first = text.find_first_not_of(" \t\r\n");
+    const bool is_json = first != std::string_view::npos && text[first] == '{';
+    if (!is_json && text.find("-----BEGIN ") == std::string_view::npos) {
+        return Error{
+            "it is neither PEM nor JSON; an HMAC secret is written as a JWK Set: "
+            R"({"keys": [{"kty": "oct", "k": "BASE64URL"}]})"};
     }
-    const bool whole = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    auto keys = is_json ? parse_jwks(text) : parse_pem_keys(text);
     ERR_clear_error();
-    if (!whole) return std::string("its PEM form is broken");
-    if (keys.empty()) return std::string("there is no public key and no certificate in it");
     return keys;
 }
 

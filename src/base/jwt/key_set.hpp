@@ -4,7 +4,6 @@
 
 #include <openssl/evp.h>
 
-#include <boost/json/object.hpp>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -32,14 +31,10 @@ struct TokenKey {
 
 /// The keys in the text of one file, at least one; or what is wrong, which never quotes a key. Of a JWK Set the keys
 /// that are not for verifying signatures, and those of unknown types, are left out (RFC 7517 §5).
-Result<std::vector<TokenKey>, std::string> parse_token_keys(std::string_view text);
-
-/// The same for the two kinds of file.
-Result<std::vector<TokenKey>, std::string> parse_pem_keys(std::string_view text);
-Result<std::vector<TokenKey>, std::string> parse_jwks(std::string_view text);
+Result<std::vector<TokenKey>, Error> parse_token_keys(std::string_view text);
 
 /// The type of a public key; nothing for a kind that tokens are not signed with, or an RSA key of fewer than 2048 bits
 /// (RFC 7518 §3.3).
-Result<TokenKey::Type, std::string> token_key_type(const EVP_PKEY* key);
+Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key);
 
 }  // namespace oncegate::base

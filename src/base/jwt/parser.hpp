@@ -1,7 +1,5 @@
 #pragma once
-// The two spellings that tokens and key sets are made of, read strictly: base64url without padding (RFC 7515 §2) and
-// JSON objects in which no member is written twice (RFC 7515 §5.2, RFC 7519 §4). What two readers could take for two
-// things has no meaning here.
+// Parses the JSON objects in tokens and key sets. Duplicate names are rejected (RFC 7515, section 5.2).
 
 #include <boost/json/object.hpp>
 #include <optional>
@@ -11,10 +9,6 @@
 #include <vector>
 
 namespace oncegate::base {
-
-/// The bytes; nothing for padding, white space, other characters, an impossible length or bits set that belong to no
-/// byte.
-std::optional<std::string> decode_base64url(std::string_view text);
 
 struct JwtObject {
     boost::json::object members;

@@ -8,6 +8,7 @@
 
 #include "base/jwt/algorithm.hpp"
 #include "base/jwt/parser.hpp"
+#include "base/text/base64.hpp"
 
 namespace oncegate::base {
 
@@ -15,12 +16,9 @@ namespace {
 
 namespace json = boost::json;
 
-/// Why a token is refused; empty: it is not.
-using Reason = std::string;
-
-constexpr std::string_view malformed_token = "The token is malformed";
-constexpr std::string_view not_accepted = "The signature algorithm of the token is not accepted here";
-constexpr std::string_view not_verified = "The signature of the token could not be verified";
+constexpr const char* malformed_token = "The token is malformed";
+constexpr const char* not_accepted = "The signature algorithm of the token is not accepted here";
+constexpr const char* not_verified = "The signature of the token could not be verified";
 
 struct TokenParts {
     std::string_view header;
@@ -38,7 +36,7 @@ std::optional<TokenParts> split(std::string_view token) {
 }
 
 std::optional<JwtObject> decoded_object(std::string_view part) {
-    const auto bytes = decode_base64url(part);
+    const auto bytes = decode_base64(part, Base64::url);
     return bytes ? parse_jwt_object(*bytes) : std::nullopt;
 }
 
@@ -47,27 +45,27 @@ bool accepts(const std::vector<std::string>& accepted, std::string_view word) {
 }
 
 /// A key without a name may be any token's; one with a name is for tokens that ask for it, or for none by name.
-bool may_be_meant(const TokenKey& key, const std::optional<std::string_view>& kid) {
+bool matches_kid(const TokenKey& key, const std::optional<std::string_view>& kid) {
     return !kid || key.kid.empty() || key.kid == *kid;
 }
 
-Reason check_signature(const json::object& header, const TokenParts& parts, const TokenRules& rules) {
+Result<void, Error> check_signature(const json::object& header, const TokenParts& parts, const TokenRules& rules) {
     const auto alg = string_member(header, "alg");
     const auto kid = string_member(header, "kid");
-    if (!alg || (header.contains("kid") && !kid)) return Reason(malformed_token);
+    if (!alg || (header.contains("kid") && !kid)) return Error{malformed_token};
     // Extensions that must be understood, and none is (RFC 7515 §4.1.11).
-    if (header.contains("crit")) return Reason("The token asks for an extension that is not known here");
+    if (header.contains("crit")) return Error{"The token asks for an extension that is not known here"};
     const auto* algorithm = find_jwt_algorithm(*alg);
-    if (algorithm == nullptr || !accepts(rules.algorithms, *alg)) return Reason(not_accepted);
-    const auto signature = decode_base64url(parts.signature);
-    if (!signature) return Reason(malformed_token);
+    if (algorithm == nullptr || !accepts(rules.algorithms, *alg)) return Error{not_accepted};
+    const auto signature = decode_base64(parts.signature, Base64::url);
+    if (!signature) return Error{malformed_token};
     bool any = false;
     for (const auto& key : rules.keys) {
         if (!fits(key, *algorithm)) continue;
         any = true;
-        if (may_be_meant(key, kid) && verify_signature(*algorithm, key, parts.signed_text, *signature)) return {};
+        if (matches_kid(key, kid) && verify_signature(*algorithm, key, parts.signed_text, *signature)) return {};
     }
-    return Reason(any ? not_verified : not_accepted);
+    return Error{any ? not_verified : not_accepted};
 }
 
 /// A NumericDate (RFC 7519 §2); nothing when it is no number, or none that there is.
@@ -78,23 +76,23 @@ std::optional<double> date_of(const json::value& value) {
     return value.get_double();
 }
 
-Reason check_times(const json::object& claims, std::int64_t now) {
+Result<void, Error> check_times(const json::object& claims, std::int64_t now) {
     const auto time = static_cast<double>(now);
     const auto leeway = static_cast<double>(token_leeway_seconds);
     if (const auto* exp = claims.if_contains("exp")) {
         const auto end = date_of(*exp);
-        if (!end) return Reason(malformed_token);
-        if (time >= *end + leeway) return "The token has expired";
+        if (!end) return Error{malformed_token};
+        if (time >= *end + leeway) return Error{"The token has expired"};
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
         const auto start = date_of(*nbf);
-        if (!start) return Reason(malformed_token);
-        if (time < *start - leeway) return "The token is not valid yet";
+        if (!start) return Error{malformed_token};
+        if (time < *start - leeway) return Error{"The token is not valid yet"};
     }
     return {};
 }
 
-bool is_for(const json::object& claims, const std::vector<std::string>& audiences) {
+bool has_audience(const json::object& claims, const std::vector<std::string>& audiences) {
     if (audiences.empty()) return true;
     if (const auto one = string_member(claims, "aud")) return accepts(audiences, *one);
     const auto* aud = claims.if_contains("aud");
@@ -107,14 +105,13 @@ bool is_for(const json::object& claims, const std::vector<std::string>& audience
     return false;
 }
 
-Reason check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
-    auto reason = check_times(claims, now);
-    if (!reason.empty()) return reason;
+Result<void, Error> check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
+    if (const auto valid = check_times(claims, now); !valid) return valid.error();
     const auto issuer = string_member(claims, "iss");
     if (!rules.issuers.empty() && (!issuer || !accepts(rules.issuers, *issuer))) {
-        return "The token was not issued by one that is accepted here";
+        return Error{"The token was not issued by one that is accepted here"};
     }
-    if (!is_for(claims, rules.audiences)) return "The token is for another audience";
+    if (!has_audience(claims, rules.audiences)) return Error{"The token is for another audience"};
     return {};
 }
 
@@ -135,18 +132,16 @@ bool can_verify(const TokenRules& rules) {
     });
 }
 
-Result<json::object, std::string> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now) {
-    if (token.size() > token_bytes_max) return Reason("The token is too long");
+Result<json::object, Error> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now) {
+    if (token.size() > token_bytes_max) return Error{"The token is too long"};
     const auto parts = split(token);
-    if (!parts) return Reason(malformed_token);
+    if (!parts) return Error{malformed_token};
     const auto header = decoded_object(parts->header);
-    if (!header) return Reason(malformed_token);
-    auto reason = check_signature(header->members, *parts, rules);
-    if (!reason.empty()) return reason;
+    if (!header) return Error{malformed_token};
+    if (const auto valid = check_signature(header->members, *parts, rules); !valid) return valid.error();
     auto claims = decoded_object(parts->payload);
-    if (!claims) return Reason(malformed_token);
-    reason = check_claims(claims->members, rules, now);
-    if (!reason.empty()) return reason;
+    if (!claims) return Error{malformed_token};
+    if (const auto valid = check_claims(claims->members, rules, now); !valid) return valid.error();
     for (const auto& [name, text] : claims->inexact) claims->members[name] = text;
     return std::move(claims->members);
 }

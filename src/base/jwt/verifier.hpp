@@ -35,7 +35,6 @@ bool can_verify(const TokenRules& rules);
 /// The claims, or why the token is refused: one sentence for the client, in printable ASCII without quotes and
 /// backslashes (RFC 6750 §3), that says nothing of what is in the token. `now`: seconds since 1970.
 /// A token without `exp` never expires. Numbers that no integer of 64 bits can hold are texts among the claims.
-Result<boost::json::object, std::string> verify_token(std::string_view token, const TokenRules& rules,
-                                                      std::int64_t now);
+Result<boost::json::object, Error> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now);
 
 }  // namespace oncegate::base

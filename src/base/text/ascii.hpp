@@ -2,6 +2,8 @@
 // ASCII letters as HTTP compares them (RFC 9110 §5.1: field names are case-insensitive). No locale takes part.
 
 #include <algorithm>
+#include <charconv>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -35,6 +37,42 @@ constexpr std::string_view trim_ows(std::string_view text) {
     while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
     while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
     return text;
+}
+
+/// Removes and returns the text before the first `separator`, which is also removed. Without one, takes all of `text`.
+constexpr std::string_view take_until(std::string_view& text, char separator) {
+    const auto part = text.substr(0, text.find(separator));
+    text.remove_prefix(std::min(part.size() + 1, text.size()));
+    return part;
+}
+
+/// Removes and returns the longest prefix of `text` whose characters satisfy `matches`.
+template <class Predicate>
+constexpr std::string_view take_while(std::string_view& text, Predicate matches) {
+    const std::string_view prefix(text.begin(), std::find_if_not(text.begin(), text.end(), matches));
+    text.remove_prefix(prefix.size());
+    return prefix;
+}
+
+/// Removes `c` from the start of `text`. Returns false if `text` does not start with it.
+constexpr bool consume(std::string_view& text, char c) {
+    if (!text.starts_with(c)) return false;
+    text.remove_prefix(1);
+    return true;
+}
+
+/// Removes leading spaces and tabs.
+constexpr void skip_ows(std::string_view& text) {
+    take_while(text, [](char c) { return c == ' ' || c == '\t'; });
+}
+
+/// Parses all of `text` as a decimal integer. Returns nullopt if it is malformed or does not fit in T.
+template <class T>
+std::optional<T> parse_integer(std::string_view text) {
+    T value{};
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+    if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
+    return value;
 }
 
 /// tchar of RFC 9110 §5.6.2.

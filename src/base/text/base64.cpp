@@ -9,19 +9,19 @@ namespace oncegate::base {
 namespace {
 
 /// The six-bit value of a base64 character, or -1 (RFC 4648 §4).
-constexpr int sextet(char c) {
+constexpr int sextet(char c, Base64 alphabet) {
     if (c >= 'A' && c <= 'Z') return c - 'A';
     if (c >= 'a' && c <= 'z') return c - 'a' + 26;
     if (is_digit(c)) return c - '0' + 52;
-    if (c == '+') return 62;
-    return c == '/' ? 63 : -1;
+    if (c == (alphabet == Base64::url ? '-' : '+')) return 62;
+    return c == (alphabet == Base64::url ? '_' : '/') ? 63 : -1;
 }
 
 }  // namespace
 
-Result<std::string, std::size_t> decode_base64(std::string_view text) {
+Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alphabet) {
     std::size_t length = text.size();
-    while (length > 0 && text[length - 1] == '=') --length;
+    while (alphabet == Base64::standard && length > 0 && text[length - 1] == '=') --length;
     const auto padding = text.size() - length;
     if (length % 4 == 1 || (padding != 0 && (padding > 2 || text.size() % 4 != 0))) return text.size();
     std::string out;
@@ -29,7 +29,7 @@ Result<std::string, std::size_t> decode_base64(std::string_view text) {
     std::uint32_t bits = 0;
     int held = 0;
     for (std::size_t i = 0; i < length; ++i) {
-        const int value = sextet(text[i]);
+        const int value = sextet(text[i], alphabet);
         if (value < 0) return i;
         bits = (bits << 6 | static_cast<std::uint32_t>(value)) & 0xFFFFFF;
         held += 6;
@@ -37,11 +37,14 @@ Result<std::string, std::size_t> decode_base64(std::string_view text) {
         held -= 8;
         out += static_cast<char>(bits >> held & 0xFF);
     }
+    if (alphabet == Base64::url && (bits & ((1U << held) - 1U)) != 0) return length - 1;
     return out;
 }
 
-std::string encode_base64(std::string_view bytes) {
-    constexpr std::string_view alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+std::string encode_base64(std::string_view bytes, Base64 alphabet) {
+    const std::string_view digits = alphabet == Base64::url
+                                        ? "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+                                        : "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     constexpr std::size_t group = 3;
     std::string out;
     out.reserve((bytes.size() + group - 1) / group * 4);
@@ -50,7 +53,8 @@ std::string encode_base64(std::string_view bytes) {
         std::uint32_t bits = 0;
         for (std::size_t j = 0; j < group; ++j)
             bits = bits << 8 | (j < held ? static_cast<unsigned char>(bytes[i + j]) : 0U);
-        for (std::size_t j = 0; j <= group; ++j) out += j <= held ? alphabet[bits >> (18 - 6 * j) & 0x3F] : '=';
+        for (std::size_t j = 0; j <= held; ++j) out += digits[bits >> (18 - 6 * j) & 0x3F];
+        if (alphabet == Base64::standard) out.append(group - held, '=');
     }
     return out;
 }

@@ -1,5 +1,5 @@
 #pragma once
-// Base64 with the standard alphabet (RFC 4648 §4), as Byte Sequences carry it.
+// Base64 encoding (RFC 4648).
 
 #include <string>
 #include <string_view>
@@ -8,12 +8,14 @@
 
 namespace oncegate::base {
 
-/// The decoded bytes, or the offset of what is wrong. Padding may be missing as a whole and pad bits may be set:
-/// parsers of Structured Fields should accept both (RFC 9651 §4.2.7). Partial padding, white space and other alphabets
-/// are refused.
-Result<std::string, std::size_t> decode_base64(std::string_view text);
+enum class Base64 : bool {
+    standard,  ///< Padded. The decoder also accepts missing padding and non-zero pad bits (RFC 9651, section 4.2.7).
+    url,       ///< URL-safe and unpadded. The decoder accepts only the canonical form (RFC 7515, section 2).
+};
 
-/// With padding.
-std::string encode_base64(std::string_view bytes);
+/// Returns the decoded bytes, or the offset of the error. White space and partial padding are errors.
+Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alphabet = Base64::standard);
+/// Encodes `bytes` without line breaks.
+std::string encode_base64(std::string_view bytes, Base64 alphabet = Base64::standard);
 
 }  // namespace oncegate::base

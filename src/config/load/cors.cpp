@@ -14,9 +14,9 @@ namespace {
 std::optional<std::string> origin(const Node& node, Problems& problems) {
     auto written = text(node, problems);
     if (!written || *written == "*") return written;
-    const auto fault = http::origin_fault(*written);
-    if (fault.empty()) return written;
-    problems.add(node, std::string("'").append(*written).append("' ").append(fault));
+    const auto valid = http::validate_origin(*written);
+    if (valid) return written;
+    problems.add(node, std::string("'").append(*written).append("' ").append(valid.error().message));
     return std::nullopt;
 }
 

@@ -57,9 +57,11 @@ void load_match(const Node& node, http::RouteMatch& match, Problems& problems) {
     if (const Node* methods = section.take("methods")) load_methods(*methods, match, problems);
     if (const Node* path = section.take("path")) {
         const auto written = text(*path, problems);
-        std::string why;
-        if (written) match.path = http::PathPattern::parse(*written, why);
-        if (written && !match.path) problems.add(*path, "'" + *written + "' is not a path pattern: " + why);
+        if (written) {
+            auto pattern = http::PathPattern::parse(*written);
+            if (pattern) match.path = std::move(*pattern);
+            if (!pattern) problems.add(*path, "'" + *written + "' is not a path pattern: " + pattern.error().message);
+        }
     }
     section.finish();
 }

@@ -22,9 +22,9 @@ std::optional<core::ErrorTemplate> read_template(const Node& node, Problems& pro
     section.finish();
     if (problems.count() != before) return std::nullopt;
     out.body = *written;
-    const auto fault = core::template_fault(out);
-    if (fault.empty()) return out;
-    problems.add(*body, fault);
+    const auto valid = core::validate_template(out);
+    if (valid) return out;
+    problems.add(*body, valid.error().message);
     return std::nullopt;
 }
 

@@ -137,14 +137,13 @@ std::string show_required(const Policy& policy) {
 void read_pattern(const Node& node, Problems& problems, Policy& policy) {
     const auto written = text(node, problems);
     if (!written) return;
-    std::string why;
-    auto compiled = written->empty() ? nullptr : core::KeyPattern::compile(*written, why);
-    if (!written->empty() && compiled == nullptr) {
-        problems.add(node, "not a regular expression (RE2): " + why);
+    auto compiled = core::KeyPattern::compile(*written);
+    if (!compiled) {
+        problems.add(node, "not a regular expression (RE2): " + compiled.error().message);
         return;
     }
     policy.key.pattern_text = *written;
-    policy.key.pattern = std::move(compiled);
+    policy.key.pattern = written->empty() ? nullptr : std::move(*compiled);
 }
 
 const Choice<KeySyntax> syntaxes{{{"string", KeySyntax::string}, {"bare", KeySyntax::bare}, {"any", KeySyntax::any}}};

@@ -117,9 +117,9 @@ std::optional<std::vector<std::string>> field_names(const Node& node, Problems& 
 std::optional<std::string> media_type(const Node& node, Problems& problems) {
     auto written = text(node, problems);
     if (!written) return std::nullopt;
-    const auto fault = core::media_type_fault(*written);
-    if (fault.empty()) return written;
-    problems.add(node, std::string("'").append(*written).append("' ").append(fault));
+    const auto valid = core::validate_media_type(*written);
+    if (valid) return written;
+    problems.add(node, std::string("'").append(*written).append("' ").append(valid.error().message));
     return std::nullopt;
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include <boost/endian/conversion.hpp>
 #include "base/json/canonical_hash.hpp"
 #include "base/text/ascii.hpp"
 #include "http/form/form.hpp"
@@ -15,7 +16,7 @@ namespace {
 /// Absence and an empty value are different values.
 base::Digest hash_of(const std::optional<std::string_view>& value) {
     base::Sha256 hash;
-    hash.update(value ? std::string_view("\1", 1) : std::string_view("\0", 1));
+    hash.update_byte(value ? '\1' : '\0');
     if (value) hash.update(*value);
     return hash.finish();
 }
@@ -63,13 +64,13 @@ class PartHasher {
     }
 
  private:
-    /// Each try of a form's sender makes a boundary of its own (R46).
+    /// Each try of a form's sender makes a boundary of its own.
     base::Digest header(std::string_view name) const {
-        auto value = head_.fields.combined(name);
-        if (value && rule_.body == BodyComparison::form && base::iequals(name, "Content-Type")) {
-            value = http::without_boundary(*value);
-        }
-        return hash_of(value ? std::optional<std::string_view>(*value) : std::nullopt);
+        const bool strip_boundary = rule_.body == BodyComparison::form && base::iequals(name, "Content-Type");
+        const auto lines = head_.fields.count(name);
+        if (lines == 0 || (lines == 1 && !strip_boundary)) return hash_of(head_.fields.find(name));
+        const auto value = head_.fields.combined(name).value_or("");
+        return hash_of(strip_boundary ? http::without_boundary(value) : value);
     }
 
     base::Digest body() const {
@@ -85,7 +86,7 @@ class PartHasher {
         std::abort();
     }
 
-    /// A value, none, and a content that has no values are three things; the last is compared as bytes (R49, R50).
+    /// A value, none, and a content that has no values are three things; the last is compared as bytes.
     base::Digest value_at(std::string_view pointer) const {
         if (!values_) return tagged("bytes", content_.digest);
         const auto value = values_->at(pointer);
@@ -99,12 +100,6 @@ class PartHasher {
     std::optional<base::JsonDocument> document_;
     std::optional<base::JsonDigest> values_;  ///< of the document
 };
-
-std::uint64_t first_bytes(const base::Digest& digest) {
-    std::uint64_t value = 0;
-    for (std::size_t i = 0; i < 8; ++i) value = (value << 8) | digest[i];
-    return value;
-}
 
 }  // namespace
 
@@ -125,7 +120,7 @@ Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& he
     for (const auto& part : rule.include) {
         const base::Digest digest = parts.hash(part);
         whole.update(digest);
-        made.parts.push_back(first_bytes(digest));
+        made.parts.push_back(boost::endian::load_big_u64(digest.data()));
     }
     made.digest = whole.finish();
     return made;

@@ -1,5 +1,5 @@
 #pragma once
-// What makes a request "the same request" (R41-R45, R51, R54). Each part that the policy includes is hashed on its own
+// What makes a request "the same request". Each part that the policy includes is hashed on its own
 // with SHA-256, and the fingerprint is the hash of those hashes in the policy's order, so that no bytes can slide from
 // one part into another.
 
@@ -10,14 +10,19 @@
 #include <vector>
 
 #include "base/crypto/sha256.hpp"
-#include "core/key/content.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
 
+/// A request body without its transfer coding (RFC 9110, section 6.4).
+struct Content {
+    base::Digest digest{};   ///< SHA-256 of the body
+    std::string_view bytes;  ///< the whole body; may be empty unless reads_content() is true
+};
+
 /// The value kept in a record. `recipe` says how it was made ("1 bytes method path query header:content-type body"),
-/// so that a request is compared by the rules of the record's day, not today's (R51).
+/// so that a request is compared by the rules of the record's day, not today's.
 struct Fingerprint {
     std::string recipe;
     base::Digest digest{};
@@ -39,7 +44,7 @@ bool reads_content(const FingerprintRule& rule);
 /// The fingerprint of a request.
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const Content& content);
 
-/// The part in which two fingerprints of one recipe differ, by the contract's words (method, path, query, header,
+/// The part in which two fingerprints of one recipe differ, by name (method, path, query, header,
 /// body); empty when they are equal or the recipes differ.
 std::string differing_part(const Fingerprint& a, const Fingerprint& b);
 

@@ -1,11 +1,15 @@
-// Recipes: how a rule is written into a record and read from it again, by the same or a later version (R51). How their
+// Recipes: how a rule is written into a record and read from it again, by the same or a later version. How their
 // parts are hashed is in fingerprint.cpp.
 
 #include <algorithm>
 #include <cstdlib>
 
+#include <boost/url/encode.hpp>
+#include <boost/url/grammar/lut_chars.hpp>
+#include <boost/url/grammar/vchars.hpp>
 #include "base/text/ascii.hpp"
 #include "core/key/fingerprint.hpp"
+#include "http/form/urlencoded.hpp"
 
 namespace oncegate::core {
 
@@ -18,34 +22,12 @@ constexpr std::string_view ignore_prefix = "ignore:";
 
 /// Recipes are lists of words in visible ASCII: any other byte of a name, and the percent sign, is written as %20.
 void append_word(std::string& out, std::string_view prefix, std::string_view name) {
-    constexpr std::string_view hex = "0123456789ABCDEF";
-    out.append(" ").append(prefix);
-    for (const char c : name) {
-        if (c > ' ' && c < 0x7F && c != '%') {
-            out.push_back(c);
-            continue;
-        }
-        const auto byte = static_cast<unsigned char>(c);
-        out.append({'%', hex[byte >> 4], hex[byte & 0x0F]});
-    }
-}
-
-std::optional<unsigned> parse_hex_digit(std::string_view digit) {
-    if (digit.empty()) return std::nullopt;
-    if (base::is_digit(digit[0])) return static_cast<unsigned>(digit[0] - '0');
-    if (digit[0] >= 'A' && digit[0] <= 'F') return static_cast<unsigned>(digit[0] - 'A') + 10;
-    return std::nullopt;
+    static constexpr auto unescaped = boost::urls::grammar::lut_chars(boost::urls::grammar::vchars) - '%';
+    out.append(" ").append(prefix).append(boost::urls::encode(name, unescaped));
 }
 
 std::string unescape(std::string_view word) {
-    std::string out;
-    for (std::size_t i = 0; i < word.size(); ++i) {
-        const auto high = word[i] == '%' ? parse_hex_digit(word.substr(i + 1, 1)) : std::nullopt;
-        const auto low = high ? parse_hex_digit(word.substr(i + 2, 1)) : std::nullopt;
-        out.push_back(low ? static_cast<char>(*high << 4 | *low) : word[i]);
-        if (low) i += 2;
-    }
-    return out;
+    return http::decode_urlencoded(word, word.size(), http::UrlencodedBytes::Plus::is_plus);
 }
 
 std::string_view word_of(BodyComparison comparison) {
@@ -90,9 +72,7 @@ std::optional<FingerprintPart> part_of(std::string_view word) {
 std::vector<std::string_view> words(std::string_view text) {
     std::vector<std::string_view> out;
     while (!text.empty()) {
-        const auto end = std::min(text.find(' '), text.size());
-        if (end > 0) out.push_back(text.substr(0, end));
-        text.remove_prefix(std::min(end + 1, text.size()));
+        if (const auto word = base::take_until(text, ' '); !word.empty()) out.push_back(word);
     }
     return out;
 }
@@ -102,6 +82,7 @@ std::vector<std::string_view> words(std::string_view text) {
 std::string recipe_of(const FingerprintRule& rule) {
     if (rule.off) return std::string(recipe_off);
     std::string out(recipe_version);
+    out.reserve(63);  // enough for the default rule
     out.append(" ").append(word_of(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
     for (const auto& pointer : rule.ignore) append_word(out, ignore_prefix, pointer);

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <variant>
 
+#include <fmt/format.h>
 #include "core/key/source.hpp"
 #include "core/key/syntax.hpp"
 
@@ -22,12 +22,12 @@ void append_key_part(std::string& compound, std::string_view part) {
     compound.append(1, part_mark).append(std::to_string(part.size())).append(":").append(part);
 }
 
-bool lies_in_content(const KeyLocation& location) {
+bool is_in_body(const KeyLocation& location) {
     return location.kind == KeyLocation::Kind::json || location.kind == KeyLocation::Kind::form;
 }
 
-bool lies_in_content(const KeyParts& parts) {
-    return std::any_of(parts.begin(), parts.end(), [](const KeyLocation& part) { return lies_in_content(part); });
+bool is_in_body(const KeyParts& parts) {
+    return std::any_of(parts.begin(), parts.end(), [](const KeyLocation& part) { return is_in_body(part); });
 }
 
 /// "ce-source with ce-id".
@@ -37,27 +37,13 @@ std::string describe_all(const KeyParts& parts) {
     return text;
 }
 
-/// Why an alternative gives no key.
-struct Incomplete {
-    const KeyParts* parts;
-    std::vector<KeyReading> readings;
-};
-
-using Alternative = std::variant<std::string, KeyError, Incomplete>;
-
-Alternative read_alternative(const KeyRule& rule, const KeyParts& parts, const http::RequestHead& head,
-                             std::string_view content) {
-    std::vector<KeyReading> readings;
-    readings.reserve(parts.size());
-    for (const auto& part : parts) readings.push_back(read_place(part, head, content));
-    const bool incomplete =
-        parts.empty() || std::any_of(readings.begin(), readings.end(), [](const auto& r) { return r.is_absent(); });
-    if (incomplete) return Incomplete{&parts, std::move(readings)};
+/// Parses and joins the values of an alternative whose parts are all present.
+KeyResult parse_parts(const KeyRule& rule, const KeyParts& parts, const std::vector<ExtractedKey>& values) {
     std::string compound;
     for (std::size_t i = 0; i < parts.size(); ++i) {
-        const bool repeated = readings[i].kind == KeyReading::Kind::repeated;
+        const bool repeated = values[i].kind == ExtractedKey::Kind::repeated;
         if (repeated) return malformed(rule, parts[i], "was sent more than once.");
-        auto key = parse_key_text(rule, parts[i], readings[i].text);
+        auto key = parse_key_text(rule, parts[i], values[i].text);
         if (!key) return key.error();
         if (parts.size() == 1) return std::move(*key);
         append_key_part(compound, *key);
@@ -66,40 +52,36 @@ Alternative read_alternative(const KeyRule& rule, const KeyParts& parts, const h
 }
 
 /// What of a compound is there, and what the body is not; empty when nothing helps to say.
-std::string explain(const Incomplete& incomplete) {
+std::string explain(const KeyParts& parts, const std::vector<ExtractedKey>& values) {
     std::string there;
     std::string missing;
     std::string notes;
-    for (std::size_t i = 0; i < incomplete.parts->size(); ++i) {
-        const auto name = describe((*incomplete.parts)[i]);
-        auto& list = incomplete.readings[i].is_absent() ? missing : there;
+    for (std::size_t i = 0; i < parts.size(); ++i) {
+        const auto name = describe(parts[i]);
+        auto& list = values[i].is_absent() ? missing : there;
         list.append(list.empty() ? "" : " and ").append(name);
-        if (incomplete.readings[i].kind == KeyReading::Kind::not_string) {
-            notes.append("In it ").append(name).append(" is not a string. ");
+        if (values[i].kind == ExtractedKey::Kind::not_string) {
+            notes += fmt::format("In it {} is not a string. ", name);
         }
-        if (incomplete.readings[i].kind == KeyReading::Kind::not_json && notes.empty()) {
+        if (values[i].kind == ExtractedKey::Kind::not_json && notes.empty()) {
             notes = "Its content is not JSON that can be read here. ";
         }
     }
     if (there.empty()) return notes;
-    return std::string("It has ").append(there).append(" but lacks ").append(missing).append(". ").append(notes);
+    return fmt::format("It has {} but lacks {}. {}", there, missing, notes);
 }
 
-KeyError missing(const KeyRule& rule, const std::vector<Incomplete>& incompletes) {
-    KeyError fault{KeyError::Kind::missing, "This request needs an idempotency key in "};
-    for (const auto& parts : rule.from) {
-        if (&parts != &rule.from.front()) fault.detail.append(", or ");
-        fault.detail.append(describe_all(parts));
-    }
-    fault.detail.append(". ");
-    for (const auto& incomplete : incompletes) fault.detail.append(explain(incomplete));
+KeyError missing(const KeyRule& rule, std::string_view notes) {
+    std::string locations;
+    for (const auto& parts : rule.from) locations.append(locations.empty() ? "" : ", or ").append(describe_all(parts));
     const bool plain = rule.from.size() == 1 && rule.from.front().size() == 1;
-    fault.detail += plain ? advice(rule, rule.from.front().front()) : "See key.from of this route.";
-    return fault;
+    const auto hint = plain ? advice(rule, rule.from.front().front()) : "See key.from of this route.";
+    return {KeyError::Kind::missing,
+            fmt::format("This request needs an idempotency key in {}. {}{}", locations, notes, hint)};
 }
 
 /// An event in binary mode: what lies in its content is data, and may well have an `id` of its own.
-bool heads_say_it_all(const KeyRule& rule, const http::RequestHead& head) {
+bool is_binary_event(const KeyRule& rule, const http::RequestHead& head) {
     if (!content_is_event_data(head)) return false;
     return std::any_of(rule.from.begin(), rule.from.end(), [&](const KeyParts& parts) {
         return !parts.empty() && std::all_of(parts.begin(), parts.end(), [&](const KeyLocation& part) {
@@ -111,8 +93,7 @@ bool heads_say_it_all(const KeyRule& rule, const http::RequestHead& head) {
 }  // namespace
 
 bool reads_content(const KeyRule& rule) {
-    return std::any_of(rule.from.begin(), rule.from.end(),
-                       [](const KeyParts& parts) { return lies_in_content(parts); });
+    return std::any_of(rule.from.begin(), rule.from.end(), [](const KeyParts& parts) { return is_in_body(parts); });
 }
 
 Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now) {
@@ -125,16 +106,21 @@ Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now) {
 }
 
 KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view content) {
-    const bool head_only = reads_content(rule) && heads_say_it_all(rule, head);
-    std::vector<Incomplete> incompletes;
+    const bool head_only = reads_content(rule) && is_binary_event(rule, head);
+    std::string notes;
     for (const auto& parts : rule.from) {
-        if (head_only && lies_in_content(parts)) continue;
-        auto outcome = read_alternative(rule, parts, head, content);
-        if (auto* fault = std::get_if<KeyError>(&outcome)) return std::move(*fault);
-        if (auto* key = std::get_if<std::string>(&outcome)) return std::move(*key);
-        incompletes.push_back(std::move(std::get<Incomplete>(outcome)));
+        if (parts.empty() || (head_only && is_in_body(parts))) continue;
+        // The usual case, a single header field, is parsed without intermediate copies.
+        const auto& first = parts.front();
+        if (parts.size() == 1 && first.kind == KeyLocation::Kind::header && head.fields.count(first.name) == 1) {
+            return parse_key_text(rule, first, head.fields.find(first.name).value_or(""));
+        }
+        std::vector<ExtractedKey> values;
+        for (const auto& part : parts) values.push_back(extract(part, head, content));
+        if (std::ranges::none_of(values, &ExtractedKey::is_absent)) return parse_parts(rule, parts, values);
+        notes += explain(parts, values);
     }
-    return missing(rule, incompletes);
+    return missing(rule, notes);
 }
 
 KeyResult parse_key(const KeyRule& rule, std::string_view field_value) {

@@ -1,39 +1,19 @@
 #pragma once
-// The key of a request: found in the places that the policy names (R7-R9) and read by its syntax (R11-R33, R141, R142).
+// The key of a request: found in the places that the policy names and read by its syntax.
 // Checked before any store or upstream work.
 
 #include <chrono>
-#include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "base/result.hpp"
+#include "core/key/pattern.hpp"
+#include "core/key/syntax.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
-
-/// A compiled pattern that must match the whole key. Immutable; any thread.
-class KeyPattern {
- public:
-    /// Nothing when the expression is not valid RE2 syntax; `why` then says what is wrong.
-    static std::shared_ptr<const KeyPattern> compile(std::string_view expression, std::string& why);
-    ~KeyPattern();
-    bool matches(std::string_view key) const;
-
- private:
-    struct Compiled;
-    explicit KeyPattern(std::unique_ptr<Compiled> compiled);
-    std::unique_ptr<Compiled> compiled_;
-};
-
-struct KeyError {
-    enum class Kind : std::uint8_t { missing, invalid };
-    Kind kind = Kind::invalid;
-    std::string detail;  ///< what is wrong and what to send; never holds the key
-};
 
 /// Whether a key can lie in the content: read_key() needs it then.
 bool reads_content(const KeyRule& rule);
@@ -50,7 +30,7 @@ Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now);
 /// parts, each length-prefixed; syntax, limits and pattern hold for each part. The first alternative whose places all
 /// hold something gives the key, or the fault when that is malformed or repeated; those behind it are not looked at. Of
 /// an event in the binary mode of CloudEvents, only the head is read. Read it from the head as received, before
-/// hop-by-hop fields are removed (R121).
+/// hop-by-hop fields are removed.
 Result<std::string, KeyError> read_key(const KeyRule& rule, const http::RequestHead& head,
                                        std::string_view content = {});
 

@@ -1,11 +1,10 @@
 #include "core/key/pii.hpp"
 
 #include <algorithm>
-#include <array>
 #include <cstdlib>
-#include <optional>
 #include <vector>
 
+#include <chrono>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::core {
@@ -14,11 +13,7 @@ namespace {
 
 bool is_word(char c) { return base::is_alpha(c) || base::is_digit(c) || static_cast<unsigned char>(c) >= 0x80; }
 
-int number(std::string_view digits) {
-    int value = 0;
-    for (const char c : digits) value = value * 10 + (c - '0');
-    return value;
-}
+int number(std::string_view digits) { return base::parse_integer<int>(digits).value_or(0); }
 
 // An e-mail address is something, an at sign, and a host name whose last label is letters.
 
@@ -49,7 +44,7 @@ bool begins_with_host(std::string_view text) {
     return ends_in_letters();
 }
 
-bool holds_email(std::string_view text) {
+bool contains_email(std::string_view text) {
     for (auto at = text.find('@'); at != std::string_view::npos; at = text.find('@', at + 1)) {
         if (at == 0 || !is_local_part_char(text[at - 1])) continue;
         const auto next = std::min(text.find('@', at + 1), text.size());
@@ -85,7 +80,7 @@ Groups take_run(std::string_view text, std::size_t& at) {
 }
 
 /// Only of a group that another one follows.
-char joint_after(std::string_view group) { return group.data()[group.size()]; }
+char separator_after(std::string_view group) { return group.data()[group.size()]; }
 
 constexpr std::size_t shortest_card = 13;
 constexpr std::size_t longest_card = 19;
@@ -110,7 +105,7 @@ bool card_begins_at(const Groups& groups, std::size_t first) {
     for (std::size_t next = first + 1; next < groups.size() && digits.size() <= longest_card; ++next) {
         const auto before = groups[next - 1].size();
         if (before < shortest_group || before > longest_group || groups[next].size() > longest_group) return false;
-        if (joint_after(groups[next - 1]) != joint_after(groups[first])) return false;
+        if (separator_after(groups[next - 1]) != separator_after(groups[first])) return false;
         digits.append(groups[next]);
         if (digits.size() >= shortest_card && digits.size() <= longest_card && has_luhn_digit(digits)) return true;
     }
@@ -124,17 +119,12 @@ bool social_security_at(const Groups& groups, std::size_t first) {
     const auto group = groups[first + 1];
     const auto serial = groups[first + 2];
     if (area.size() != 3 || group.size() != 2 || serial.size() != 4) return false;
-    if (joint_after(area) != '-' || joint_after(group) != '-') return false;
+    if (separator_after(area) != '-' || separator_after(group) != '-') return false;
     const int issued = number(area);
     return issued != 0 && issued != 666 && issued < 900 && number(group) != 0 && number(serial) != 0;
 }
 
-bool is_date(int year, int month, int day) {
-    constexpr std::array<int, 12> lengths{31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    if (month < 1 || month > 12 || day < 1 || day > lengths.at(static_cast<std::size_t>(month - 1))) return false;
-    const bool leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    return month != 2 || day != 29 || leap;
-}
+bool is_date(int year, int month, int day) { return (std::chrono::year(year) / month / day).ok(); }
 
 /// YYMMDD and a digit for century and sex (0, 9: 1800s; 1, 2, 5, 6: 1900s; 3, 4, 7, 8: 2000s; 5 to 8 are foreigners,
 /// whose check digit is two further), weights 2 to 9 and 2 to 5, modulo 11.
@@ -153,7 +143,7 @@ bool is_korean_registration(const std::string& digits) {
 bool korean_registration_at(const Groups& groups, std::size_t first) {
     std::string digits(groups[first]);
     if (digits.size() == 6 && first + 1 < groups.size() && groups[first + 1].size() == 7 &&
-        joint_after(groups[first]) == '-') {
+        separator_after(groups[first]) == '-') {
         digits.append(groups[first + 1]);
     }
     return digits.size() == 13 && is_korean_registration(digits);
@@ -171,7 +161,7 @@ PersonalData in_groups(const Groups& groups) {
 }  // namespace
 
 PersonalData find_personal_data(std::string_view text) {
-    if (holds_email(text)) return PersonalData::email_address;
+    if (contains_email(text)) return PersonalData::email_address;
     for (std::size_t at = 0; at < text.size();) {
         const auto kind = in_groups(take_run(text, at));
         if (kind != PersonalData::none) return kind;

@@ -11,25 +11,25 @@ namespace oncegate::core {
 
 namespace {
 
-KeyReading of_field(const http::Fields& fields, std::string_view name) {
+ExtractedKey of_field(const http::Fields& fields, std::string_view name) {
     const auto lines = fields.count(name);
-    if (lines != 1) return {lines == 0 ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
-    return {KeyReading::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
+    if (lines != 1) return {lines == 0 ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
+    return {ExtractedKey::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
 }
 
-KeyReading of_parameter(std::vector<std::string> values) {
-    if (values.size() != 1) return {values.empty() ? KeyReading::Kind::absent : KeyReading::Kind::repeated, {}};
-    return {KeyReading::Kind::found, std::move(values.front())};
+ExtractedKey of_parameter(std::vector<std::string> values) {
+    if (values.size() != 1) return {values.empty() ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
+    return {ExtractedKey::Kind::found, std::move(values.front())};
 }
 
-KeyReading of_json(std::string_view content, std::string_view pointer) {
-    if (content.empty()) return {KeyReading::Kind::absent, {}};
+ExtractedKey of_json(std::string_view content, std::string_view pointer) {
+    if (content.empty()) return {ExtractedKey::Kind::absent, {}};
     auto found = base::json_text_at(content, pointer);
     switch (found.kind) {
-        case base::JsonText::Kind::not_json: return {KeyReading::Kind::not_json, {}};
-        case base::JsonText::Kind::absent: return {KeyReading::Kind::absent, {}};
-        case base::JsonText::Kind::other: return {KeyReading::Kind::not_string, {}};
-        case base::JsonText::Kind::string: return {KeyReading::Kind::found, std::move(found.value)};
+        case base::JsonText::Kind::not_json: return {ExtractedKey::Kind::not_json, {}};
+        case base::JsonText::Kind::absent: return {ExtractedKey::Kind::absent, {}};
+        case base::JsonText::Kind::other: return {ExtractedKey::Kind::not_string, {}};
+        case base::JsonText::Kind::string: return {ExtractedKey::Kind::found, std::move(found.value)};
     }
     std::abort();
 }
@@ -42,7 +42,7 @@ std::string_view content_type(const http::RequestHead& head) {
 
 }  // namespace
 
-KeyReading read_place(const KeyLocation& location, const http::RequestHead& head, std::string_view content) {
+ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view content) {
     switch (location.kind) {
         case KeyLocation::Kind::header: return of_field(head.fields, location.name);
         case KeyLocation::Kind::query: {

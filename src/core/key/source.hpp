@@ -10,12 +10,12 @@
 namespace oncegate::core {
 
 /// What is found at one place.
-struct KeyReading {
+struct ExtractedKey {
     enum class Kind : std::uint8_t {
         absent,
         not_json,    ///< absent: the content is no JSON that could be read
-        not_string,  ///< absent: there is something else (R8)
-        repeated,    ///< twice or more, which is a fault even when all are alike (R13)
+        not_string,  ///< absent: there is something else
+        repeated,    ///< twice or more, which is a fault even when all are alike
         found,
     };
     Kind kind = Kind::absent;
@@ -25,8 +25,8 @@ struct KeyReading {
 };
 
 /// `content`: the whole body, whose Content-Type says whether it is a form. JSON is what parses as JSON, whatever its
-/// Content-Type: senders of webhooks are careless with it. Trailers are no place (R9): `head` has none of them.
-KeyReading read_place(const KeyLocation& location, const http::RequestHead& head, std::string_view content);
+/// Content-Type: senders of webhooks are careless with it. Trailers are no place: `head` has none of them.
+ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view content);
 
 /// Whether the body of a request with CloudEvents attributes in its head is the event's data (binary mode) and not the
 /// event itself (HTTP binding 1.0.2 §3).

@@ -1,13 +1,16 @@
 // The faults' texts are for the developer of the client: they say what to send and which setting asks for it, and hold
-// nothing of what was sent, because keys do not belong in logs (R40).
+// nothing of what was sent, because keys do not belong in logs.
 
 #include "core/key/syntax.hpp"
 
 #include <algorithm>
-#include <optional>
 
+#include <fmt/format.h>
+#include "base/text/hex.hpp"
 #include "base/text/utf8.hpp"
+#include "core/key/pattern.hpp"
 #include "core/key/pii.hpp"
+#include "http/field_parameters.hpp"
 #include "http/form/urlencoded.hpp"
 #include "http/structured_field.hpp"
 
@@ -21,37 +24,30 @@ constexpr std::string_view example_key = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 KeyError invalid(const KeyLocation& location, std::string_view what) {
     auto detail = describe(location);
     if (location.kind != KeyLocation::Kind::header) detail.front() = 'T';
-    return {KeyError::Kind::invalid, detail.append(" ").append(what)};
+    return {KeyError::Kind::invalid, fmt::format("{} {}", detail, what)};
 }
 
 std::string field_advice(KeySyntax syntax, std::string_view name) {
-    std::string text = "Send ";
-    text.append(name).append(": ");
-    switch (syntax) {
-        case KeySyntax::string:
-            return text.append("\"")
-                .append(example_key)
-                .append(
-                    "\", with the double quotes (key.syntax is string here: a Structured Field String of RFC 9651; "
-                    "with key.syntax: any "
-                    "the quotes may be left out).");
-        case KeySyntax::bare: return text.append(example_key).append(", without quotes (key.syntax is bare here).");
-        case KeySyntax::any:
-            return text.append("\"")
-                .append(example_key)
-                .append("\" or the same without the quotes (key.syntax is any here).");
+    if (syntax == KeySyntax::string) {
+        return fmt::format(
+            "Send {}: \"{}\", with the double quotes (key.syntax is string here: a Structured Field String of "
+            "RFC 9651; with key.syntax: any the quotes may be left out).",
+            name, example_key);
     }
-    return text;
+    if (syntax == KeySyntax::bare) {
+        return fmt::format("Send {}: {}, without quotes (key.syntax is bare here).", name, example_key);
+    }
+    return fmt::format("Send {}: \"{}\" or the same without the quotes (key.syntax is any here).", name, example_key);
 }
 
-/// Parameters are parsed, and ignored (R21).
+/// Parameters are parsed, and ignored.
 KeyResult parse_string(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
     auto item = http::sf::parse_item(value);
     if (!item) {
         const auto& failure = item.error();
         return malformed(
             rule, location,
-            "is not a valid Structured Field (byte " + std::to_string(failure.position) + ": " + failure.reason + ").");
+            fmt::format("is not a valid Structured Field (byte {}: {}).", failure.position, failure.reason));
     }
     auto* text = std::get_if<std::string>(&item->value);
     if (text == nullptr) return malformed(rule, location, "is not a String: its value is not in double quotes.");
@@ -64,8 +60,8 @@ std::string_view trim_spaces(std::string_view text) {
     return text;
 }
 
-/// Printable ASCII with inner spaces, as SDKs send it (R141). What clients encode in different ways, and what a doubled
-/// header leaves behind when it has been joined, is refused (R142).
+/// Printable ASCII with inner spaces, as SDKs send it. What clients encode in different ways, and what a doubled
+/// header leaves behind when it has been joined, is refused.
 KeyResult parse_bare(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
     value = trim_spaces(value);
     for (const char c : value) {
@@ -81,33 +77,8 @@ KeyResult parse_bare(const KeyRule& rule, const KeyLocation& location, std::stri
     return std::string(value);
 }
 
-KeyResult parse_field(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
-    switch (rule.syntax) {
-        case KeySyntax::string: return parse_string(rule, location, value);
-        case KeySyntax::bare: return parse_bare(rule, location, value);
-        case KeySyntax::any: {
-            const auto start = value.find_first_not_of(' ');
-            const bool quoted = start != std::string_view::npos && value[start] == '"';
-            return quoted ? parse_string(rule, location, value) : parse_bare(rule, location, value);
-        }
-    }
-    return malformed(rule, location, "cannot be read.");
-}
-
-/// The inside of a quoted-string that is the whole value (RFC 9110 §5.6.4); nothing when it is not.
-std::optional<std::string> unquote(std::string_view value) {
-    std::string text;
-    for (std::size_t i = 1; i < value.size(); ++i) {
-        if (value[i] == '"') return i + 1 == value.size() ? std::optional(std::move(text)) : std::nullopt;
-        if (value[i] == '\\') ++i;
-        if (i == value.size()) break;
-        text.push_back(value[i]);
-    }
-    return std::nullopt;
-}
-
 /// C0, DEL and C1 of a text that is UTF-8.
-bool holds_control(std::string_view text) {
+bool has_control_character(std::string_view text) {
     for (std::size_t i = 0; i < text.size(); ++i) {
         const auto byte = static_cast<unsigned char>(text[i]);
         if (byte < 0x20 || byte == 0x7F) return true;
@@ -119,7 +90,7 @@ bool holds_control(std::string_view text) {
 /// The text that other places of the request hold as it is: JSON, parameters, CloudEvents attributes.
 KeyResult check_text(const KeyRule& rule, const KeyLocation& location, std::string text) {
     if (!base::is_utf8(text)) return malformed(rule, location, "holds bytes that are not UTF-8.");
-    if (holds_control(text)) return malformed(rule, location, "holds a control character.");
+    if (has_control_character(text)) return malformed(rule, location, "holds a control character.");
     if (trim_spaces(text).empty()) return malformed(rule, location, "is empty.");
     return text;
 }
@@ -133,8 +104,9 @@ KeyResult parse_event_attribute(const KeyRule& rule, const KeyLocation& location
     if (!printable) return malformed(rule, location, "holds a character that is not printable ASCII.");
     std::string text(value);
     if (value.starts_with('"')) {
-        auto inside = unquote(value);
-        if (!inside) return malformed(rule, location, "begins with a double quote and is not one quoted string.");
+        auto inside = http::take_quoted_string(value);
+        if (!inside || !value.empty())
+            return malformed(rule, location, "begins with a double quote and is not one quoted string.");
         text = std::move(*inside);
     } else if (value.find(", ") != std::string_view::npos) {
         return malformed(rule, location, "holds a comma and a space, which is what a field sent twice looks like.");
@@ -142,11 +114,13 @@ KeyResult parse_event_attribute(const KeyRule& rule, const KeyLocation& location
     return check_text(rule, location, http::decode_urlencoded(text, text.size(), http::UrlencodedBytes::Plus::is_plus));
 }
 
-KeyResult parse_by_place(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
+KeyResult parse_by_location(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
     if (location.kind != KeyLocation::Kind::header) return check_text(rule, location, std::string(text));
     if (base::trim_ows(text).empty()) return malformed(rule, location, "is empty.");
-    const bool event = is_event_attribute(location) && rule.syntax != KeySyntax::string;
-    return event ? parse_event_attribute(rule, location, text) : parse_field(rule, location, text);
+    if (rule.syntax == KeySyntax::string) return parse_string(rule, location, text);
+    if (is_event_attribute(location)) return parse_event_attribute(rule, location, text);
+    const bool quoted = rule.syntax == KeySyntax::any && trim_spaces(text).starts_with('"');
+    return quoted ? parse_string(rule, location, text) : parse_bare(rule, location, text);
 }
 
 /// Of a text that is UTF-8.
@@ -155,37 +129,35 @@ std::size_t count_characters(std::string_view text) {
         text.begin(), text.end(), [](char c) { return (static_cast<unsigned char>(c) & 0xC0U) != 0x80; }));
 }
 
-std::optional<KeyError> break_of_limits(const KeyRule& rule, const KeyLocation& location, std::string_view key) {
+Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& location, std::string_view key) {
     const auto characters = count_characters(key);
     if (characters < rule.min_length) {
-        return invalid(location, "is too short: this route takes keys of at least " + std::to_string(rule.min_length) +
-                                     " characters (key.min_length).");
+        return invalid(location,
+                       fmt::format("is too short: this route takes keys of at least {} characters (key.min_length).",
+                                   rule.min_length));
     }
     if (characters > rule.max_length) {
-        return invalid(location, "is too long: this route takes keys of at most " + std::to_string(rule.max_length) +
-                                     " characters (key.max_length).");
+        return invalid(location,
+                       fmt::format("is too long: this route takes keys of at most {} characters (key.max_length).",
+                                   rule.max_length));
     }
     if (rule.pattern && !rule.pattern->matches(key)) {
-        return invalid(location,
-                       "does not have the form that this route asks for (key.pattern): the whole key must match " +
-                           rule.pattern_text + " .");
+        return invalid(
+            location,
+            fmt::format("does not have the form that this route asks for (key.pattern): the whole key must match {} .",
+                        rule.pattern_text));
     }
     const auto personal = rule.reject_personal_data ? find_personal_data(key) : PersonalData::none;
-    if (personal == PersonalData::none) return std::nullopt;
-    std::string what = "holds what looks like ";
-    what.append(describe(personal))
-        .append("; this route refuses keys with personal data (key.reject_personal_data). ")
-        .append("Send a random value, such as a UUID.");
-    return invalid(location, what);
+    if (personal == PersonalData::none) return {};
+    return invalid(location, fmt::format("holds what looks like {}; this route refuses keys with personal data "
+                                         "(key.reject_personal_data). Send a random value, such as a UUID.",
+                                         describe(personal)));
 }
 
 /// RFC 9562 §4: 8-4-4-4-12 hexadecimal digits, of any version.
 bool is_uuid(std::string_view text) {
     constexpr std::string_view form = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
-    const auto fits = [](char c, char place) {
-        const char digit = base::lower(c);
-        return place == '-' ? c == '-' : base::is_digit(c) || (digit >= 'a' && digit <= 'f');
-    };
+    const auto fits = [](char c, char expected) { return expected == '-' ? c == '-' : base::hex_value(c) >= 0; };
     return text.size() == form.size() && std::equal(text.begin(), text.end(), form.begin(), fits);
 }
 
@@ -194,27 +166,23 @@ bool is_uuid(std::string_view text) {
 std::string describe(const KeyLocation& location) {
     switch (location.kind) {
         case KeyLocation::Kind::header: return location.name;
-        case KeyLocation::Kind::query: return std::string("the query parameter ").append(location.name);
-        case KeyLocation::Kind::json: return std::string("the JSON member ").append(location.name);
-        case KeyLocation::Kind::form: return std::string("the form field ").append(location.name);
+        case KeyLocation::Kind::query: return fmt::format("the query parameter {}", location.name);
+        case KeyLocation::Kind::json: return fmt::format("the JSON member {}", location.name);
+        case KeyLocation::Kind::form: return fmt::format("the form field {}", location.name);
     }
     return location.name;
 }
 
 std::string advice(const KeyRule& rule, const KeyLocation& location) {
-    if (location.kind == KeyLocation::Kind::header && is_event_attribute(location) &&
-        rule.syntax != KeySyntax::string) {
-        return std::string("Send ").append(location.name).append(" as the HTTP binding of CloudEvents writes it.");
+    if (is_event_attribute(location) && rule.syntax != KeySyntax::string) {
+        return fmt::format("Send {} as the HTTP binding of CloudEvents writes it.", location.name);
     }
     if (location.kind == KeyLocation::Kind::header) return field_advice(rule.syntax, location.name);
     if (location.kind == KeyLocation::Kind::json) {
-        return std::string("Send the key as a string at ").append(location.name).append(" of a JSON body.");
+        return fmt::format("Send the key as a string at {} of a JSON body.", location.name);
     }
-    return std::string("Send ")
-        .append(location.name)
-        .append("=")
-        .append(example_key)
-        .append(location.kind == KeyLocation::Kind::query ? " in the query." : " in the form.");
+    const auto* container = location.kind == KeyLocation::Kind::query ? "query" : "form";
+    return fmt::format("Send {}={} in the {}.", location.name, example_key, container);
 }
 
 bool is_event_attribute(const KeyLocation& location) {
@@ -224,16 +192,14 @@ bool is_event_attribute(const KeyLocation& location) {
 }
 
 KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string_view what) {
-    auto fault = invalid(location, what);
-    fault.detail.append(" ").append(advice(rule, location));
-    return fault;
+    return invalid(location, fmt::format("{} {}", what, advice(rule, location)));
 }
 
 KeyResult parse_key_text(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
-    auto key = parse_by_place(rule, location, text);
+    auto key = parse_by_location(rule, location, text);
     if (!key) return key;
     if (key->empty()) return malformed(rule, location, "holds an empty key.");
-    if (auto fault = break_of_limits(rule, location, *key)) return std::move(*fault);
+    if (const auto valid = check_limits(rule, location, *key); !valid) return valid.error();
     if (rule.ignore_uuid_case && is_uuid(*key)) return base::to_lower(*key);
     return key;
 }

@@ -1,14 +1,20 @@
 #pragma once
-// What the text of a key may look like (R11-R33, R141, R142): key.syntax, lengths, pattern, personal data. Where it was
-// found is core/key_source's business.
+// What the text of a key may look like: key.syntax, lengths, pattern, personal data. Where it was
+// found is decided in source.hpp.
 
 #include <string>
 #include <string_view>
 
 #include "base/result.hpp"
-#include "core/key/key.hpp"
+#include "core/policy/policy.hpp"
 
 namespace oncegate::core {
+
+struct KeyError {
+    enum class Kind : std::uint8_t { missing, invalid };
+    Kind kind = Kind::invalid;
+    std::string detail;  ///< what is wrong and what to send; never holds the key
+};
 
 /// "Idempotency-Key", "the query parameter ClientToken".
 std::string describe(const KeyLocation& location);

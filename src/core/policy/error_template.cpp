@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include <fmt/format.h>
 #include "base/text/ascii.hpp"
 #include "base/text/html_escape.hpp"
 
@@ -85,29 +86,32 @@ constexpr Values sample{"key-missing", "\"quoted\" \\ <b>&amp;\n", 400};
 
 }  // namespace
 
-std::string template_fault(const ErrorTemplate& written) {
-    if (written.body.empty()) return "must not be empty: clients take an error without a body for something else";
+Result<void, Error> validate_template(const ErrorTemplate& written) {
+    if (written.body.empty())
+        return Error{"must not be empty: clients take an error without a body for something else"};
     for (std::size_t at = 0; at < written.body.size(); ++at) {
         const auto name = placeholder_at(written.body, at);
         if (name && !placeholder_value(*name, sample, Form::plain)) {
-            return std::string("{").append(*name).append("} stands for nothing; there are {code}, {detail}, {status}");
+            return Error{fmt::format("{{{}}} stands for nothing; there are {{code}}, {{detail}}, {{status}}", *name)};
         }
     }
     if (form_of(written.content_type) != Form::json) return {};
     boost::system::error_code error;
     boost::json::parse(filled(written, sample), error);
     if (!error) return {};
-    return "is not JSON when its values are in ({code} and {detail} are the inside of a string), and content_type says "
-           "that it is";
+    return Error{
+        "is not JSON when its values are in ({code} and {detail} are the inside of a string), and content_type says "
+        "that it is"};
 }
 
-std::string media_type_fault(std::string_view text) {
+Result<void, Error> validate_media_type(std::string_view text) {
     const auto essence = base::trim_ows(text.substr(0, text.find(';')));
     const auto slash = essence.find('/');
-    const bool sound = slash != std::string_view::npos && base::is_token(essence.substr(0, slash)) &&
+    const bool valid = slash != std::string_view::npos && base::is_token(essence.substr(0, slash)) &&
                        base::is_token(essence.substr(slash + 1)) &&
                        std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c < 0x7f; });
-    return sound ? std::string() : "is not a media type such as application/json";
+    if (valid) return {};
+    return Error{"is not a media type such as application/json"};
 }
 
 bool has_route(ProblemKind kind) { return kind != ProblemKind::no_route && kind != ProblemKind::head_too_large; }

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/result.hpp"
 #include "core/policy/problem.hpp"
 
 namespace oncegate::core {
@@ -20,12 +21,11 @@ struct ErrorTemplate {
 /// Kinds that have none are problem documents.
 using ErrorTemplates = std::map<ProblemKind, ErrorTemplate>;
 
-/// What is wrong with a body, as the end of a sentence; empty: nothing. Looks for names in braces that stand for
-/// nothing, and, where the content type is JSON, whether it is that once its values are in.
-std::string template_fault(const ErrorTemplate& written);
+/// Checks that the body is not empty, has only known placeholders, and renders as JSON if its content type is JSON.
+Result<void, Error> validate_template(const ErrorTemplate& written);
 
-/// Why a content type is none; empty: it is one (RFC 9110 §8.3.1).
-std::string media_type_fault(std::string_view text);
+/// Checks the syntax of a media type (RFC 9110, section 8.3.1). The error continues a sentence about `text`.
+Result<void, Error> validate_media_type(std::string_view text);
 
 /// Whether a request whose route is known can meet such a problem.
 bool has_route(ProblemKind kind);

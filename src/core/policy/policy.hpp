@@ -55,7 +55,6 @@ struct KeyLocation {
     friend bool operator==(const KeyLocation&, const KeyLocation&) = default;
 };
 
-/// A compiled `key.pattern`; matches the whole key in time linear in its length (RE2).
 class KeyPattern;
 
 struct KeyRule {

@@ -1,6 +1,6 @@
 #pragma once
-// The proxy's own errors as RFC 9457 problem documents (contract §3, R95-R102). A body also carries `code`, `message`
-// and `error{}`: widely used SDKs look for those, and some take an error body without `error` for success (R143).
+// The proxy's own errors as RFC 9457 problem documents. A body also carries `code`, `message`
+// and `error{}`: widely used SDKs look for those, and some take an error body without `error` for success.
 
 #include <chrono>
 #include <cstdint>
@@ -37,9 +37,9 @@ enum class ProblemKind : std::uint8_t {
 
 /// Fragment of the problem type and its code with dashes: "key-missing".
 std::string_view fragment(ProblemKind kind);
-/// Every kind, in the order of the contract, for the policy page.
+/// Every kind, in declaration order, for the policy page.
 const std::vector<ProblemKind>& all_problem_kinds();
-/// Status of the contract's table.
+/// Returns the status that is used unless the problem overrides it.
 int default_status(ProblemKind kind);
 /// Short, the same for every occurrence (RFC 9457 §3.1.3).
 std::string_view title(ProblemKind kind);

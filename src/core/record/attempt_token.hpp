@@ -1,5 +1,5 @@
 #pragma once
-// The name of one attempt, as the upstream gets it in Idempotency-Token (contract §3, `expose_token`): unguessable, and
+// The name of one attempt, as the upstream gets it in Idempotency-Token (`expose_token`): unguessable, and
 // bound to the record and the attempt, so that it fences off an attempt that was taken over.
 
 #include <cstdint>

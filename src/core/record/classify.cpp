@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include <boost/url/encode.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::core {
@@ -94,17 +96,7 @@ ProbeResult read_reply(const AskRule& rule, std::optional<int> status, milliseco
 
 std::optional<std::string> probe_target(const AskRule& rule, std::string_view key) {
     constexpr std::string_view place = "{key}";
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string encoded;
-    for (const char c : key) {
-        const auto byte = static_cast<unsigned char>(c);
-        const bool unreserved = base::is_alpha(c) || base::is_digit(c) || c == '-' || c == '.' || c == '_' || c == '~';
-        if (unreserved) {
-            encoded.push_back(c);
-        } else {
-            encoded.append({'%', digits[byte >> 4], digits[byte & 0xFU]});
-        }
-    }
+    const auto encoded = boost::urls::encode(key, boost::urls::unreserved_chars);
     std::string target;
     std::string_view rest = rule.get;
     for (auto at = rest.find(place); at != std::string_view::npos; at = rest.find(place)) {

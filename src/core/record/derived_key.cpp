@@ -5,12 +5,10 @@
 namespace oncegate::core {
 
 std::string derived_key(const RecordId& id, std::int64_t created_ms, std::string_view name) {
-    std::string moment;
-    for (unsigned shift = 64; shift > 0;) moment.push_back(static_cast<char>(created_ms >> (shift -= 8)));
     base::Sha256 hash;
     hash.update("oncegate derived key 1");
     hash.update(id);
-    hash.update(moment);
+    hash.update_uint64(static_cast<std::uint64_t>(created_ms));
     hash.update(name);
     auto digest = hash.finish();
     digest[6] = static_cast<std::uint8_t>((digest[6] & 0x0FU) | 0x80U);

@@ -1,68 +1,62 @@
 #include "core/record/log_id.hpp"
-
-#include <algorithm>
-#include <charconv>
+#include <openssl/evp.h>
+#include <memory>
+#include <stdexcept>
+#include "base/text/hex.hpp"
 
 namespace oncegate::core {
 namespace {
 
-constexpr std::size_t name_digits = 2 * std::tuple_size_v<LogIdCodec::Beginning>;
 constexpr std::size_t fingerprint_digits = 16;
 
-/// Lower-case hexadecimal digits, as names are written.
-std::optional<LogIdCodec::Beginning> read_name(std::string_view name) {
-    if (name.size() != name_digits) return std::nullopt;
-    LogIdCodec::Beginning bytes{};
-    for (std::size_t i = 0; i < bytes.size(); ++i) {
-        const char* const digits = name.data() + 2 * i;
-        const auto [end, error] = std::from_chars(digits, digits + 2, bytes[i], 16);
-        if (error != std::errc() || end != digits + 2) return std::nullopt;
+base::Digest key_from_secret(std::string_view secret) {
+    base::Sha256 hash;
+    hash.update(secret);
+    return hash.finish();
+}
+
+/// Encrypts or decrypts the 16 bytes at `block` with AES-256.
+LogIdCodec::IdPrefix aes_block(const base::Digest& key, const std::uint8_t* block, bool encrypt) {
+    thread_local const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> context(EVP_CIPHER_CTX_new(),
+                                                                                               &EVP_CIPHER_CTX_free);
+    // Passing the cipher again would reallocate the state of the context.
+    const auto* cipher = EVP_CIPHER_CTX_get0_cipher(context.get()) == nullptr ? EVP_aes_256_ecb() : nullptr;
+    LogIdCodec::IdPrefix out{};
+    if (!context || EVP_CipherInit_ex2(context.get(), cipher, key.data(), nullptr, encrypt ? 1 : 0, nullptr) != 1 ||
+        EVP_Cipher(context.get(), out.data(), block, sizeof out) <= 0) {
+        throw std::runtime_error("OpenSSL could not run AES-256");
     }
-    return bytes;
+    return out;
 }
 
 }  // namespace
 
-// As in core/digest: EVP would allocate a context for each name, and this is one block.
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-
-void LogIdCodec::Secret::take(std::string_view secret) {
-    constexpr int key_bits = 256;
-    base::Sha256 sha;
-    sha.update(secret);
-    hash = sha.finish();
-    AES_set_encrypt_key(hash.data(), key_bits, &forward);
-    AES_set_decrypt_key(hash.data(), key_bits, &back);
-}
-
-std::string LogIdCodec::of_record(const RecordId& id) const {
-    base::Digest name{};
-    AES_encrypt(id.data(), name.data(), &current_.load(std::memory_order_acquire)->forward);
-    return base::to_hex(name, name_digits);
-}
-
-std::optional<LogIdCodec::Beginning> LogIdCodec::record_called(std::string_view name) const {
-    const auto bytes = read_name(name);
-    if (!bytes) return std::nullopt;
-    Beginning beginning{};
-    AES_decrypt(bytes->data(), beginning.data(), &current_.load(std::memory_order_acquire)->back);
-    return beginning;
-}
-
-#pragma GCC diagnostic pop
-
-LogIdCodec::LogIdCodec(std::string_view secret) : current_(secrets_.data()) { secrets_.front().take(secret); }
+LogIdCodec::LogIdCodec(std::string_view secret) : keys_{key_from_secret(secret)}, current_(keys_.data()) {}
 
 void LogIdCodec::learn(std::string_view secret) {
     if (learned_.test_and_set()) return;
-    secrets_.back().take(secret);
-    current_.store(&secrets_.back(), std::memory_order_release);
+    keys_.back() = key_from_secret(secret);
+    current_.store(&keys_.back(), std::memory_order_release);
+}
+
+std::string LogIdCodec::of_record(const RecordId& id) const {
+    return base::to_hex(aes_block(*current_.load(std::memory_order_acquire), id.data(), /*encrypt=*/true));
+}
+
+std::optional<LogIdCodec::IdPrefix> LogIdCodec::record_called(std::string_view name) const {
+    IdPrefix block{};
+    if (name.size() != 2 * block.size()) return std::nullopt;
+    for (std::size_t i = 0; i < block.size(); ++i) {
+        const int byte = base::hex_byte(name.substr(2 * i));
+        if (byte < 0) return std::nullopt;
+        block[i] = static_cast<std::uint8_t>(byte);
+    }
+    return aes_block(*current_.load(std::memory_order_acquire), block.data(), /*encrypt=*/false);
 }
 
 std::string LogIdCodec::of_fingerprint(const base::Digest& fingerprint) const {
     base::Sha256 sha;
-    sha.update(current_.load(std::memory_order_acquire)->hash);
+    sha.update(*current_.load(std::memory_order_acquire));
     sha.update(fingerprint);
     return base::to_hex(sha.finish(), fingerprint_digits);
 }

@@ -1,8 +1,6 @@
 #pragma once
-// What logs call a record and a fingerprint (R40). One key has one name, and without the secret nobody finds the key by
+// What logs call a record and a fingerprint. One key has one name, and without the secret nobody finds the key by
 // trying. With it a record's name leads back to the record, though never to the key.
-
-#include <openssl/aes.h>
 
 #include <array>
 #include <atomic>
@@ -21,12 +19,9 @@ namespace oncegate::core {
 class LogIdCodec {
  public:
     /// What a record's id begins with: enough to find it by.
-    using Beginning = std::array<std::uint8_t, 16>;
+    using IdPrefix = std::array<std::uint8_t, 16>;
 
     explicit LogIdCodec(std::string_view secret);
-    ~LogIdCodec() = default;
-    LogIdCodec(const LogIdCodec&) = delete;
-    LogIdCodec& operator=(const LogIdCodec&) = delete;
 
     /// From now on names are made with this secret, which others have too. Once; any further call does nothing.
     void learn(std::string_view secret);
@@ -35,22 +30,15 @@ class LogIdCodec {
     std::string of_record(const RecordId& id) const;
 
     /// The record that of_record() calls so; nothing when this is no such name.
-    std::optional<Beginning> record_called(std::string_view name) const;
+    std::optional<IdPrefix> record_called(std::string_view name) const;
 
     /// 16 hexadecimal digits of SHA-256 over the secret's hash and the fingerprint's. Both have one length, so that no
     /// extension of one input is another.
     std::string of_fingerprint(const base::Digest& fingerprint) const;
 
  private:
-    struct Secret {
-        base::Digest hash{};
-        AES_KEY forward{};
-        AES_KEY back{};
-        void take(std::string_view secret);
-    };
-
-    std::array<Secret, 2> secrets_;  ///< the one at first, and the one that was learned
-    std::atomic<const Secret*> current_;
+    std::array<base::Digest, 2> keys_;  ///< hashes of the initial secret and the shared secret
+    std::atomic<const base::Digest*> current_;
     std::atomic_flag learned_;
 };
 

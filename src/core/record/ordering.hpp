@@ -23,7 +23,7 @@ struct SequenceKey {
 
 /// Where `body` stands, or why it has no place: a sentence for the operator. Sequences of different kinds do not
 /// compare: they make different entities, so that neither overtakes the other.
-Result<SequenceKey, std::string> read_place(const OrderRule& rule, std::string_view route,
-                                            const std::vector<ScopeValue>& scope, std::string_view body);
+Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_view route,
+                                             const std::vector<ScopeValue>& scope, std::string_view body);
 
 }  // namespace oncegate::core

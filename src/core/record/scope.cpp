@@ -15,11 +15,14 @@ namespace {
 /// Names the layout of what is hashed; a change of layout must change it, or old records would be found by new rules.
 constexpr std::string_view identity_version = "oncegate record id 2";
 
-/// An empty field counts as absent: it would be one scope for all careless clients (R37).
+std::optional<std::string> non_empty(std::string value) {
+    if (value.empty()) return std::nullopt;
+    return value;
+}
+
+/// An empty field counts as absent: it would be one scope for all careless clients.
 std::optional<std::string> field(const http::Fields& fields, std::string_view name) {
-    auto combined = fields.combined(name);
-    if (combined && combined->empty()) return std::nullopt;
-    return combined;
+    return non_empty(fields.combined(name).value_or(""));
 }
 
 /// A text as it is, a number or truth value as JSON writes it. Lists, objects and null name nobody, and neither does an
@@ -28,9 +31,7 @@ std::optional<std::string> claim(const boost::json::object& claims, std::string_
     const auto* value = claims.if_contains(boost::json::string_view(name.data(), name.size()));
     if (value == nullptr || value->is_null() || value->is_structured()) return std::nullopt;
     if (!value->is_string()) return boost::json::serialize(*value);
-    const auto& text = value->get_string();
-    if (text.empty()) return std::nullopt;
-    return std::string(text.data(), text.size());
+    return non_empty(std::string(value->get_string()));
 }
 
 /// Nothing when the request lacks the part.
@@ -38,25 +39,30 @@ std::optional<std::string> value_of(const ScopePart& part, const ScopeSource& so
     switch (part.kind) {
         case ScopePart::Kind::route: return std::string(source.route);
         case ScopePart::Kind::method: return source.head.method;
-        case ScopePart::Kind::host: {
+        case ScopePart::Kind::host:
             // As routes are matched: what is one host for them is one scope.
-            auto host = base::to_lower(http::host_of(http::effective_host(source.head)));
-            if (host.empty()) return std::nullopt;
-            return host;
-        }
+            return non_empty(base::to_lower(http::host_of(http::effective_host(source.head))));
         case ScopePart::Kind::path: return http::normalise_path(http::split_target(source.head.target).path);
         case ScopePart::Kind::header: return field(source.head.fields, part.name);
-        case ScopePart::Kind::client_cert:
-            if (!source.client_cert || source.client_cert->empty()) return std::nullopt;
-            return std::string(*source.client_cert);
-        case ScopePart::Kind::client_ip:
-            if (source.client_address.empty()) return std::nullopt;
-            return std::string(source.client_address);
+        case ScopePart::Kind::client_cert: return non_empty(std::string(source.client_cert.value_or("")));
+        case ScopePart::Kind::client_ip: return non_empty(std::string(source.client_address));
         case ScopePart::Kind::jwt: return source.claims == nullptr ? std::nullopt : claim(*source.claims, part.name);
         case ScopePart::Kind::auth:
             return source.authorization == nullptr ? std::nullopt : field(*source.authorization, part.name);
     }
     std::abort();
+}
+
+base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
+    base::Sha256 hash;
+    hash.update_prefixed(identity_version);
+    for (const auto& [part, value] : scope) {
+        hash.update_uint64(part.size());
+        for (const char c : part) hash.update_byte(base::lower(c));
+        hash.update_byte(value ? '\1' : '\0');
+        hash.update_prefixed(value ? std::string_view(*value) : std::string_view());
+    }
+    return hash;
 }
 
 }  // namespace
@@ -96,40 +102,18 @@ bool still_holds(const std::vector<ScopePart>& parts, const std::vector<ScopeVal
                       });
 }
 
-namespace {
-
-/// Of the scope alone; the key is hashed behind it.
-base::Sha256 hashed(const std::vector<ScopeValue>& scope) {
-    base::Sha256 hash;
-    hash.update_prefixed(identity_version);
-    for (const auto& [part, value] : scope) {
-        hash.update_prefixed(base::to_lower(part));
-        hash.update(value ? std::string_view("\1", 1) : std::string_view("\0", 1));
-        hash.update_prefixed(value.value_or(std::string()));
-    }
-    return hash;
-}
-
-ScopePrefix prefix_of(base::Sha256 hash) {
-    const auto digest = hash.finish();
+ScopePrefix prefix_of(const std::vector<ScopeValue>& scope) {
     ScopePrefix prefix{};
-    std::copy_n(digest.begin(), prefix.size(), prefix.begin());
+    std::copy_n(hash_scope(scope).finish().begin(), prefix.size(), prefix.begin());
     return prefix;
 }
 
-}  // namespace
-
-ScopePrefix prefix_of(const std::vector<ScopeValue>& scope) { return prefix_of(hashed(scope)); }
-
 RecordId make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) {
-    auto hash = hashed(scope);
-    const auto prefix = prefix_of(hash);
+    auto hash = hash_scope(scope);
+    RecordId id = hash.finish();  // Only the scope prefix of this digest is kept.
     hash.update("k");
     hash.update_prefixed(key);
-    const auto digest = hash.finish();
-    RecordId id{};
-    const auto rest = std::copy(prefix.begin(), prefix.end(), id.begin());
-    std::copy_n(digest.begin(), id.size() - prefix.size(), rest);
+    std::copy_n(hash.finish().begin(), id.size() - sizeof(ScopePrefix), id.begin() + sizeof(ScopePrefix));
     return id;
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// Whose key it is (R34-R38): the parts the policy names, and the record's identity made of them and the key.
+// Whose key it is: the parts the policy names, and the record's identity made of them and the key.
 
 #include <array>
 #include <boost/json/object.hpp>
@@ -46,7 +46,7 @@ std::string name_of(const ScopePart& part);
 using ScopePrefix = std::array<std::uint8_t, 8>;
 ScopePrefix prefix_of(const std::vector<ScopeValue>& scope);
 
-/// SHA-256 over the parts (name, presence, value) and the key, each length-prefixed (R34), behind prefix_of(scope). The
+/// SHA-256 over the parts (name, presence, value) and the key, each length-prefixed, behind prefix_of(scope). The
 /// last 24 bytes alone tell any two of them apart.
 RecordId make_record_id(const std::vector<ScopeValue>& scope, std::string_view key);
 

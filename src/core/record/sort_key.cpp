@@ -16,7 +16,7 @@ void append_big_endian(std::string& out, std::uint64_t value, unsigned bytes) {
 }
 
 /// What was smaller becomes larger.
-void turn_round(std::string& bytes, std::size_t from) {
+void invert_bytes(std::string& bytes, std::size_t from) {
     for (auto i = from; i < bytes.size(); ++i) bytes[i] = static_cast<char>(~static_cast<unsigned char>(bytes[i]));
 }
 
@@ -28,7 +28,7 @@ void append_integer(std::string& out, std::string_view digits) {
     const auto begin = out.size();
     append_big_endian(out, digits.size(), sizeof(std::uint32_t));
     out.append(digits);
-    if (negative) turn_round(out, begin);
+    if (negative) invert_bytes(out, begin);
 }
 
 /// Reads fields of fixed width and the marks between them.
@@ -36,31 +36,29 @@ class TimestampReader {
  public:
     explicit TimestampReader(std::string_view text) : rest_(text) {}
 
-    int number(std::size_t digits, int most) {
+    int number(std::size_t digits, int max) {
         int value = 0;
         for (; digits > 0; --digits) {
             const char c = take();
-            sound_ = sound_ && base::is_digit(c);
+            valid_ = valid_ && base::is_digit(c);
             value = value * 10 + (c - '0');
         }
-        sound_ = sound_ && value <= most;
-        return sound_ ? value : 0;
+        valid_ = valid_ && value <= max;
+        return valid_ ? value : 0;
     }
-    void mark(std::string_view any_of) { sound_ = any_of.find(take()) != std::string_view::npos && sound_; }
+    void mark(std::string_view any_of) { valid_ = any_of.find(take()) != std::string_view::npos && valid_; }
     bool next_is(char c) const { return rest_.starts_with(c); }
     std::string_view digits() {
-        const auto end = std::find_if_not(rest_.begin(), rest_.end(), base::is_digit);
-        const auto found = rest_.substr(0, static_cast<std::size_t>(end - rest_.begin()));
-        sound_ = sound_ && !found.empty();
-        rest_.remove_prefix(found.size());
+        const auto found = base::take_while(rest_, base::is_digit);
+        valid_ = valid_ && !found.empty();
         return found;
     }
-    bool ended() const { return sound_ && rest_.empty(); }
+    bool ended() const { return valid_ && rest_.empty(); }
 
  private:
     char take() {
         if (rest_.empty()) {
-            sound_ = false;
+            valid_ = false;
             return '\0';
         }
         const char c = rest_.front();
@@ -69,7 +67,7 @@ class TimestampReader {
     }
 
     std::string_view rest_;
-    bool sound_ = true;
+    bool valid_ = true;
 };
 
 /// Minutes east of Greenwich, at the end of the text.
@@ -96,7 +94,7 @@ std::string ordered_number(std::string_view number) {
     append_integer(out, decimal.exponent);
     out.append(decimal.first_digits).append(decimal.second_digits);
     if (decimal.sign == base::Decimal::Sign::positive) return out;
-    turn_round(out, 1);
+    invert_bytes(out, 1);
     out.push_back('\xFF');  // behind every digit: of two that begin alike the longer is further from zero
     return out;
 }

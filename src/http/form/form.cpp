@@ -1,7 +1,5 @@
 #include "http/form/form.hpp"
 
-#include <algorithm>
-#include <array>
 #include <optional>
 
 #include "http/field_parameters.hpp"
@@ -15,85 +13,47 @@ namespace {
 constexpr std::string_view urlencoded_type = "application/x-www-form-urlencoded";
 constexpr std::string_view multipart_type = "multipart/form-data";
 
-/// Length-prefixed texts into one hash, gathered first: a form may be millions of texts of one byte each.
-class FieldsHash {
- public:
-    explicit FieldsHash(std::string_view kind) { text(kind); }
-
-    void number(std::uint64_t value) {
-        for (int shift = 56; shift >= 0; shift -= 8) byte(static_cast<char>((value >> shift) & 0xFFU));
-    }
-
-    void text(std::string_view bytes) {
-        number(bytes.size());
-        if (bytes.size() >= gathered_.size()) {
-            flush();
-            hash_.update(bytes);
-            return;
-        }
-        for (const char c : bytes) byte(c);
-    }
-
-    /// Decoded twice, for its length and for its bytes, rather than copied.
-    void urlencoded(std::string_view encoded) {
-        std::uint64_t length = 0;
-        for (UrlencodedBytes bytes(encoded); !bytes.at_end(); bytes.next()) ++length;
-        number(length);
-        for (UrlencodedBytes bytes(encoded); !bytes.at_end();) byte(bytes.next());
-    }
-
-    base::Digest finish() {
-        flush();
-        return hash_.finish();
-    }
-
- private:
-    void byte(char c) {
-        if (used_ == gathered_.size()) flush();
-        gathered_[used_++] = c;
-    }
-
-    void flush() {
-        hash_.update({gathered_.data(), used_});
-        used_ = 0;
-    }
-
-    base::Sha256 hash_;
-    std::array<char, 4096> gathered_{};
-    std::size_t used_ = 0;
-};
+/// Adds the decoded text with a length prefix. Decoding twice avoids a copy.
+void hash_decoded(base::Sha256& hash, std::string_view encoded) {
+    std::uint64_t length = 0;
+    for (UrlencodedBytes bytes(encoded); !bytes.at_end(); bytes.next()) ++length;
+    hash.update_uint64(length);
+    for (UrlencodedBytes bytes(encoded); !bytes.at_end();) hash.update_byte(bytes.next());
+}
 
 std::optional<base::Digest> urlencoded_digest(std::string_view body) {
     if (body.size() > urlencoded_bytes_max) return std::nullopt;
-    FieldsHash hash("urlencoded");
+    base::Sha256 hash;
+    hash.update_prefixed("urlencoded");
     UrlencodedReader reader(body);
     for (UrlencodedPair pair; reader.next(pair);) {
-        hash.urlencoded(pair.name);
-        hash.urlencoded(pair.value);
+        hash_decoded(hash, pair.name);
+        hash_decoded(hash, pair.value);
     }
     if (reader.too_many()) return std::nullopt;
     return hash.finish();
 }
 
 std::optional<base::Digest> multipart_digest(std::string_view boundary, std::string_view body) {
-    FieldsHash hash("multipart");
+    base::Sha256 hash;
+    hash.update_prefixed("multipart");
     MultipartReader reader(boundary, body);
     MultipartPart part;
     for (;;) {
         const auto step = reader.next(part);
         if (step == MultipartReader::Step::malformed) return std::nullopt;
         if (step == MultipartReader::Step::end) return hash.finish();
-        hash.number(part.disposition.size());
+        hash.update_uint64(part.disposition.size());
         for (const auto& parameter : part.disposition) {
-            hash.text(parameter.name);
-            hash.text(parameter.value);
+            hash.update_prefixed(parameter.name);
+            hash.update_prefixed(parameter.value);
         }
-        hash.number(part.headers.size());
+        hash.update_uint64(part.headers.size());
         for (const auto& [name, value] : part.headers) {
-            hash.text(name);
-            hash.text(value);
+            hash.update_prefixed(name);
+            hash.update_prefixed(value);
         }
-        hash.text(part.content);
+        hash.update_prefixed(part.content);
     }
 }
 

@@ -1,6 +1,6 @@
 #pragma once
 // Bodies of HTML forms: application/x-www-form-urlencoded (WHATWG URL §5) and multipart/form-data (RFC 7578), compared
-// by their fields, whatever the escaping or the boundary (R46), and looked into for a key.
+// by their fields, whatever the escaping or the boundary, and looked into for a key.
 
 #include <optional>
 #include <string>

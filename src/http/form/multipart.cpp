@@ -68,13 +68,13 @@ MultipartReader::MultipartReader(std::string_view boundary, std::string_view bod
     const auto first_line = std::string_view(delimiter_).substr(line_end.size());
     if (body.starts_with(first_line)) {
         rest_ = body.substr(first_line.size());
-        sound_ = true;
+        valid_ = true;
         return;
     }
     const auto after_preamble = find_in(body, delimiter_);
     if (after_preamble == std::string_view::npos) return;
     rest_ = body.substr(after_preamble + delimiter_.size());
-    sound_ = true;
+    valid_ = true;
 }
 
 /// White space may stand between a boundary and its line's end (transport padding); anything else there may not: some
@@ -91,8 +91,8 @@ MultipartReader::Line MultipartReader::take_delimiter_rest() {
 }
 
 MultipartReader::Step MultipartReader::next(MultipartPart& part) {
-    if (!sound_) return Step::malformed;
-    sound_ = false;
+    if (!valid_) return Step::malformed;
+    valid_ = false;
     switch (take_delimiter_rest()) {
         case Line::close: return Step::end;
         case Line::malformed: return Step::malformed;
@@ -105,7 +105,7 @@ MultipartReader::Step MultipartReader::next(MultipartPart& part) {
     if (end == std::string_view::npos) return Step::malformed;
     part.content = rest_.substr(0, end);
     rest_.remove_prefix(end + delimiter_.size());
-    sound_ = true;
+    valid_ = true;
     return Step::part;
 }
 

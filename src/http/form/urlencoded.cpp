@@ -1,18 +1,15 @@
 #include "http/form/urlencoded.hpp"
 
 #include <algorithm>
+#include "base/text/ascii.hpp"
 
 namespace oncegate::http {
 
 bool UrlencodedReader::next(UrlencodedPair& pair) {
     while (!rest_.empty() && ++pairs_ <= pairs_max) {
-        const auto length = std::min(rest_.find('&'), rest_.size());
-        const auto written = rest_.substr(0, length);
-        rest_.remove_prefix(std::min(length + 1, rest_.size()));
-        if (written.empty()) continue;
-        const auto equals = std::min(written.find('='), written.size());
-        pair.name = written.substr(0, equals);
-        pair.value = written.substr(std::min(equals + 1, written.size()));
+        pair.value = base::take_until(rest_, '&');
+        if (pair.value.empty()) continue;
+        pair.name = base::take_until(pair.value, '=');
         return true;
     }
     return false;
@@ -27,11 +24,11 @@ bool urlencoded_equals(std::string_view encoded, std::string_view text) {
     return bytes.at_end();
 }
 
-std::string decode_urlencoded(std::string_view encoded, std::size_t most, UrlencodedBytes::Plus plus) {
+std::string decode_urlencoded(std::string_view encoded, std::size_t max_bytes, UrlencodedBytes::Plus plus) {
     std::string text;
-    text.reserve(std::min(encoded.size(), most));
+    text.reserve(std::min(encoded.size(), max_bytes));
     UrlencodedBytes bytes(encoded, plus);
-    while (!bytes.at_end() && text.size() < most) text.push_back(bytes.next());
+    while (!bytes.at_end() && text.size() < max_bytes) text.push_back(bytes.next());
     return text;
 }
 

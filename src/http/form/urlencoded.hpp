@@ -4,6 +4,7 @@
 
 #include <string>
 #include <string_view>
+#include "base/text/hex.hpp"
 
 namespace oncegate::http {
 
@@ -19,25 +20,15 @@ class UrlencodedBytes {
     /// The next one; not at the end.
     char next() {
         const char c = rest_.front();
-        if (c == '%' && rest_.size() > 2) {
-            const int high = digit(rest_[1]);
-            const int low = digit(rest_[2]);
-            if (high >= 0 && low >= 0) {
-                rest_.remove_prefix(3);
-                return static_cast<char>(high * 16 + low);
-            }
+        if (const int byte = c == '%' ? base::hex_byte(rest_.substr(1)) : -1; byte >= 0) {
+            rest_.remove_prefix(3);
+            return static_cast<char>(byte);
         }
         rest_.remove_prefix(1);
         return c == '+' && plus_ == Plus::is_space ? ' ' : c;
     }
 
  private:
-    static constexpr int digit(char c) {
-        if (c >= '0' && c <= '9') return c - '0';
-        if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-        return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-    }
-
     std::string_view rest_;
     Plus plus_;
 };
@@ -69,8 +60,8 @@ class UrlencodedReader {
 /// Whether `encoded` stands for `text`.
 bool urlencoded_equals(std::string_view encoded, std::string_view text);
 
-/// What `encoded` stands for, no more than `most` bytes of it.
-std::string decode_urlencoded(std::string_view encoded, std::size_t most,
+/// What `encoded` stands for, no more than `max_bytes` bytes of it.
+std::string decode_urlencoded(std::string_view encoded, std::size_t max_bytes,
                               UrlencodedBytes::Plus plus = UrlencodedBytes::Plus::is_space);
 
 }  // namespace oncegate::http

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
-#include "http/field_list.hpp"
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include "base/text/ascii.hpp"
 #include "http/routing/forwarded.hpp"
 
 namespace oncegate::http {
@@ -31,69 +33,47 @@ std::optional<std::string> address_of(std::string_view node) {
     return base::canonical_address(node);
 }
 
-/// The elements of X-Forwarded-For from all its lines; empty ones are none (RFC 9110 §5.6.1).
-std::vector<std::string_view> forwarded_for(const Fields& fields) {
-    std::vector<std::string_view> nodes;
-    for (const auto field : fields) {
-        if (!base::iequals(field.name, "X-Forwarded-For")) continue;
-        for_each_element(field.value, [&](std::string_view node) {
-            if (!node.empty()) nodes.push_back(node);
-        });
-    }
-    return nodes;
+/// Sets `client` to the address in `node`, if it has one. Returns true if that address is a trusted proxy.
+bool follow_hop(std::string_view node, const std::vector<base::Cidr>& trusted, std::string& client) {
+    auto address = address_of(node);
+    if (!address) return false;
+    client = std::move(*address);
+    return base::is_among(client, trusted);
 }
 
-/// Where the walk from the right ended: the address that was reached, and the last element whose author is trusted.
-struct Reached {
-    std::string address;
-    std::size_t element = 0;
-};
-
-template <class Node, class Text>
-Reached walk(std::string_view peer, const std::vector<Node>& nodes, Text text, const std::vector<base::Cidr>& trusted) {
-    Reached reached{std::string(peer), nodes.size()};
-    while (reached.element > 0) {
-        --reached.element;
-        auto address = address_of(text(nodes[reached.element]));
-        if (!address) break;
-        reached.address = std::move(*address);
-        if (!base::is_among(reached.address, trusted)) break;
+/// Follows X-Forwarded-For from right to left and updates `client`. Returns false if the field has no elements.
+bool follow_forwarded_for(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
+    bool found = false;
+    for (auto line = fields.size(); line-- > 0;) {
+        if (!base::iequals(fields[line].name, "X-Forwarded-For")) continue;
+        for (auto rest = fields[line].value; !rest.empty();) {
+            const auto comma = rest.rfind(',');
+            const auto node = base::trim_ows(comma == std::string_view::npos ? rest : rest.substr(comma + 1));
+            rest = rest.substr(0, comma == std::string_view::npos ? 0 : comma);
+            if (node.empty()) continue;
+            if (!follow_hop(node, trusted, client)) return true;
+            found = true;
+        }
     }
-    return reached;
+    return found;
 }
 
-Reached walk_forwarded(std::string_view peer, const std::vector<ForwardedElement>& elements,
-                       const std::vector<base::Cidr>& trusted) {
-    return walk(
-        peer, elements, [](const ForwardedElement& element) { return std::string_view(element.node); }, trusted);
-}
-
-/// "uri:spiffe://a, uri:spiffe://b" of the names that `wanted` holds for.
-template <class Predicate>
-std::string joined_names(const std::vector<std::string>& names, Predicate wanted) {
-    std::vector<std::string_view> chosen;
-    for (const auto& name : names) {
-        if (wanted(name)) chosen.push_back(name);
-    }
-    std::sort(chosen.begin(), chosen.end());
-    std::string joined;
-    for (const auto name : chosen) joined.append(joined.empty() ? "" : ", ").append(name);
-    return joined;
+/// Follows Forwarded from right to left and updates `client`. Returns `proto` of the last element that was read.
+std::string follow_forwarded(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
+    const auto elements = parse_forwarded(fields);
+    if (!elements || elements->empty()) return {};
+    auto index = elements->size() - 1;
+    while (follow_hop((*elements)[index].node, trusted, client) && index > 0) --index;
+    return (*elements)[index].proto;
 }
 
 }  // namespace
 
 std::string client_address(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted) {
-    if (peer.trust == Peer::Trust::none) return std::string(peer.address);
-    const auto nodes = forwarded_for(fields);
-    if (!nodes.empty()) {
-        return walk(
-                   peer.address, nodes, [](std::string_view node) { return node; }, trusted)
-            .address;
-    }
-    const auto elements = parse_forwarded(fields);
-    if (!elements) return std::string(peer.address);
-    return walk_forwarded(peer.address, *elements, trusted).address;
+    std::string client(peer.address);
+    if (peer.trust == Peer::Trust::none) return client;
+    if (!follow_forwarded_for(fields, trusted, client)) follow_forwarded(fields, trusted, client);
+    return client;
 }
 
 std::string_view client_scheme(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted) {
@@ -102,20 +82,19 @@ std::string_view client_scheme(const Peer& peer, const Fields& fields, const std
     if (const auto proto = fields.find("X-Forwarded-Proto")) {
         return is_https(base::trim_ows(proto->substr(0, proto->find(',')))) ? "https" : "http";
     }
-    const auto elements = parse_forwarded(fields);
-    if (!elements || elements->empty()) return peer.scheme;
-    const auto element = walk_forwarded(peer.address, *elements, trusted).element;
-    return is_https((*elements)[element].proto) ? "https" : "http";
+    std::string client;
+    return is_https(follow_forwarded(fields, trusted, client)) ? "https" : "http";
 }
 
 std::string certificate_identity(std::string_view subject, const std::vector<std::string>& names,
                                  std::string_view fingerprint) {
-    auto uris = joined_names(names, [](const std::string& name) { return name.starts_with("uri:"); });
-    if (!uris.empty()) return uris;
-    if (!subject.empty()) return std::string("subject:").append(subject);
-    auto others = joined_names(names, [](const std::string&) { return true; });
-    if (!others.empty()) return others;
-    return std::string("sha256:").append(fingerprint);
+    std::vector<std::string_view> chosen(names.begin(), names.end());
+    std::erase_if(chosen, [](std::string_view name) { return !name.starts_with("uri:"); });
+    if (chosen.empty() && !subject.empty()) return fmt::format("subject:{}", subject);
+    if (names.empty()) return fmt::format("sha256:{}", fingerprint);
+    if (chosen.empty()) chosen.assign(names.begin(), names.end());
+    std::ranges::sort(chosen);
+    return fmt::format("{}", fmt::join(chosen, ", "));
 }
 
 }  // namespace oncegate::http

@@ -36,45 +36,42 @@ bool is_ipv6_char(char c) { return base::is_digit(c) || (c >= 'a' && c <= 'f') |
 
 /// The host at the beginning of `authority`, an IPv6 address with its brackets; empty: there is none.
 std::string_view host_at(std::string_view authority) {
-    const auto past = [&](auto is_part, std::size_t from) {
-        const auto begin = authority.begin() + static_cast<std::ptrdiff_t>(from);
-        return static_cast<std::size_t>(std::find_if_not(begin, authority.end(), is_part) - authority.begin());
-    };
-    if (!authority.starts_with('[')) return authority.substr(0, past(is_host_char, 0));
-    const auto end = past(is_ipv6_char, 1);
-    return end > 1 && authority.substr(end).starts_with(']') ? authority.substr(0, end + 1) : std::string_view();
+    auto rest = authority;
+    if (!base::consume(rest, '[')) return base::take_while(rest, is_host_char);
+    const auto address = base::take_while(rest, is_ipv6_char);
+    return !address.empty() && rest.starts_with(']') ? authority.substr(0, address.size() + 2) : std::string_view();
 }
 
-std::string port_fault(std::string_view scheme, std::string_view port) {
-    const bool digits = !port.empty() && port.size() <= 5 && port.front() != '0' &&
-                        std::all_of(port.begin(), port.end(), base::is_digit);
-    if (!digits || (port.size() == 5 && port > "65535")) return "has a port that is not from 1 to 65535";
+Result<void, Error> validate_port(std::string_view scheme, std::string_view port) {
+    if (port.starts_with('0') || !base::parse_integer<std::uint16_t>(port))
+        return Error{"has a port that is not from 1 to 65535"};
     if ((scheme == "https" && port == "443") || (scheme == "http" && port == "80")) {
-        return "names the port that its scheme has anyway, which browsers leave out";
+        return Error{"names the port that its scheme has anyway, which browsers leave out"};
     }
     return {};
 }
 
 }  // namespace
 
-std::string origin_fault(std::string_view text) {
-    if (text == "null") return "is sent by every sandboxed page and local file, so it allows anybody";
+Result<void, Error> validate_origin(std::string_view text) {
+    if (text == "null") return Error{"is sent by every sandboxed page and local file, so it allows anybody"};
     if (std::any_of(text.begin(), text.end(), [](char c) { return c >= 'A' && c <= 'Z'; })) {
-        return "holds upper-case letters, which browsers never send";
+        return Error{"holds upper-case letters, which browsers never send"};
     }
-    if (text.find('*') != std::string_view::npos) return "holds a wildcard; origins are compared as a whole";
+    if (text.find('*') != std::string_view::npos) return Error{"holds a wildcard; origins are compared as a whole"};
     const auto colon = text.find("://");
     if (colon == std::string_view::npos || !is_scheme(text.substr(0, colon))) {
-        return "is not an origin such as https://shop.example";
+        return Error{"is not an origin such as https://shop.example"};
     }
     const auto authority = text.substr(colon + 3);
-    if (authority.find('/') != std::string_view::npos) return "goes on after the host; an origin has no path or slash";
+    if (authority.find('/') != std::string_view::npos)
+        return Error{"goes on after the host; an origin has no path or slash"};
     const auto host = host_at(authority);
-    if (host.empty()) return "is not an origin such as https://shop.example";
+    if (host.empty()) return Error{"is not an origin such as https://shop.example"};
     const auto rest = authority.substr(host.size());
     if (rest.empty()) return {};
-    return rest.front() == ':' ? port_fault(text.substr(0, colon), rest.substr(1))
-                               : "is not an origin such as https://shop.example";
+    if (rest.front() != ':') return Error{"is not an origin such as https://shop.example"};
+    return validate_port(text.substr(0, colon), rest.substr(1));
 }
 
 std::optional<std::string_view> origin_of(const RequestHead& head) {

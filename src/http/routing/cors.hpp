@@ -8,13 +8,14 @@
 #include <string_view>
 #include <vector>
 
+#include "base/result.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::http {
 
-/// Why a text can never equal the Origin field of a browser, as the end of a sentence; empty: it can. An origin is
+/// Checks that a browser could send `text` as Origin. The error continues a sentence about `text`. An origin is
 /// `scheme://host[:port]` in lower case, without a path and without the port that the scheme has anyway.
-std::string origin_fault(std::string_view text);
+Result<void, Error> validate_origin(std::string_view text);
 
 /// The origin that the request comes from; nothing when it says none, or several.
 std::optional<std::string_view> origin_of(const RequestHead& head);

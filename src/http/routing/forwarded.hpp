@@ -20,7 +20,7 @@ struct ForwardedElement {
 /// part was written by whom. Empty when there is no such line.
 std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields);
 
-/// Appends `for=...;host=...;proto=...` to `text` (R134). An empty address is `unknown`, an empty host is left out.
+/// Appends `for=...;host=...;proto=...` to `text`. An empty address is `unknown`, an empty host is left out.
 /// `address`: IPv6 without brackets.
 void append_forwarded(std::string& text, std::string_view address, std::string_view host, std::string_view scheme);
 

@@ -1,5 +1,5 @@
 #pragma once
-// Edits of header fields that a route asks for (contract §2, `headers`).
+// Edits of header fields that a route asks for (`headers`).
 
 #include <string>
 #include <utility>

@@ -1,8 +1,9 @@
 #include "http/routing/location.hpp"
 
 #include <algorithm>
-#include <boost/url.hpp>
 
+#include <boost/url/parse.hpp>
+#include <boost/url/url_view.hpp>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::http {

@@ -1,9 +1,12 @@
 #include "http/routing/route_table.hpp"
 
 #include <algorithm>
-#include <array>
 
+#include <array>
+#include <boost/url/encode.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
 #include "base/text/ascii.hpp"
+#include "base/text/hex.hpp"
 #include "http/authority.hpp"
 #include "http/target.hpp"
 
@@ -12,22 +15,9 @@ namespace {
 
 constexpr std::string_view any_segment = "{}";
 
-constexpr int hex_value(char c) {
-    if (base::is_digit(c)) return c - '0';
-    const char low = base::lower(c);
-    return low >= 'a' && low <= 'f' ? low - 'a' + 10 : -1;
-}
-
-constexpr bool is_unreserved(char c) {
-    return base::is_alpha(c) || base::is_digit(c) || c == '-' || c == '.' || c == '_' || c == '~';
-}
-
 /// The byte that a percent-encoding at `at` stands for, or -1.
 int encoded_byte(std::string_view text, std::size_t at) {
-    if (text[at] != '%' || at + 2 >= text.size()) return -1;
-    const int high = hex_value(text[at + 1]);
-    const int low = hex_value(text[at + 2]);
-    return high < 0 || low < 0 ? -1 : high * 16 + low;
+    return text[at] == '%' ? base::hex_byte(text.substr(at + 1)) : -1;
 }
 
 /// RFC 3986 §6.2.2.1 and §6.2.2.2: unreserved characters decoded, other encodings in upper case.
@@ -41,14 +31,7 @@ std::string decode_unreserved(std::string_view text) {
             continue;
         }
         const char c = static_cast<char>(byte);
-        if (is_unreserved(c)) {
-            out += c;
-        } else {
-            constexpr std::string_view digits = "0123456789ABCDEF";
-            out += '%';
-            out += digits[static_cast<std::size_t>(byte / 16)];
-            out += digits[static_cast<std::size_t>(byte % 16)];
-        }
+        out += boost::urls::encode(std::string_view(&c, 1), boost::urls::unreserved_chars);
         i += 2;
     }
     return out;
@@ -111,26 +94,23 @@ std::string read_as(const Reading& reading, std::string_view path) {
     return out;
 }
 
-/// Whether `segment` is "{name}"; `malformed` when it has braces in any other way.
-bool is_placeholder(std::string_view segment, bool& malformed) {
-    const bool whole = segment.size() > 2 && segment.front() == '{' && segment.back() == '}';
-    const auto name = whole ? segment.substr(1, segment.size() - 2) : segment;
-    malformed = name.find_first_of("{}") != std::string_view::npos;
-    return whole && !malformed;
+bool is_placeholder(std::string_view segment) {
+    return segment.size() > 2 && segment.front() == '{' && segment.back() == '}' &&
+           segment.find_first_of("{}", 1) == segment.size() - 1;
 }
 
-/// Why a literal segment can never equal one of a normalised path; null when it can.
-const char* literal_fault(std::string_view segment) {
+/// Checks that a normalised path can contain the literal `segment`.
+Result<void, Error> validate_literal(std::string_view segment) {
     if (segment.find('*') != std::string_view::npos)
-        return "an asterisk is only for /** at the end; one segment is {name}";
-    if (segment == "." || segment == "..") return "dot segments are resolved before matching";
+        return Error{"an asterisk is only for /** at the end; one segment is {name}"};
+    if (segment == "." || segment == "..") return Error{"dot segments are resolved before matching"};
     for (std::size_t i = 0; i < segment.size(); ++i) {
         const char c = segment[i];
-        if (c == '?' || c == '#') return "a pattern is a path, without query and fragment";
-        if (c <= ' ' || c > '~') return "write characters outside visible ASCII percent-encoded";
-        if (c == '%' && encoded_byte(segment, i) < 0) return "a percent sign needs two hexadecimal digits";
+        if (c == '?' || c == '#') return Error{"a pattern is a path, without query and fragment"};
+        if (c <= ' ' || c > '~') return Error{"write characters outside visible ASCII percent-encoded"};
+        if (c == '%' && encoded_byte(segment, i) < 0) return Error{"a percent sign needs two hexadecimal digits"};
     }
-    return nullptr;
+    return {};
 }
 
 bool host_matches(std::string_view wanted, std::string_view host) {
@@ -153,30 +133,25 @@ std::optional<std::size_t> first_match(const std::vector<RouteMatch>& routes, co
 
 }  // namespace
 
-std::optional<PathPattern> PathPattern::parse(std::string_view text, std::string& why) {
+Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
     if (!text.starts_with('/')) {
-        why = "a path pattern begins with /";
-        return std::nullopt;
+        return Error{"a path pattern begins with /"};
     }
     PathPattern pattern;
     pattern.text_ = text;
     auto rest = text.substr(1);
     for (bool more = true; more;) {
         const auto segment = take_segment(rest, more);
-        bool malformed = false;
         if (segment == "**" && !more) {
             pattern.subtree_ = true;
         } else if (segment.empty() && more) {
-            why = "duplicate slashes are merged before matching";
-            return std::nullopt;
-        } else if (is_placeholder(segment, malformed)) {
+            return Error{"duplicate slashes are merged before matching"};
+        } else if (is_placeholder(segment)) {
             pattern.segments_.emplace_back(any_segment);
-        } else if (malformed) {
-            why = "braces hold the name of one whole segment: /orders/{id}";
-            return std::nullopt;
-        } else if (const char* fault = literal_fault(segment)) {
-            why = fault;
-            return std::nullopt;
+        } else if (segment.find_first_of("{}") != std::string_view::npos) {
+            return Error{"braces hold the name of one whole segment: /orders/{id}"};
+        } else if (const auto valid = validate_literal(segment); !valid) {
+            return valid.error();
         } else {
             pattern.segments_.push_back(decode_unreserved(segment));
         }
@@ -198,7 +173,7 @@ bool PathPattern::matches(std::string_view path) const {
 }
 
 std::string normalise_path(std::string_view raw_path) {
-    if (!raw_path.starts_with('/')) return std::string(raw_path);
+    if (!raw_path.starts_with('/') || is_normal(raw_path)) return std::string(raw_path);
     const auto decoded = decode_unreserved(raw_path);
     std::string_view rest = std::string_view(decoded).substr(1);
     std::string out = "/";

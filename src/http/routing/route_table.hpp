@@ -1,6 +1,6 @@
 #pragma once
-// Which route a request takes: first match wins (contract §2, §3 "Matching"). Matching reads a normalised copy of the
-// path; the target itself is forwarded as it came (R126). A target that would select another route when an encoded
+// Which route a request takes: first match wins. Matching reads a normalised copy of the
+// path; the target itself is forwarded as it came. A target that would select another route when an encoded
 // separator is read as a separator is refused instead of guessed.
 
 #include <cstdint>
@@ -17,8 +17,8 @@ namespace oncegate::http {
 /// `/v1/payments` exactly, `/v1/**` that and all below, `/v1/orders/{id}/refunds` one segment in braces.
 class PathPattern {
  public:
-    /// Nothing when the text is no pattern; `why` then says so in one sentence.
-    static std::optional<PathPattern> parse(std::string_view text, std::string& why);
+    /// Parses a pattern. The error states the rule that `text` violates.
+    static Result<PathPattern, Error> parse(std::string_view text);
 
     bool matches(std::string_view normalised_path) const;
     const std::string& text() const { return text_; }

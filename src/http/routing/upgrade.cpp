@@ -14,9 +14,9 @@ namespace {
 std::string_view protocol_name(std::string_view element) {
     const auto slash = element.find('/');
     const auto name = element.substr(0, slash);
-    const bool sound =
+    const bool valid =
         base::is_token(name) && (slash == std::string_view::npos || base::is_token(element.substr(slash + 1)));
-    return sound ? name : std::string_view();
+    return valid ? name : std::string_view();
 }
 
 bool speaks_http(std::string_view name) {
@@ -27,28 +27,28 @@ bool speaks_http(std::string_view name) {
 /// Calls `visit` with each protocol that is named; false when one is malformed.
 template <class Visit>
 bool for_each_protocol(const Fields& fields, Visit visit) {
-    bool sound = true;
+    bool valid = true;
     for (const auto field : fields) {
         if (!base::iequals(field.name, "Upgrade")) continue;
         for_each_element(field.value, [&](std::string_view element) {
             if (element.empty()) return;
-            if (protocol_name(element).empty()) sound = false;
+            if (protocol_name(element).empty()) valid = false;
             visit(element);
         });
     }
-    return sound;
+    return valid;
 }
 
 }  // namespace
 
 std::string tunnel_protocols(const Fields& fields) {
     std::string kept;
-    const bool sound = for_each_protocol(fields, [&](std::string_view protocol) {
+    const bool valid = for_each_protocol(fields, [&](std::string_view protocol) {
         if (speaks_http(protocol_name(protocol))) return;
         if (!kept.empty()) kept += ", ";
         kept += protocol;
     });
-    return sound ? kept : std::string();
+    return valid ? kept : std::string();
 }
 
 bool wants_upgrade(const RequestHead& head) {
@@ -60,14 +60,14 @@ bool switches_as_asked(const RequestHead& sent, const ResponseHead& received) {
     if (received.status != 101) return false;
     std::size_t named = 0;
     std::size_t agreed = 0;
-    const bool sound = for_each_protocol(received.fields, [&](std::string_view chosen) {
+    const bool valid = for_each_protocol(received.fields, [&](std::string_view chosen) {
         ++named;
         bool asked = false;
         for_each_protocol(sent.fields,
                           [&](std::string_view wanted) { asked = asked || base::iequals(wanted, chosen); });
         if (asked) ++agreed;
     });
-    return sound && named > 0 && agreed == named;
+    return valid && named > 0 && agreed == named;
 }
 
 }  // namespace oncegate::http

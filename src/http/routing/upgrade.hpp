@@ -1,5 +1,5 @@
 #pragma once
-// Switching one connection to another protocol (RFC 9110 §7.8, R135): which requests ask for it in a form that can be
+// Switching one connection to another protocol (RFC 9110 §7.8): which requests ask for it in a form that can be
 // passed on. Whether a route passes it on, and the tunnel that follows, are others' to say.
 
 #include <cstdint>

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <string_view>
+#include "base/text/hex.hpp"
 
 namespace oncegate::net {
 
@@ -93,11 +94,7 @@ PeerCertificate describe_certificate(X509* certificate) {
     std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
     unsigned size = 0;
     if (X509_digest(certificate, EVP_sha256(), digest.data(), &size) != 1) size = 0;
-    constexpr std::string_view digits = "0123456789abcdef";
-    for (unsigned i = 0; i < size; ++i) {
-        described.fingerprint += digits[digest[i] >> 4U];
-        described.fingerprint += digits[digest[i] & 15U];
-    }
+    described.fingerprint = base::to_hex({digest.data(), size});
     return described;
 }
 

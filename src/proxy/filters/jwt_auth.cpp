@@ -58,7 +58,7 @@ JwtResult read_token(const RequestContext& request) {
     if (claims.has_value()) {
         reading.claims = std::move(*claims);
     } else {
-        reading.refusal = refusal_of(claims.error());
+        reading.refusal = refusal_of(claims.error().message);
     }
     return reading;
 }

@@ -19,7 +19,7 @@ const std::string letters = "QUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUE=";
 
 std::string refusal(std::string_view text) {
     const auto ring = base::KeyRing::parse(text, "keys");
-    return ring.has_error() ? ring.error() : "taken";
+    return ring.has_error() ? ring.error().message : "taken";
 }
 
 std::string line(const std::string& id, const std::string& key) { return id + ":" + key + "\n"; }
@@ -73,7 +73,7 @@ TEST_CASE("no error about a file of keys shows a key", "[R94][R101]") {
 TEST_CASE("a file of keys that cannot be read is named", "[R94]") {
     const auto missing = base::KeyRing::load("/nonexistent/keys");
     REQUIRE(missing.has_error());
-    CHECK(missing.error() == "/nonexistent/keys: cannot be read: No such file or directory");
+    CHECK(missing.error().message == "/nonexistent/keys: cannot be read: No such file or directory");
     CHECK(base::KeyRing::load("/").has_error());
 }
 
@@ -92,9 +92,9 @@ TEST_CASE("a file of keys is read whole, and one that is too large is not", "[R9
     REQUIRE(taken.has_value());
     CHECK((*taken)->keys()[0].id == "k1");
     REQUIRE(wrong.has_error());
-    CHECK(wrong.error() == path + ":2: key k1 must have 32 bytes, not 3");
+    CHECK(wrong.error().message == path + ":2: key k1 must have 32 bytes, not 3");
     REQUIRE(large.has_error());
-    CHECK(large.error() == path + ": is too large to hold keys alone");
+    CHECK(large.error().message == path + ": is too large to hold keys alone");
 }
 
 TEST_CASE("keys that replace others are another edition", "[R94]") {

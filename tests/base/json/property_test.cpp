@@ -24,7 +24,7 @@ bool one_in(Random& random, int n) { return any(random, 1, n) == 1; }
 
 /// A value as what it means: a number by its digits and the power of ten behind them, a text by its code points.
 struct Value {
-    enum class Kind { null, falsehood, truth, number, string, array, object };
+    enum class Kind { null, false_value, true_value, number, string, array, object };
     Kind kind = Kind::null;
     bool negative = false;
     std::string digits;  ///< empty: zero; neither begins nor ends with 0
@@ -145,8 +145,8 @@ std::string spelled_number(Random& random, const Value& value) {
 std::string spelled(Random& random, const Value& value) {
     switch (value.kind) {
         case Value::Kind::null: return "null";
-        case Value::Kind::falsehood: return "false";
-        case Value::Kind::truth: return "true";
+        case Value::Kind::false_value: return "false";
+        case Value::Kind::true_value: return "true";
         case Value::Kind::number: return spelled_number(random, value);
         case Value::Kind::string: return spelled_text(random, value.text);
         case Value::Kind::array:

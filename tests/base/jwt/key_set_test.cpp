@@ -16,12 +16,12 @@ namespace {
 
 std::string fault(const std::string& text) {
     const auto keys = parse_token_keys(text);
-    return keys.has_value() ? "taken" : keys.error();
+    return keys.has_value() ? "taken" : keys.error().message;
 }
 
 std::vector<Type> types(const std::string& text) {
     const auto keys = parse_token_keys(text);
-    UNSCOPED_INFO((keys.has_error() ? keys.error() : std::string()));
+    UNSCOPED_INFO((keys.has_error() ? keys.error().message : std::string()));
     REQUIRE(keys.has_value());
     std::vector<Type> out;
     for (const auto& key : *keys) out.push_back(key.type);

@@ -8,6 +8,7 @@
 #include "base/jwt/algorithm.hpp"
 #include "base/jwt/parser.hpp"
 #include "base/jwt/token_signer.hpp"
+#include "base/text/base64.hpp"
 #include "support/catch.hpp"
 
 namespace jwt_verifier_test {
@@ -27,7 +28,7 @@ const std::string rfc_payload =
 
 TokenRules rules_of(const std::string& file) {
     auto keys = parse_token_keys(file);
-    UNSCOPED_INFO((keys.has_error() ? keys.error() : std::string()));
+    UNSCOPED_INFO((keys.has_error() ? keys.error().message : std::string()));
     REQUIRE(keys.has_value());
     TokenRules rules;
     rules.keys = std::move(*keys);
@@ -37,7 +38,7 @@ TokenRules rules_of(const std::string& file) {
 /// "good", or why it is refused.
 std::string verdict(const std::string& token, const TokenRules& rules, std::int64_t at = now) {
     const auto claims = verify_token(token, rules, at);
-    return claims.has_value() ? "good" : claims.error();
+    return claims.has_value() ? "good" : claims.error().message;
 }
 
 bool is_refused(const std::string& token, const TokenRules& rules) { return verdict(token, rules) != "good"; }
@@ -80,8 +81,8 @@ TEST_CASE("the example of RFC 8037 appendix A is verified", "[R36]") {
     const auto keys =
         parse_token_keys(R"({"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"})");
     REQUIRE(keys.has_value());
-    const auto signature =
-        decode_base64url("hgyY0il_MGCjP0JzlnLWG1PPOt7-09PGcvMg3AIbQR6dWbhijcNR4ki4iylGjg5BhVsPt9g7sVvpAr_MuM0KAg");
+    const auto signature = decode_base64(
+        "hgyY0il_MGCjP0JzlnLWG1PPOt7-09PGcvMg3AIbQR6dWbhijcNR4ki4iylGjg5BhVsPt9g7sVvpAr_MuM0KAg", Base64::url);
     REQUIRE(signature);
     const auto* algorithm = find_jwt_algorithm("EdDSA");
     REQUIRE(algorithm != nullptr);
@@ -183,14 +184,14 @@ TEST_CASE("what two readers could take for two things is no token", "[R36]") {
 }
 
 TEST_CASE("base64url is read in one spelling only", "[R36]") {
-    CHECK(decode_base64url("") == "");
-    CHECK(decode_base64url("Zg") == "f");
-    CHECK(decode_base64url("Zm9v") == "foo");
-    CHECK(decode_base64url("-_8") == "\xfb\xff");
+    CHECK(decode_base64("", Base64::url).value() == "");
+    CHECK(decode_base64("Zg", Base64::url).value() == "f");
+    CHECK(decode_base64("Zm9v", Base64::url).value() == "foo");
+    CHECK(decode_base64("-_8", Base64::url).value() == "\xfb\xff");
     // Too short, padded, of the other alphabet, with white space, with bits set that belong to no byte.
     for (const auto* text : {"Z", "Zg==", "Zm9v=", "+/8", "Zm9v\n", "Zm 9", "Zh", "Zm9"}) {
         CAPTURE(text);
-        CHECK_FALSE(decode_base64url(text).has_value());
+        CHECK_FALSE(decode_base64(text, Base64::url).has_value());
     }
 }
 

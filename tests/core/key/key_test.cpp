@@ -223,8 +223,7 @@ TEST_CASE("length limits count the characters of the parsed key", "[R25][R26]") 
 TEST_CASE("a pattern must match the whole key", "[R26]") {
     auto rule = rule_with(KeySyntax::any);
     rule.pattern_text = "[0-9a-f]{8}";
-    std::string why;
-    rule.pattern = KeyPattern::compile(rule.pattern_text, why);
+    rule.pattern = KeyPattern::compile(rule.pattern_text).value();
     REQUIRE(rule.pattern);
     CHECK(parse_key(rule, "0123abcd").has_value());
     CHECK(parse_key(rule, "\"0123abcd\"").has_value());
@@ -238,8 +237,7 @@ TEST_CASE("a pattern must match the whole key", "[R26]") {
 }
 
 TEST_CASE("an alternation in a pattern is anchored as a whole", "[R26]") {
-    std::string why;
-    const auto pattern = KeyPattern::compile("ab|cd", why);
+    const auto pattern = KeyPattern::compile("ab|cd").value();
     REQUIRE(pattern);
     CHECK(pattern->matches("ab"));
     CHECK(pattern->matches("cd"));
@@ -251,14 +249,13 @@ TEST_CASE("a pattern that is not valid RE2 or needs too much memory is refused w
     const auto expression =
         GENERATE(values<std::string_view>({"(", "a{2,1}", "(?=a)", "\\1", "((a{1000}){1000}){1000}"}));
     INFO(expression);
-    std::string why;
-    CHECK(KeyPattern::compile(expression, why) == nullptr);
-    CHECK(!why.empty());
+    const auto pattern = KeyPattern::compile(expression);
+    REQUIRE(pattern.has_error());
+    CHECK(!pattern.error().message.empty());
 }
 
 TEST_CASE("a pattern that would backtrack elsewhere takes time linear in the key", "[R26]") {
-    std::string why;
-    const auto pattern = KeyPattern::compile("(a+)+b", why);
+    const auto pattern = KeyPattern::compile("(a+)+b").value();
     REQUIRE(pattern);
     CHECK(!pattern->matches(std::string(20'000, 'a')));  // exponential for a backtracking matcher: this would not end
 }

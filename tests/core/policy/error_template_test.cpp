@@ -27,7 +27,8 @@ ProblemResponse rendered(std::string content_type, std::string body, std::string
 }
 
 std::string fault(std::string content_type, std::string body) {
-    return template_fault(ErrorTemplate{std::move(content_type), std::move(body)});
+    const auto valid = validate_template(ErrorTemplate{std::move(content_type), std::move(body)});
+    return valid ? "" : valid.error().message;
 }
 
 constexpr std::string_view nasty = "a \"b\" \\ <c>&'d'\nend";
@@ -116,11 +117,11 @@ TEST_CASE("an empty template is a fault", "[R143]") { CHECK(!fault("text/plain",
 
 TEST_CASE("a media type has a type and a subtype") {
     for (const auto good : {"application/json", "text/html; charset=utf-8", "application/vnd.api+json"}) {
-        CHECK(media_type_fault(good).empty());
+        CHECK(validate_media_type(good).has_value());
     }
     for (const auto bad :
          {"", "json", "application/", "/json", "a b/c", "text/plain\r\nX: y", "text/plain; a=\xC3\xA9"}) {
-        CHECK(!media_type_fault(bad).empty());
+        CHECK(!validate_media_type(bad).has_value());
     }
 }
 

@@ -20,7 +20,7 @@ std::string message(const std::string& id, const std::string& created) {
 }
 
 SequenceKey place(const std::string& id, const std::string& created, const std::string& route = "hooks") {
-    const auto found = read_place(rule, route, {{"route", route}}, message(id, created));
+    const auto found = read_sequence_key(rule, route, {{"route", route}}, message(id, created));
     REQUIRE(found.has_value());
     return *found;
 }
@@ -38,8 +38,8 @@ void check_ascending(const std::vector<std::string>& values) {
 }
 
 std::string why_not(const std::string& body) {
-    const auto found = read_place(rule, "hooks", {}, body);
-    return found.has_value() ? "it has one" : found.error();
+    const auto found = read_sequence_key(rule, "hooks", {}, body);
+    return found.has_value() ? "it has one" : found.error().message;
 }
 
 }  // namespace
@@ -120,7 +120,7 @@ TEST_CASE("an entity belongs to its route and to whoever the keys belong to", "[
     CHECK(place("1", "1").entity == place("1.0", "1").entity);
     CHECK(place("1", "1").entity != place(R"("1")", "1").entity);
     const auto of_shop = [](const char* shop) {
-        return read_place(rule, "hooks", {{"header:X-Shop", shop}}, message("1", "1"))->entity;
+        return read_sequence_key(rule, "hooks", {{"header:X-Shop", shop}}, message("1", "1"))->entity;
     };
     CHECK(of_shop("one") != of_shop("two"));
 }

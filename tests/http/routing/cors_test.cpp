@@ -38,7 +38,7 @@ TEST_CASE("an origin is what a browser sends: scheme, host and perhaps a port in
                                "http://127.0.0.1:8080", "http://[::1]:3000", "https://[2001:db8::1]",
                                "capacitor://localhost", "chrome-extension://gighmmpiobklfepjocnamgkkbiglidom");
     INFO(good);
-    CHECK(origin_fault(good).empty());
+    CHECK(validate_origin(good).has_value());
 }
 
 TEST_CASE("what no browser sends as an origin is told apart", "[R100]") {
@@ -49,13 +49,13 @@ TEST_CASE("what no browser sends as an origin is told apart", "[R100]") {
         "https://shop.example:080", "https://a b", "https://a,https://b", "https://user@shop.example",
         "https://shop.example?q", "1http://a", "https://[::1", "https://[]", "://a", "https://caf\xC3\xA9.example");
     INFO(bad);
-    CHECK(!origin_fault(bad).empty());
+    CHECK(!validate_origin(bad).has_value());
 }
 
 TEST_CASE("the default port of another scheme is a port like any other", "[R100]") {
-    CHECK(origin_fault("http://shop.example:443").empty());
-    CHECK(origin_fault("https://shop.example:80").empty());
-    CHECK(origin_fault("https://shop.example:65535").empty());
+    CHECK(validate_origin("http://shop.example:443").has_value());
+    CHECK(validate_origin("https://shop.example:80").has_value());
+    CHECK(validate_origin("https://shop.example:65535").has_value());
 }
 
 TEST_CASE("a preflight is OPTIONS with one origin and one requested method", "[R2][R100]") {

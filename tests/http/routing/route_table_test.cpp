@@ -14,9 +14,8 @@ using namespace oncegate::http;
 namespace {
 
 PathPattern pattern(std::string_view text) {
-    std::string why;
-    auto parsed = PathPattern::parse(text, why);
-    INFO(text << " " << why);
+    auto parsed = PathPattern::parse(text);
+    INFO(text << " " << parsed.error().message);
     REQUIRE(parsed.has_value());
     return *parsed;
 }
@@ -139,9 +138,9 @@ TEST_CASE("text that could never match is no pattern and the reason is told") {
          "//",     "/a/./b", "/a/..", "/{id", "/id}",         "/{}", "/a{id}", "/{id}b", "/{a}{b}",
          "/{{a}}", "/a?b",   "/a#b",  "/a b", "/caf\xC3\xA9", "/a%", "/a%zz"}));
     INFO(text);
-    std::string why;
-    CHECK(!PathPattern::parse(text, why).has_value());
-    CHECK(!why.empty());
+    const auto parsed = PathPattern::parse(text);
+    REQUIRE(parsed.has_error());
+    CHECK(!parsed.error().message.empty());
 }
 
 TEST_CASE("the first route that matches method and host and path is taken") {

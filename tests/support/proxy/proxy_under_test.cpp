@@ -15,12 +15,7 @@ namespace asio = boost::asio;
 
 namespace {
 
-http::PathPattern pattern(std::string_view text) {
-    std::string why;
-    auto parsed = http::PathPattern::parse(text, why);
-    if (!parsed) throw std::invalid_argument(why);
-    return *parsed;
-}
+http::PathPattern pattern(std::string_view text) { return http::PathPattern::parse(text).value(); }
 
 config::Config two_routes(std::uint16_t upstream) {
     config::Config config;

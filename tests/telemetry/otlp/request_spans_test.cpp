@@ -36,8 +36,7 @@ struct Scene {
         config.store.url = "postgresql://oncegate:hunter2@db/oncegate";
         config::Route route;
         route.name = "create-payment";
-        std::string why;
-        route.match.path = http::PathPattern::parse("/v1/{what}", why);
+        route.match.path = http::PathPattern::parse("/v1/{what}").value();
         config.routes.push_back(route);
         report.route = config.routes.front().name;
         report.method = head.method;
