@@ -10,14 +10,14 @@ usage() {
     cat <<'TEXT'
 usage: tests/coverage.sh core | all
 
-  core   src/core by the tests of unit_core; fails below 95 % of the lines
+  core   src/base, src/http and src/core by their unit tests; fails if one is below 95 % of its lines
   all    src by every test; fails below 85 %. Compiles everything anew: an hour on two cores
 TEXT
 }
 
 case ${1-} in
-    core) targets=(unit_core) tests=(-R '^unit_core:') part=src/core least=95 ;;
-    all) targets=(all) tests=(-E '^(bench|tidy): ' -LE full) part=src least=85 ;;
+    core) targets=(base_tests http_tests core_tests) tests=(-R '^(base|http|core)_tests:') parts=(src/base src/http src/core) least=95 ;;
+    all) targets=(all) tests=(-E '^(bench|tidy): ' -LE full) parts=(src) least=85 ;;
     -h | --help) usage; exit 0 ;;
     *) usage >&2; exit 1 ;;
 esac
@@ -27,5 +27,7 @@ cmake --preset coverage >/dev/null
 cmake --build build/coverage -j "$(build_jobs)" --target "${targets[@]}" </dev/null
 find build/coverage -name '*.gcda' -delete
 ctest --test-dir build/coverage --output-on-failure --no-tests=error -j "$(nproc)" "${tests[@]}" </dev/null | tail -n 20
-say "Lines of $part that were reached"
-python3 -B tests/coverage.py build/coverage "$part" "$least"
+for part in "${parts[@]}"; do
+    say "Lines of $part that were reached"
+    python3 -B tests/coverage.py build/coverage "$part" "$least"
+done

@@ -1,14 +1,10 @@
-# Fuzz targets, one a parser, in a build of their own: libFuzzer is Clang's, and everything it runs must be compiled for it. Only the
-# pure parts are: core and config as they are, and of the layers above the files that parse.
+# Fuzz targets, one a parser, in a build of their own: libFuzzer is Clang's, and everything it runs must be compiled for it.
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   message(FATAL_ERROR "libFuzzer needs Clang: cmake --preset fuzz")
 endif()
 
-set(above_core store/key_ring store/record_codec store/sealing store/xaes net/chunked_decoder)
-list(TRANSFORM above_core PREPEND ${PROJECT_SOURCE_DIR}/src/)
-list(TRANSFORM above_core APPEND .cpp)
-add_library(fuzzed STATIC entry.cpp ${above_core})
-target_link_libraries(fuzzed PUBLIC oncegate_config)
+add_library(fuzzed STATIC entry.cpp)
+target_link_libraries(fuzzed PUBLIC oncegate_config oncegate_codec oncegate_store)
 target_include_directories(fuzzed PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 
 set(ONCEGATE_FUZZ_SECONDS 60 CACHE STRING "How long the suite plays each target")

@@ -1,6 +1,6 @@
-// Comparison of JSON values against Boost.JSON. The two agree on what is JSON, and on which values are equal as far as
-// doubles can tell: what a double cannot hold is this program's own to know (unit/core/json_property_test).
-// An input is up to three texts with 0x1E between them: two documents and a pointer.
+// Checks JsonDocument, JSON pointers and the canonical hash against boost::json::value. Both sides use the same
+// tokenizer, so this target tests what is built on it: the node tree, string assembly, equality and the handling of
+// huge exponents. An input consists of two documents and a pointer, separated by 0x1E.
 
 #include <algorithm>
 #include <boost/json.hpp>
@@ -9,6 +9,7 @@
 #include <string>
 
 #include "base/json/lookup.hpp"
+#include "base/json/writer.hpp"
 #include "fuzz.hpp"
 #include "support/json_equality.hpp"
 
@@ -63,12 +64,19 @@ void fuzz::run(std::string_view input) {
     const auto first = take_until(input, '\x1E');
     const auto second = take_until(input, '\x1E');
     const auto digest = json_digest(first);
+    // A leading huge exponent forces the second parsing pass, which must not affect the rest of the document.
+    const auto after = [&](std::string number) {
+        return json_digest(number.insert(0, "[").append(",").append(first).append("]"), {"/0"});
+    };
+    expect(after("1e99999999999") == after("1"), "a huge exponent does not affect other values");
     if (!digest) return;
+    const auto written = oncegate::base::json_of(*oncegate::base::JsonDocument::read(first), 0);
     bool is_json = false;
     const auto value = opinion(first, is_json);
     expect(is_json, "what has a value here is JSON for others");
     if (!value) return;
 
+    expect(opinion(written, is_json) == value, "the document holds the same values as boost::json::value");
     find(first, input, *value);
     if (!has_doubles(*value)) {
         expect(json_digest(json::serialize(*value)) == digest, "a value that another program wrote is the same value");

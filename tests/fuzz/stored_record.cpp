@@ -69,7 +69,8 @@ void fuzz::run(std::string_view input) {
         }
         case 'k': {
             const auto keys = base::KeyRing::parse(input, "keys");
-            return expect(keys ? !(*keys)->empty() : !keys.error().empty(), "a file has keys, or something is wrong");
+            return expect(keys ? !(*keys)->empty() : !keys.error().message.empty(),
+                          "a file has keys, or something is wrong");
         }
         default: return;
     }

@@ -69,10 +69,10 @@ void fuzz::run(std::string_view input) {
     if (input.empty()) {
         const auto forged = verify_token(header, rules(), now);
         expect(!forged, "a token that nobody signed is refused");
-        return check_refusal(forged.error());
+        return check_refusal(forged.error().message);
     }
     const auto claims = verify_token(signed_token(header, input), rules(), now);
-    if (!claims) return check_refusal(claims.error());
+    if (!claims) return check_refusal(claims.error().message);
     boost::system::error_code error;
     const auto parsed = json::parse({header.data(), header.size()}, error);
     expect(!error && parsed.is_object() && parsed.as_object().at("alg") == "HS256",

@@ -6,7 +6,7 @@
 void fuzz::run(std::string_view input) {
     using namespace oncegate::base;
     const auto keys = parse_token_keys(input);
-    if (!keys) return expect(!keys.error().empty(), "what is wrong with a file is told");
+    if (!keys) return expect(!keys.error().message.empty(), "what is wrong with a file is told");
     expect(!keys->empty(), "a file that is taken has keys");
     for (const auto& key : *keys) {
         const bool secret = key.type == TokenKey::Type::secret;

@@ -10,23 +10,23 @@ EVERYWHERE = r"(src|tests)/"
 
 # Sequence of tokens (joined by spaces), the paths where it is banned, and the replacement.
 BANNED = [
-    (r"\bdetached\b", r"src/|tests/(?!net/|proxy/|support/)", "a TaskSet: detached tasks have no owner and drop exceptions"),
+    (r"\bdetached\b", r"src/|tests/(?!net/|codec/|upstream/|telemetry/|proxy/|idempotency/|support/)", "a TaskSet: detached tasks have no owner and drop exceptions"),
     (r"\b(enable_)?shared_from_this\b", EVERYWHERE, "one owner, whose scope is the lifetime"),
     (r"\bstd :: regex\b", EVERYWHERE, "RE2, whose time is bounded"),
     # A PostgreSQL that starts, and a file lock that another process holds, have no event to wait for: those polls may pause. The
     # thread that turns generations does so at a pace.
     (r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<!\w )\bsleep \(",
-     r"src/(?!store/sqlite/sqlite_file\.cpp)|tests/(?!support/store/(postgres_server|turning_thread)\.cpp)", "waiting for the event itself"),
+     r"src/(?!store/sqlite/file_lock\.cpp)|tests/(?!support/store/(postgres_server|turning_thread)\.cpp)", "waiting for the event itself"),
     (r"\bs?rand \(", EVERYWHERE, "RAND_bytes, or a seeded std::mt19937 in a test"),
     (r"\b(strcpy|strcat|sprintf|vsprintf|gets|strtok) \(", EVERYWHERE, "std::string and string_view"),
     (r"\b(atoi|atol|atoll|atof|stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which says what went wrong"),
-    (r"\b(gmtime|localtime|asctime|ctime) \(", EVERYWHERE, "gmtime_r: the others share a static buffer"),
+    (r"(?<!fmt :: )\b(gmtime|localtime|asctime|ctime) \(", EVERYWHERE, "gmtime_r: the others share a static buffer"),
     (r"\bstd :: endl\b", EVERYWHERE, "'\\n'"),
     (r"\b(popen|tmpnam|mktemp) \(|\bstd :: system \(", r"src/", "no shell, and mkstemp for files"),
-    (r"\bgetenv \(", r"src/(?!config/|app/|net/body_spill\.cpp)", "the configuration: apart from TMPDIR, the environment is read there alone"),
-    (r"\b(system_clock|steady_clock|high_resolution_clock) :: now\b|\btime \( (nullptr|NULL|0) \)", r"src/(core|config)/",
+    (r"\bgetenv \(", r"src/(?!config/|cli/|server/|net/spool\.cpp)", "the configuration: apart from TMPDIR, the environment is read there alone"),
+    (r"\b(system_clock|steady_clock|high_resolution_clock) :: now\b|\btime \( (nullptr|NULL|0) \)", r"src/(base|http|core|config)/",
      "a time given as an argument: core reads no clock"),
-    (r"\bstd :: (cout|cerr|clog)\b|(?<!\w )\bf?printf \(", r"src/(?!app/)", "the log or stream that was passed in"),
+    (r"\bstd :: (cout|cerr|clog)\b|(?<!\w )\bf?printf \(", r"src/(?!cli/|server/)", "the log or stream that was passed in"),
     # `owner_(new Thing)` is taken over at once, and is the only way to a private constructor.
     (r"(?<!\( )\bnew (?!\()[A-Za-z_:]|\bdelete (?!;)[A-Za-z_*(]", r"src/", "std::make_unique"),
 ]

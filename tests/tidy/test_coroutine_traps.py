@@ -122,7 +122,7 @@ def _makes_a_temporary(own: list[Token], at: int) -> bool:
 
 class CoroutineTraps(unittest.TestCase):
     def traps(self, body: str) -> int:
-        source = f"awaitable<void> Thing::run(int n) const {{\n{body}\n}}\n"
+        source = f"Task<void> Thing::run(int n) const {{\n{body}\n}}\n"
         return len(trap_findings("src/net/a.cpp", source))
 
     def test_the_rule_sees_the_expressions_that_gcc_12_gets_wrong(self):
@@ -135,10 +135,10 @@ class CoroutineTraps(unittest.TestCase):
             "co_await f({s, 3});",
             "if (co_await f(Agg{s})) g();",
             "while (true) {\n if (co_await f(Agg{s}) == 1) { g(); } }",
-            "co_await co_spawn(ex, [p = std::move(p)]() -> awaitable<void> { co_await g(p); }, token);",
+            "co_await co_spawn(ex, [p = std::move(p)]() -> Task<void> { co_await g(p); }, token);",
             "co_await f([x](int y) { return x + y; });",
             "co_await f([=] { g(); });",
-            "co_await [p]() -> awaitable<void> { co_return; }();",
+            "co_await [p]() -> Task<void> { co_return; }();",
             'co_await f(cond ? std::string("a") : name);',
             'co_await f(1, cond ? name : "a");',
             "auto x = cond ? co_await f() : T();",
@@ -159,7 +159,7 @@ class CoroutineTraps(unittest.TestCase):
             "if (co_await f()) use(Agg{1});",
             "co_await f(last ? Persistence::close : Persistence::keep_alive);",
             "auto task = cond ? f() : g(); auto x = co_await std::move(task);",
-            "spawn([p = std::move(p)]() mutable -> awaitable<void> { co_await g(p); });",
+            "spawn([p = std::move(p)]() mutable -> Task<void> { co_await g(p); });",
         ):
             self.assertEqual(self.traps(good), 0, good)
 

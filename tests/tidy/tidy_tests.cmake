@@ -13,7 +13,8 @@ endforeach()
 set_tests_properties("tidy: format" PROPERTIES SKIP_REGULAR_EXPRESSION "OK \\(skipped=")
 
 # Every header of the pure layers compiles alone, included twice. The others take seconds each and are left to their .cpp.
-file(GLOB headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/src
+file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/src
+    ${PROJECT_SOURCE_DIR}/src/base/*.hpp ${PROJECT_SOURCE_DIR}/src/http/*.hpp
     ${PROJECT_SOURCE_DIR}/src/core/*.hpp ${PROJECT_SOURCE_DIR}/src/config/*.hpp)
 set(probes)
 foreach(header ${headers})
