@@ -92,7 +92,7 @@ bool Cidr::contains(std::string_view text) const {
     return parsed && Cidr{parsed->bytes, bits}.masked() == masked();
 }
 
-bool is_among(std::string_view address, const std::vector<Cidr>& networks) {
+bool contains_address(std::string_view address, const std::vector<Cidr>& networks) {
     return std::any_of(networks.begin(), networks.end(), [address](const Cidr& one) { return one.contains(address); });
 }
 

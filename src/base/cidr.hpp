@@ -33,6 +33,6 @@ struct Cidr {
     friend bool operator==(const Cidr&, const Cidr&) = default;
 };
 
-bool is_among(std::string_view address, const std::vector<Cidr>& networks);
+bool contains_address(std::string_view address, const std::vector<Cidr>& networks);
 
 }  // namespace oncegate::base

@@ -142,7 +142,7 @@ std::string fingerprint_text(const core::FingerprintRule& rule, const http::Requ
     if (rule.off) return "fingerprint: off; the key alone decides\n";
     std::size_t width = 0;
     for (const auto& part : rule.include) width = std::max(width, yaml_text(part).size());
-    std::string out = "fingerprint (recipe '" + core::recipe_of(rule) + "'):\n";
+    std::string out = "fingerprint (recipe '" + core::fingerprint_spec(rule) + "'):\n";
     for (const auto& part : rule.include) out += row(yaml_text(part), input_text(part, rule, head), width);
     return out;
 }

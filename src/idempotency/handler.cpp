@@ -264,7 +264,7 @@ Task<bool> Handler::still_allowed() {
     const bool allowed = co_await proxy::authorize(request_);
     if (!allowed) co_return false;
     kept_.reset();  // it tells who asked
-    if (!request_.authorization || core::still_holds(policy_.scope, ticket_->scope, *request_.authorization))
+    if (!request_.authorization || core::auth_scope_matches(policy_.scope, ticket_->scope, *request_.authorization))
         co_return true;
     proxy::Rejection refusal{problem_of(ProblemKind::in_flight, nullptr), telemetry::Outcome::in_flight};
     refusal.problem.detail = "While this request waited its caller became somebody else: it has to be sent again.";
@@ -319,9 +319,9 @@ core::Problem Handler::problem_of(ProblemKind kind, const core::Fingerprint* sta
 
 /// By the rules of the record's day: a policy that has changed since must not make another request of this one (R51).
 const core::Fingerprint& Handler::as_of(const core::Fingerprint& standing) const {
-    if (standing.recipe == ticket_->fingerprint.recipe) return ticket_->fingerprint;
-    if (of_old_ && of_old_->recipe == standing.recipe) return *of_old_;
-    const auto rule = core::rule_of(standing.recipe);
+    if (standing.spec == ticket_->fingerprint.spec) return ticket_->fingerprint;
+    if (of_old_ && of_old_->spec == standing.spec) return *of_old_;
+    const auto rule = core::parse_fingerprint_spec(standing.spec);
     if (!rule) return ticket_->fingerprint;
     of_old_ = content_.fingerprint(*rule);
     return *of_old_;
@@ -330,7 +330,7 @@ const core::Fingerprint& Handler::as_of(const core::Fingerprint& standing) const
 core::DecisionInput Handler::facts_about(const core::Fingerprint& standing) const {
     core::DecisionInput facts;
     const auto& ours = as_of(standing);
-    const bool same = ours.digest == standing.digest && ours.recipe == standing.recipe;
+    const bool same = ours.digest == standing.digest && ours.spec == standing.spec;
     facts.fingerprint = same ? core::Sameness::same : core::Sameness::differs;
     facts.patience = patience_left() > milliseconds(0) ? core::Patience::fresh : core::Patience::exhausted;
     return facts;

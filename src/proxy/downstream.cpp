@@ -30,7 +30,7 @@ http::Peer peer_of(net::Stream& stream, const std::vector<base::Cidr>& trusted) 
     http::Peer peer;
     peer.address = stream.peer_address();
     peer.scheme = stream.encrypted() ? "https" : "http";
-    peer.trust = base::is_among(peer.address, trusted) ? http::Peer::Trust::trusted : http::Peer::Trust::none;
+    peer.trust = base::contains_address(peer.address, trusted) ? http::Peer::Trust::trusted : http::Peer::Trust::none;
     return peer;
 }
 

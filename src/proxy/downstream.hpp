@@ -57,7 +57,7 @@ class Downstream {
     Task<void> switch_protocols(const http::ResponseHead& head);
 
     /// From now on final answers say this to scripts of other origins (R100).
-    void answer_with(std::optional<http::CorsAnswer> cors) { cors_ = std::move(cors); }
+    void answer_with(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
 
     /// A whole answer in one write. `head` holds no framing fields.
     Task<void> send(http::ResponseHead head, std::string_view body);
@@ -116,7 +116,7 @@ class Downstream {
     codec::BodyReader body_;
     codec::Persistence persistence_;
     std::optional<codec::BodyWriter> writer_;
-    std::optional<http::CorsAnswer> cors_;
+    std::optional<http::CorsHeaders> cors_;
     std::uint64_t written_before_;
     std::uint64_t bytes_in_ = 0;
     int status_ = 0;

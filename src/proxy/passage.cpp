@@ -127,7 +127,7 @@ Task<Passage::End> Passage::run(Repeat repeat) {
     }
     if (response.has_error()) co_return co_await without_head(response.error(), repeat);
     const bool switches = response->status == 101;
-    const bool as_asked = upgrade_ == http::Upgrade::keep && http::switches_as_asked(head, *response);
+    const bool as_asked = upgrade_ == http::Upgrade::keep && http::is_valid_upgrade_response(head, *response);
     const auto framing = http::response_framing(head.method, *response);
     if (framing.has_error() || (switches && !as_asked)) {
         NoHead why{NoHead::Kind::malformed, true, {}};

@@ -85,7 +85,7 @@ Server::Server(std::string file, config::Config config)
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
     metrics_.show_dropped(access_log_.dropped(), log_.dropped());
     exporter_.send_to(generation_->config().tracing);
-    if (const auto& secret = generation_->config().log.hash_key; !secret.empty()) log_names_.learn(secret);
+    if (const auto& secret = generation_->config().log.hash_key; !secret.empty()) log_names_.set_shared_secret(secret);
     open_store();
     open_cache();
     make_workers();
@@ -119,7 +119,7 @@ std::string Server::reach_schema() {
     if (const auto begun = database_->begun(); !begun.empty())
         log_.info("a new database was begun: " + begun +
                   " (keys that were accepted with another one are unknown here)");
-    if (const auto secret = database_->log_secret(); !secret.empty()) log_names_.learn(secret);
+    if (const auto secret = database_->log_secret(); !secret.empty()) log_names_.set_shared_secret(secret);
     return {};
 }
 

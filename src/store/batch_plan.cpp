@@ -8,7 +8,7 @@ struct BytesOf {
 
     std::size_t operator()(const Claim& operation) const {
         const auto* request = operation.request.get();
-        return fixed + operation.route.size() + operation.fingerprint.recipe.size() +
+        return fixed + operation.route.size() + operation.fingerprint.spec.size() +
                (request == nullptr ? 0 : request->head.size() + request->body.size());
     }
     std::size_t operator()(const Complete& operation) const {

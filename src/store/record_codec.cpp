@@ -148,9 +148,9 @@ std::optional<http::RequestHead> decode_request_head(std::string_view bytes) {
 
 std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     std::string out;
-    out.reserve(1 + 4 + fingerprint.recipe.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
+    out.reserve(1 + 4 + fingerprint.spec.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
     out.push_back(fingerprint_version);
-    put_text(out, fingerprint.recipe);
+    put_text(out, fingerprint.spec);
     for (const auto byte : fingerprint.digest) out.push_back(static_cast<char>(byte));
     append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
     for (const auto part : fingerprint.parts) append_big_endian(out, part);
@@ -161,7 +161,7 @@ std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
     if (bytes.empty() || bytes.front() != fingerprint_version) return std::nullopt;
     Reader reader(bytes.substr(1));
     core::Fingerprint fingerprint;
-    fingerprint.recipe = reader.take_text();
+    fingerprint.spec = reader.take_text();
     const auto digest = reader.take_bytes(fingerprint.digest.size());
     std::transform(digest.begin(), digest.end(), fingerprint.digest.begin(),
                    [](char byte) { return static_cast<std::uint8_t>(byte); });

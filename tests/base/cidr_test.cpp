@@ -68,8 +68,8 @@ TEST_CASE("an address has one spelling") {
 }
 
 TEST_CASE("no address lies in no networks") {
-    CHECK_FALSE(is_among("10.0.0.1", {}));
-    CHECK(is_among("10.0.0.1", {*Cidr::parse("::1"), *Cidr::parse("10.0.0.0/8")}));
+    CHECK_FALSE(contains_address("10.0.0.1", {}));
+    CHECK(contains_address("10.0.0.1", {*Cidr::parse("::1"), *Cidr::parse("10.0.0.0/8")}));
 }
 
 }  // namespace cidr_test

@@ -32,8 +32,10 @@ void read_fingerprint(std::string_view bytes) {
     const auto fingerprint = store::decode_fingerprint(bytes);
     if (!fingerprint) return;
     fuzz::expect(store::encode_fingerprint(*fingerprint) == bytes, "a fingerprint is what it was written as");
-    const auto rule = core::rule_of(fingerprint->recipe);
-    if (rule) fuzz::expect(core::rule_of(core::recipe_of(*rule)).has_value(), "a recipe that is known can be written");
+    const auto rule = core::parse_fingerprint_spec(fingerprint->spec);
+    if (rule)
+        fuzz::expect(core::parse_fingerprint_spec(core::fingerprint_spec(*rule)).has_value(),
+                     "a recipe that is known can be written");
 }
 
 /// Byte `at` of the sealed value is changed by `by`.

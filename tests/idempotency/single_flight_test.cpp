@@ -23,7 +23,7 @@ core::RecordId id_of(std::uint8_t number) {
 
 core::Fingerprint some_fingerprint() {
     core::Fingerprint made;
-    made.recipe = "1 bytes body";
+    made.spec = "1 bytes body";
     return made;
 }
 

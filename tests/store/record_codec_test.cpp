@@ -23,7 +23,7 @@ std::string all_byte_values() {
 
 core::Fingerprint some_fingerprint() {
     core::Fingerprint fingerprint;
-    fingerprint.recipe = "1 bytes method path";
+    fingerprint.spec = "1 bytes method path";
     for (std::size_t index = 0; index < fingerprint.digest.size(); ++index)
         fingerprint.digest[index] = static_cast<std::uint8_t>(255 - index);
     fingerprint.parts = {0, 1, ~std::uint64_t{0}};
@@ -149,7 +149,7 @@ TEST_CASE("a fingerprint comes back", "[R51]") {
 TEST_CASE("fingerprints that differ in any part have different bytes", "[R41][R51]") {
     const auto same = encode_fingerprint(some_fingerprint());
     auto other = some_fingerprint();
-    SECTION("recipe") { other.recipe += ' '; }
+    SECTION("recipe") { other.spec += ' '; }
     SECTION("digest") { other.digest[31] ^= 1; }
     SECTION("part") { other.parts[0] ^= 1; }
     SECTION("number of parts") { other.parts.pop_back(); }

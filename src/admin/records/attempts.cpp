@@ -58,7 +58,7 @@ using AttemptLookup = store::StoreResult<std::optional<Record>>;
 /// as well.
 Task<AttemptLookup> find_attempt(const Call& call) {
     const auto named = core::read_attempt_token(call.place);
-    const auto attempt = named.value_or(core::NamedAttempt());
+    const auto attempt = named.value_or(core::AttemptId());
     const store::Lookup lookup{attempt.id};
     auto found = co_await call.services.store.lookup(lookup);
     const bool unreadable = found.has_error() && found.error().kind == store::StoreError::Kind::unreadable;

@@ -140,7 +140,7 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const json::value
 
 Task<Result<core::RecordId, Answer>> named_record(const Call& call) {
     if (const auto id = read_id(call.place)) co_return *id;
-    const auto beginning = call.services.log_names.record_called(call.place);
+    const auto beginning = call.services.log_names.decode(call.place);
     if (!beginning)
         co_return problem(404, "A record is named by its id (64 hexadecimal digits) or by its key_hash (32 of them).");
     store::ListRecords wanted;

@@ -36,7 +36,7 @@ std::string_view trimmed(std::string_view line) {
     return line.substr(begin, line.find_last_not_of(blank) - begin + 1);
 }
 
-SealingKey::Check check_of(const std::array<std::uint8_t, SealingKey::size>& bytes) {
+EncryptionKey::Check check_of(const std::array<std::uint8_t, EncryptionKey::size>& bytes) {
     std::array<unsigned char, EVP_MAX_MD_SIZE> mac{};
     unsigned int size = 0;
     if (HMAC(EVP_sha256(), bytes.data(), static_cast<int>(bytes.size()),
@@ -44,7 +44,7 @@ SealingKey::Check check_of(const std::array<std::uint8_t, SealingKey::size>& byt
              &size) == nullptr) {
         throw std::runtime_error("OpenSSL offers no HMAC");
     }
-    SealingKey::Check check{};
+    EncryptionKey::Check check{};
     std::copy_n(mac.begin(), check.size(), check.begin());
     return check;
 }
@@ -57,10 +57,10 @@ bool is_key_id(std::string_view id) {
     });
 }
 
-SealingKey::SealingKey(std::string name, const std::array<std::uint8_t, size>& secret)
+EncryptionKey::EncryptionKey(std::string name, const std::array<std::uint8_t, size>& secret)
     : id(std::move(name)), bytes(secret), check(check_of(secret)) {}
 
-SealingKey::~SealingKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
+EncryptionKey::~EncryptionKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
 
 Result<std::shared_ptr<const KeyRing>, Error> KeyRing::load(const std::string& path) {
     errno = 0;
@@ -98,13 +98,13 @@ Result<void, Error> KeyRing::add_line(std::string_view line) {
     auto decoded = decode_base64(line.substr(colon + 1));
     if (decoded.has_error()) return Error{fmt::format("key {}: what follows the colon is not base64", id)};
     const Secret secret(std::move(*decoded));
-    if (secret.text.size() != SealingKey::size) {
+    if (secret.text.size() != EncryptionKey::size) {
         return Error{fmt::format("key {} must have 32 bytes, not {}", id, secret.text.size())};
     }
-    std::array<std::uint8_t, SealingKey::size> bytes{};
+    std::array<std::uint8_t, EncryptionKey::size> bytes{};
     std::transform(secret.text.begin(), secret.text.end(), bytes.begin(),
                    [](char byte) { return static_cast<std::uint8_t>(byte); });
-    SealingKey key{std::string(id), bytes};
+    EncryptionKey key{std::string(id), bytes};
     OPENSSL_cleanse(bytes.data(), bytes.size());
     for (const auto& earlier : keys_) {
         if (earlier.id == key.id) return Error{fmt::format("key {} is there already", id)};
@@ -126,7 +126,7 @@ void CurrentKeys::replace(std::shared_ptr<const KeyRing> keys) {
         const std::lock_guard lock(mutex_);
         keys_ = std::move(keys);
     }
-    edition_.fetch_add(1, std::memory_order_release);
+    version_.fetch_add(1, std::memory_order_release);
 }
 
 }  // namespace oncegate::base

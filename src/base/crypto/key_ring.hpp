@@ -19,15 +19,15 @@ namespace oncegate::base {
 bool is_key_id(std::string_view id);
 
 /// One key; its bytes are wiped when it goes.
-struct SealingKey {
+struct EncryptionKey {
     static constexpr std::size_t size = 32;
     /// Lies beside what was sealed: tells whether a key of this name is the very key, and nothing else about it.
     using Check = std::array<std::uint8_t, 4>;
 
-    SealingKey(std::string name, const std::array<std::uint8_t, size>& secret);
-    ~SealingKey();
-    SealingKey(SealingKey&&) noexcept = default;
-    SealingKey& operator=(SealingKey&&) = delete;
+    EncryptionKey(std::string name, const std::array<std::uint8_t, size>& secret);
+    ~EncryptionKey();
+    EncryptionKey(EncryptionKey&&) noexcept = default;
+    EncryptionKey& operator=(EncryptionKey&&) = delete;
 
     std::string id;
     std::array<std::uint8_t, size> bytes{};
@@ -48,12 +48,12 @@ class KeyRing {
 
     bool empty() const { return keys_.empty(); }
     /// In the file's order: the first seals, all of them open.
-    const std::vector<SealingKey>& keys() const { return keys_; }
+    const std::vector<EncryptionKey>& keys() const { return keys_; }
 
  private:
     Result<void, Error> add_line(std::string_view line);
 
-    std::vector<SealingKey> keys_;
+    std::vector<EncryptionKey> keys_;
 };
 
 /// The keys in force, shared by all threads: replaced whole when the file is read again.
@@ -62,14 +62,14 @@ class CurrentKeys {
     CurrentKeys() : keys_(std::make_shared<const KeyRing>()) {}
 
     /// Grows with each replacement; cheap enough to be asked at every operation.
-    std::uint64_t edition() const { return edition_.load(std::memory_order_acquire); }
+    std::uint64_t version() const { return version_.load(std::memory_order_acquire); }
     std::shared_ptr<const KeyRing> get() const;
     void replace(std::shared_ptr<const KeyRing> keys);
 
  private:
     mutable std::mutex mutex_;
     std::shared_ptr<const KeyRing> keys_;
-    std::atomic<std::uint64_t> edition_{1};
+    std::atomic<std::uint64_t> version_{1};
 };
 
 }  // namespace oncegate::base

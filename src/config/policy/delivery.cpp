@@ -67,7 +67,7 @@ std::optional<int> success(const Node& node, Problems& problems) {
 
 void read_accepted(const Node& node, Problems& problems, Policy& policy) {
     const auto before = problems.count();
-    core::AcceptedAnswer answer;
+    core::AcceptedResponse answer;
     Section section(node, problems);
     section.read("status", answer.status, success);
     const Node* type = section.take("content_type");

@@ -111,11 +111,11 @@ bool reads_content(const FingerprintRule& rule) {
 
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const Content& content) {
     Fingerprint made;
-    made.recipe = recipe_of(rule);
+    made.spec = fingerprint_spec(rule);
     if (rule.off) return made;
     const PartHasher parts(rule, head, content);
     base::Sha256 whole;
-    whole.update_prefixed(made.recipe);
+    whole.update_prefixed(made.spec);
     made.parts.reserve(rule.include.size());
     for (const auto& part : rule.include) {
         const base::Digest digest = parts.hash(part);

@@ -21,22 +21,22 @@ struct Content {
     std::string_view bytes;  ///< the whole body; may be empty unless reads_content() is true
 };
 
-/// The value kept in a record. `recipe` says how it was made ("1 bytes method path query header:content-type body"),
+/// The value kept in a record. `spec` says how it was made ("1 bytes method path query header:content-type body"),
 /// so that a request is compared by the rules of the record's day, not today's.
 struct Fingerprint {
-    std::string recipe;
+    std::string spec;
     base::Digest digest{};
     std::vector<std::uint64_t>
-        parts;  ///< first 8 bytes of each part's hash, in the recipe's order: tells which part differs
+        parts;  ///< first 8 bytes of each part's hash, in the spec's order: tells which part differs
 
     friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };
 
-/// The recipe's text for a rule; equal rules have equal text.
-std::string recipe_of(const FingerprintRule& rule);
+/// The spec's text for a rule; equal rules have equal text.
+std::string fingerprint_spec(const FingerprintRule& rule);
 
-/// The rule that a recipe's text describes; nothing when it was made by a version this program does not know.
-std::optional<FingerprintRule> rule_of(std::string_view recipe);
+/// The rule that a spec's text describes; nothing when it was made by a version this program does not know.
+std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec);
 
 /// Whether the rule looks inside the content: `content.bytes` is then needed, else its digest alone.
 bool reads_content(const FingerprintRule& rule);
@@ -44,8 +44,8 @@ bool reads_content(const FingerprintRule& rule);
 /// The fingerprint of a request.
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const Content& content);
 
-/// The part in which two fingerprints of one recipe differ, by name (method, path, query, header,
-/// body); empty when they are equal or the recipes differ.
+/// The part in which two fingerprints of one spec differ, by name (method, path, query, header,
+/// body); empty when they are equal or the specs differ.
 std::string differing_part(const Fingerprint& a, const Fingerprint& b);
 
 }  // namespace oncegate::core

@@ -1,4 +1,4 @@
-// Recipes: how a rule is written into a record and read from it again, by the same or a later version. How their
+// Specs: how a rule is written into a record and read from it again, by the same or a later version. How their
 // parts are hashed is in fingerprint.cpp.
 
 #include <algorithm>
@@ -15,12 +15,12 @@ namespace oncegate::core {
 
 namespace {
 
-constexpr std::string_view recipe_version = "1";
-constexpr std::string_view recipe_off = "off";
+constexpr std::string_view spec_version = "1";
+constexpr std::string_view spec_off = "off";
 
 constexpr std::string_view ignore_prefix = "ignore:";
 
-/// Recipes are lists of words in visible ASCII: any other byte of a name, and the percent sign, is written as %20.
+/// Specs are lists of words in visible ASCII: any other byte of a name, and the percent sign, is written as %20.
 void append_word(std::string& out, std::string_view prefix, std::string_view name) {
     static constexpr auto unescaped = boost::urls::grammar::lut_chars(boost::urls::grammar::vchars) - '%';
     out.append(" ").append(prefix).append(boost::urls::encode(name, unescaped));
@@ -79,9 +79,9 @@ std::vector<std::string_view> words(std::string_view text) {
 
 }  // namespace
 
-std::string recipe_of(const FingerprintRule& rule) {
-    if (rule.off) return std::string(recipe_off);
-    std::string out(recipe_version);
+std::string fingerprint_spec(const FingerprintRule& rule) {
+    if (rule.off) return std::string(spec_off);
+    std::string out(spec_version);
     out.reserve(63);  // enough for the default rule
     out.append(" ").append(word_of(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
@@ -89,14 +89,14 @@ std::string recipe_of(const FingerprintRule& rule) {
     return out;
 }
 
-std::optional<FingerprintRule> rule_of(std::string_view recipe) {
+std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
     FingerprintRule rule;
-    if (recipe == recipe_off) {
+    if (spec == spec_off) {
         rule.off = true;
         return rule;
     }
-    const auto list = words(recipe);
-    if (list.size() < 2 || list[0] != recipe_version) return std::nullopt;
+    const auto list = words(spec);
+    if (list.size() < 2 || list[0] != spec_version) return std::nullopt;
     const auto body = comparison_of(list[1]);
     if (!body) return std::nullopt;
     rule.body = *body;
@@ -111,13 +111,13 @@ std::optional<FingerprintRule> rule_of(std::string_view recipe) {
         }
     }
     // Another spelling was not written by this version, whatever it may have meant.
-    if (recipe_of(rule) != recipe) return std::nullopt;
+    if (fingerprint_spec(rule) != spec) return std::nullopt;
     return rule;
 }
 
 std::string differing_part(const Fingerprint& a, const Fingerprint& b) {
-    if (a.recipe != b.recipe) return {};
-    const auto list = words(a.recipe);
+    if (a.spec != b.spec) return {};
+    const auto list = words(a.spec);
     for (std::size_t i = 0; i < std::min(a.parts.size(), b.parts.size()); ++i) {
         if (a.parts[i] == b.parts[i] || i + 2 >= list.size()) continue;
         const auto word = list[i + 2];

@@ -163,7 +163,7 @@ struct CompleterRule {
 enum class Delivery : std::uint8_t { sync, async };
 
 /// The answer to a request that was taken in (`accepted`), the same each time.
-struct AcceptedAnswer {
+struct AcceptedResponse {
     int status = 202;
     std::string content_type;
     std::string body;  ///< empty: none
@@ -198,7 +198,7 @@ struct Policy {
     bool status_endpoint = false;
     std::optional<CompleterRule> completer;  ///< always there with Delivery::async
     Delivery delivery = Delivery::sync;
-    AcceptedAnswer accepted;         ///< with Delivery::async
+    AcceptedResponse accepted;       ///< with Delivery::async
     std::optional<OrderRule> order;  ///< with Delivery::async
 
     /// Whether requests are kept beside their records, to be sent again without their clients. Not while a policy is

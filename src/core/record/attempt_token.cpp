@@ -25,13 +25,13 @@ std::string attempt_token(const RecordId& id, const OwnerToken& owner, std::uint
     return base::encode_base64({reinterpret_cast<const char*>(&bytes), sizeof bytes}, base::Base64::url);
 }
 
-std::optional<NamedAttempt> read_attempt_token(std::string_view token) {
+std::optional<AttemptId> read_attempt_token(std::string_view token) {
     const auto decoded = base::decode_base64(token, base::Base64::url);
     if (!decoded || decoded->size() != sizeof(TokenBytes)) return std::nullopt;
     TokenBytes bytes{};
     decoded->copy(reinterpret_cast<char*>(&bytes), sizeof bytes);
     if (bytes.version != token_version) return std::nullopt;
-    return NamedAttempt{bytes.id, bytes.owner, bytes.attempt.value()};
+    return AttemptId{bytes.id, bytes.owner, bytes.attempt.value()};
 }
 
 }  // namespace oncegate::core

@@ -15,13 +15,13 @@ namespace oncegate::core {
 std::string attempt_token(const RecordId& id, const OwnerToken& owner, std::uint32_t attempt);
 
 /// What a token says. Whether the attempt has a say is the store's to tell; compare `owner` in constant time.
-struct NamedAttempt {
+struct AttemptId {
     RecordId id{};
     OwnerToken owner{};
     std::uint32_t attempt = 0;
 };
 
 /// Reads what attempt_token() wrote, and nothing else: an attempt has one name.
-std::optional<NamedAttempt> read_attempt_token(std::string_view token);
+std::optional<AttemptId> read_attempt_token(std::string_view token);
 
 }  // namespace oncegate::core

@@ -33,8 +33,8 @@ LogIdCodec::IdPrefix aes_block(const base::Digest& key, const std::uint8_t* bloc
 
 LogIdCodec::LogIdCodec(std::string_view secret) : keys_{key_from_secret(secret)}, current_(keys_.data()) {}
 
-void LogIdCodec::learn(std::string_view secret) {
-    if (learned_.test_and_set()) return;
+void LogIdCodec::set_shared_secret(std::string_view secret) {
+    if (has_shared_secret_.test_and_set()) return;
     keys_.back() = key_from_secret(secret);
     current_.store(&keys_.back(), std::memory_order_release);
 }
@@ -43,7 +43,7 @@ std::string LogIdCodec::of_record(const RecordId& id) const {
     return base::to_hex(aes_block(*current_.load(std::memory_order_acquire), id.data(), /*encrypt=*/true));
 }
 
-std::optional<LogIdCodec::IdPrefix> LogIdCodec::record_called(std::string_view name) const {
+std::optional<LogIdCodec::IdPrefix> LogIdCodec::decode(std::string_view name) const {
     IdPrefix block{};
     if (name.size() != 2 * block.size()) return std::nullopt;
     for (std::size_t i = 0; i < block.size(); ++i) {

@@ -24,13 +24,13 @@ class LogIdCodec {
     explicit LogIdCodec(std::string_view secret);
 
     /// From now on names are made with this secret, which others have too. Once; any further call does nothing.
-    void learn(std::string_view secret);
+    void set_shared_secret(std::string_view secret);
 
     /// The beginning of the id as one block of AES-256, in 32 hexadecimal digits.
     std::string of_record(const RecordId& id) const;
 
     /// The record that of_record() calls so; nothing when this is no such name.
-    std::optional<IdPrefix> record_called(std::string_view name) const;
+    std::optional<IdPrefix> decode(std::string_view name) const;
 
     /// 16 hexadecimal digits of SHA-256 over the secret's hash and the fingerprint's. Both have one length, so that no
     /// extension of one input is another.
@@ -39,7 +39,7 @@ class LogIdCodec {
  private:
     std::array<base::Digest, 2> keys_;  ///< hashes of the initial secret and the shared secret
     std::atomic<const base::Digest*> current_;
-    std::atomic_flag learned_;
+    std::atomic_flag has_shared_secret_;
 };
 
 }  // namespace oncegate::core

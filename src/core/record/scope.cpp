@@ -94,8 +94,8 @@ Result<std::vector<ScopeValue>, std::string> read_scope(const std::vector<ScopeP
     return values;
 }
 
-bool still_holds(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
-                 const http::Fields& authorization) {
+bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
+                        const http::Fields& authorization) {
     return std::equal(parts.begin(), parts.end(), scope.begin(), scope.end(),
                       [&](const ScopePart& part, const ScopeValue& read) {
                           return part.kind != ScopePart::Kind::auth || field(authorization, part.name) == read.value;

@@ -36,8 +36,8 @@ struct ScopeValue {
 Result<std::vector<ScopeValue>, std::string> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
 
 /// Whether `scope`, as read by `parts`, is what it would be by a later answer of the authorisation service.
-bool still_holds(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
-                 const http::Fields& authorization);
+bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
+                        const http::Fields& authorization);
 
 /// "header:Authorization", "route", "jwt:sub".
 std::string name_of(const ScopePart& part);

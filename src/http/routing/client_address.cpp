@@ -38,7 +38,7 @@ bool follow_hop(std::string_view node, const std::vector<base::Cidr>& trusted, s
     auto address = address_of(node);
     if (!address) return false;
     client = std::move(*address);
-    return base::is_among(client, trusted);
+    return base::contains_address(client, trusted);
 }
 
 /// Follows X-Forwarded-For from right to left and updates `client`. Returns false if the field has no elements.

@@ -97,7 +97,7 @@ std::optional<std::string> allowed_origin(const std::vector<std::string>& allowe
     return std::nullopt;
 }
 
-void CorsAnswer::apply(Fields& fields) const {
+void CorsHeaders::apply(Fields& fields) const {
     for (const auto name : {allow_origin_field, allow_credentials_field, expose_field}) fields.remove(name);
     vary_by_origin(fields);
     if (allow_origin.empty()) return;
@@ -106,7 +106,7 @@ void CorsAnswer::apply(Fields& fields) const {
     if (!expose.empty()) fields.add(expose_field, expose);
 }
 
-Fields PreflightAnswer::fields() const {
+Fields PreflightResponse::fields() const {
     Fields out;
     out.add("Vary", "Origin, Access-Control-Request-Method, Access-Control-Request-Headers");
     if (about.allow_origin.empty()) return out;

@@ -31,7 +31,7 @@ std::optional<std::string> allowed_origin(const std::vector<std::string>& allowe
                                           std::string_view origin);
 
 /// What a route's final answers say to the script that reads them. Made for one request.
-struct CorsAnswer {
+struct CorsHeaders {
     std::string allow_origin;  ///< empty: the request comes from no origin that is allowed
     Credentials credentials = Credentials::omitted;
     std::string expose;  ///< list of field names that scripts may read
@@ -42,8 +42,8 @@ struct CorsAnswer {
 };
 
 /// The answer to a preflight, without its status: an origin that is not allowed gets no Allow fields.
-struct PreflightAnswer {
-    CorsAnswer about;
+struct PreflightResponse {
+    CorsHeaders about;
     std::string methods;
     std::string headers;
     std::int64_t max_age_s = 0;

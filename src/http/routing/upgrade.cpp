@@ -56,7 +56,7 @@ bool wants_upgrade(const RequestHead& head) {
            ConnectionOptions(head.fields).upgrade() && !tunnel_protocols(head.fields).empty();
 }
 
-bool switches_as_asked(const RequestHead& sent, const ResponseHead& received) {
+bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received) {
     if (received.status != 101) return false;
     std::size_t named = 0;
     std::size_t agreed = 0;

@@ -22,6 +22,6 @@ std::string tunnel_protocols(const Fields& fields);
 bool wants_upgrade(const RequestHead& head);
 
 /// Whether `received` is a 101 to a protocol that `sent` asked for. Any other 101 is a fault of the upstream.
-bool switches_as_asked(const RequestHead& sent, const ResponseHead& received);
+bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received);
 
 }  // namespace oncegate::http

@@ -49,9 +49,9 @@ std::string allowed_headers(const config::Route& route) {
 
 }  // namespace
 
-std::optional<http::CorsAnswer> cors_answer(const config::Route& route, const http::RequestHead& head) {
+std::optional<http::CorsHeaders> cors_answer(const config::Route& route, const http::RequestHead& head) {
     if (!route.cors) return std::nullopt;
-    http::CorsAnswer answer;
+    http::CorsHeaders answer;
     answer.credentials = credentials_of(*route.cors);
     const auto origin = http::origin_of(head);
     if (!origin) return answer;
@@ -62,7 +62,7 @@ std::optional<http::CorsAnswer> cors_answer(const config::Route& route, const ht
 }
 
 Task<void> answer_preflight(Downstream& client, const config::Route& route) {
-    http::PreflightAnswer answer;
+    http::PreflightResponse answer;
     answer.about = *cors_answer(route, client.request());
     answer.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
     answer.headers = allowed_headers(route);

@@ -58,7 +58,7 @@ std::size_t cached_bytes_of(const Record& record) {
         sizeof(RecordId) + sizeof(ResponseCache::Entries::iterator) + pointer + allocation_bytes + 2 * pointer;
     const auto& fingerprint = record.fingerprint;
     return in_the_list + in_the_map + sizeof record + control_bytes + allocation_bytes + text_bytes(record.route) +
-           text_bytes(record.reason) + text_bytes(fingerprint.recipe) +
+           text_bytes(record.reason) + text_bytes(fingerprint.spec) +
            fingerprint.parts.capacity() * sizeof(std::uint64_t) + allocation_bytes +
            (record.response ? cached_size(*record.response) : 0);
 }

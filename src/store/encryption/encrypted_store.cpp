@@ -55,7 +55,7 @@ SealedPart head_part(SealedPart part, const StoredResponse& response) {
 class SealedStore final : public Store {
  public:
     SealedStore(std::unique_ptr<Store> below, const base::CurrentKeys& keys, StoreObserver& observer)
-        : below_(std::move(below)), keys_(keys), edition_(keys.edition()), sealer_(keys.get()), observer_(observer) {}
+        : below_(std::move(below)), keys_(keys), edition_(keys.version()), sealer_(keys.get()), observer_(observer) {}
 
     Task<StoreResult<ClaimOutcome>> claim(Claim operation) override {
         if (auto fault = seal(operation)) co_return std::move(*fault);
@@ -121,7 +121,7 @@ class SealedStore final : public Store {
 
     /// With the keys of now: the file may have been read again since the last operation.
     Sealer& sealer() {
-        if (const auto edition = keys_.edition(); edition != edition_) {
+        if (const auto edition = keys_.version(); edition != edition_) {
             sealer_ = Sealer(keys_.get());
             edition_ = edition;
         }

@@ -53,7 +53,7 @@ std::string associated_data(std::string_view header, const SealedPart& part) {
     return out;
 }
 
-std::string header_of(const base::SealingKey& key) {
+std::string header_of(const base::EncryptionKey& key) {
     std::string header(1, sealed_version);
     header.push_back(static_cast<char>(key.id.size()));
     header.append(key.id).append(key.check.begin(), key.check.end());
@@ -72,19 +72,19 @@ struct Envelope {
 std::optional<Envelope> take_apart(std::string_view bytes) {
     if (bytes.size() < 2 || bytes[0] != sealed_version) return std::nullopt;
     const auto id_bytes = static_cast<std::size_t>(static_cast<unsigned char>(bytes[1]));
-    const auto header_bytes = 2 + id_bytes + base::SealingKey::Check{}.size();
+    const auto header_bytes = 2 + id_bytes + base::EncryptionKey::Check{}.size();
     if (bytes.size() < header_bytes + nonce_bytes + tag_bytes) return std::nullopt;
     Envelope envelope;
     envelope.header = bytes.substr(0, header_bytes);
     envelope.key_id = bytes.substr(2, id_bytes);
-    envelope.check = bytes.substr(2 + id_bytes, base::SealingKey::Check{}.size());
+    envelope.check = bytes.substr(2 + id_bytes, base::EncryptionKey::Check{}.size());
     envelope.nonce = bytes.substr(header_bytes, nonce_bytes);
     envelope.sealed = bytes.substr(header_bytes + nonce_bytes);
     if (!base::is_key_id(envelope.key_id) || envelope.sealed.size() > INT_MAX) return std::nullopt;
     return envelope;
 }
 
-bool is_of(const base::SealingKey& key, std::string_view check) {
+bool is_of(const base::EncryptionKey& key, std::string_view check) {
     return std::equal(key.check.begin(), key.check.end(), check.begin(), check.end(),
                       [](std::uint8_t a, char b) { return a == static_cast<std::uint8_t>(b); });
 }

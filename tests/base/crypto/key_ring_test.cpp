@@ -97,12 +97,12 @@ TEST_CASE("a file of keys is read whole, and one that is too large is not", "[R9
     CHECK(large.error().message == path + ": is too large to hold keys alone");
 }
 
-TEST_CASE("keys that replace others are another edition", "[R94]") {
+TEST_CASE("keys that replace others are another version", "[R94]") {
     base::CurrentKeys current;
     CHECK(current.get()->empty());
-    const auto before = current.edition();
+    const auto before = current.version();
     current.replace(*base::KeyRing::parse(line("k1", counting), "keys"));
-    CHECK(current.edition() != before);
+    CHECK(current.version() != before);
     CHECK(current.get()->keys()[0].id == "k1");
 }
 

@@ -92,7 +92,7 @@ TEST_CASE("a hash of bytes is never the hash of a value or of a form", "[R49][R5
         auto rule = compared_as(comparison);
         rule.include = {{Kind::body, {}, false}};
         for (const auto* text : {"{}", "{", "n", "null", "a=b", "a", ""}) {
-            CAPTURE(text, recipe_of(rule));
+            CAPTURE(text, fingerprint_spec(rule));
             CHECK(seen.insert(of(rule, text, post("application/x-www-form-urlencoded")).parts).second);
         }
     }
@@ -104,8 +104,8 @@ TEST_CASE("pointers that are ignored are left out of the body", "[R47][R50]") {
     CHECK(of(rule, R"({"amount":5.0,"metadata":{"sent_at":"10:07"}})") == original);
     CHECK(of(rule, R"({"metadata":{},"amount":5})") == original);
     CHECK(differing_part(original, of(rule, R"({"amount":6,"metadata":{}})")) == "body");
-    // The pointers belong to the recipe: another list is another way to compare.
-    CHECK(original.recipe != of(compared_as(BodyComparison::json), "{}").recipe);
+    // The pointers belong to the spec: another list is another way to compare.
+    CHECK(original.spec != of(compared_as(BodyComparison::json), "{}").spec);
 }
 
 TEST_CASE("json parts compare those members alone", "[R50]") {
@@ -186,30 +186,30 @@ TEST_CASE("only rules that look into the content need its bytes", "[R42]") {
     CHECK(fingerprint(bytes, post(), Content{hash("x"), {}}) == of(bytes, "x"));
 }
 
-TEST_CASE("recipes of json and form and of pointers come back as their rules", "[R51]") {
+TEST_CASE("specs of json and form and of pointers come back as their rules", "[R51]") {
     auto rule =
         compared_as(BodyComparison::json, {"/metadata/sent_at", "/a b/100%/~0~1", "/\xC3\xA9\n\t", "/", "/%20"});
     rule.include = {{Kind::method, {}, false}, {Kind::json, "/to/iban", false}, {Kind::json, "/x y", false}};
-    const auto recipe = recipe_of(rule);
-    CHECK(recipe ==
+    const auto spec = fingerprint_spec(rule);
+    CHECK(spec ==
           "1 json method json:/to/iban json:/x%20y ignore:/metadata/sent_at ignore:/a%20b/100%25/~0~1 "
           "ignore:/%C3%A9%0A%09 ignore:/ ignore:/%2520");
-    const auto back = rule_of(recipe);
+    const auto back = parse_fingerprint_spec(spec);
     REQUIRE(back);
     CHECK(back->body == BodyComparison::json);
     CHECK(back->include == rule.include);
     CHECK(back->ignore == rule.ignore);
-    CHECK(recipe_of(*back) == recipe);
+    CHECK(fingerprint_spec(*back) == spec);
 
-    const auto form = rule_of(recipe_of(compared_as(BodyComparison::form)));
+    const auto form = parse_fingerprint_spec(fingerprint_spec(compared_as(BodyComparison::form)));
     REQUIRE(form);
-    CHECK(recipe_of(*form) == "1 form method path query header:content-type body");
+    CHECK(fingerprint_spec(*form) == "1 form method path query header:content-type body");
     CHECK(form->body == BodyComparison::form);
 }
 
 TEST_CASE("a record of a json day is compared as json after the policy went back to bytes", "[R51]") {
     const auto recorded = of(compared_as(BodyComparison::json, {"/t"}), R"({"a":1,"t":1})");
-    const auto rule = rule_of(recorded.recipe);
+    const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
     CHECK(reads_content(*rule));
     CHECK(of(*rule, R"({ "t":2, "a":1.0 })") == recorded);
@@ -217,14 +217,14 @@ TEST_CASE("a record of a json day is compared as json after the policy went back
 }
 
 TEST_CASE("what a record of bytes holds does not change with the program", "[R51]") {
-    // SHA-256 over the recipe with its length and the parts' hashes, as records in the field were made.
+    // SHA-256 over the spec with its length and the parts' hashes, as records in the field were made.
     FingerprintRule rule;
     rule.include = {{Kind::body, {}, false}};
     Sha256 expected;
     expected.update_prefixed("1 bytes body");
     expected.update(hash("body"));
     const auto made = of(rule, "body");
-    CHECK(made.recipe == "1 bytes body");
+    CHECK(made.spec == "1 bytes body");
     CHECK(made.digest == expected.finish());
 }
 

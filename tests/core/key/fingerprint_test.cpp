@@ -76,43 +76,43 @@ TEST_CASE("paths and queries are compared as bytes", "[R126]") {
     CHECK(of(post("/a//b")).digest != of(post("/a/b")).digest);
 }
 
-TEST_CASE("a recipe describes its rule and comes back as one", "[R51]") {
+TEST_CASE("a spec describes its rule and comes back as one", "[R51]") {
     FingerprintRule rule;
-    CHECK(recipe_of(rule) == "1 bytes method path query header:content-type body");
+    CHECK(fingerprint_spec(rule) == "1 bytes method path query header:content-type body");
     rule.include = {{FingerprintPart::Kind::header, "X-Tenant", false}, {FingerprintPart::Kind::body, {}, false}};
-    const auto back = rule_of(recipe_of(rule));
+    const auto back = parse_fingerprint_spec(fingerprint_spec(rule));
     REQUIRE(back);
-    CHECK(recipe_of(*back) == recipe_of(rule));
+    CHECK(fingerprint_spec(*back) == fingerprint_spec(rule));
 
     rule.off = true;
-    REQUIRE(rule_of(recipe_of(rule)));
-    CHECK(rule_of(recipe_of(rule))->off);
+    REQUIRE(parse_fingerprint_spec(fingerprint_spec(rule)));
+    CHECK(parse_fingerprint_spec(fingerprint_spec(rule))->off);
 }
 
-TEST_CASE("a recipe of an unknown version or kind is not guessed at", "[R51]") {
-    CHECK_FALSE(rule_of("2 bytes method"));
-    CHECK_FALSE(rule_of("2 json body"));
-    CHECK_FALSE(rule_of("1 xml body"));
-    CHECK_FALSE(rule_of("1 bytes cookie"));
-    CHECK_FALSE(rule_of("1 json body ignored:/a"));
-    CHECK_FALSE(rule_of("1"));
-    CHECK_FALSE(rule_of(""));
+TEST_CASE("a spec of an unknown version or kind is not guessed at", "[R51]") {
+    CHECK_FALSE(parse_fingerprint_spec("2 bytes method"));
+    CHECK_FALSE(parse_fingerprint_spec("2 json body"));
+    CHECK_FALSE(parse_fingerprint_spec("1 xml body"));
+    CHECK_FALSE(parse_fingerprint_spec("1 bytes cookie"));
+    CHECK_FALSE(parse_fingerprint_spec("1 json body ignored:/a"));
+    CHECK_FALSE(parse_fingerprint_spec("1"));
+    CHECK_FALSE(parse_fingerprint_spec(""));
 }
 
-TEST_CASE("a recipe in another spelling than this version's own is not guessed at", "[R51]") {
-    CHECK_FALSE(rule_of("1  bytes method"));
-    CHECK_FALSE(rule_of("1 bytes header:Content-Type"));
-    CHECK_FALSE(rule_of("1 bytes header:x%41"));
-    CHECK_FALSE(rule_of("1 json ignore:/a body"));
-    CHECK_FALSE(rule_of("1 json json:/a%2d"));
-    CHECK_FALSE(rule_of("1 json json:/a%2"));
+TEST_CASE("a spec in another spelling than this version's own is not guessed at", "[R51]") {
+    CHECK_FALSE(parse_fingerprint_spec("1  bytes method"));
+    CHECK_FALSE(parse_fingerprint_spec("1 bytes header:Content-Type"));
+    CHECK_FALSE(parse_fingerprint_spec("1 bytes header:x%41"));
+    CHECK_FALSE(parse_fingerprint_spec("1 json ignore:/a body"));
+    CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2d"));
+    CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2"));
 }
 
-TEST_CASE("a request compares equal under the recipe of the record's day", "[R51]") {
+TEST_CASE("a request compares equal under the spec of the record's day", "[R51]") {
     FingerprintRule then;
     then.include = {{FingerprintPart::Kind::body, {}, false}};
     const auto recorded = fingerprint(then, post("/old"), Content{hash("body"), "body"});
-    const auto rule = rule_of(recorded.recipe);
+    const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
     CHECK(fingerprint(*rule, post("/new?x"), Content{hash("body"), "body"}) == recorded);
 }

@@ -40,20 +40,20 @@ TEST_CASE("a name is the same under one secret and another under another", "[R40
 TEST_CASE("a name leads back to its record, for who has the secret", "[R40]") {
     const LogIdCodec names("secret");
     const auto id = some_id(7);
-    const auto found = names.record_called(names.of_record(id));
+    const auto found = names.decode(names.of_record(id));
     REQUIRE(found);
     CHECK(std::equal(found->begin(), found->end(), id.begin()));
-    CHECK(LogIdCodec("another").record_called(names.of_record(id)) != found);
+    CHECK(LogIdCodec("another").decode(names.of_record(id)) != found);
     for (const auto* none : {"", "91ab", "no hexadecimal digits are in here", "0123456789abcdef0123456789abcdeg"})
-        CHECK_FALSE(names.record_called(none));
+        CHECK_FALSE(names.decode(none));
 }
 
 TEST_CASE("a secret that was learned counts from then on, and no other after it", "[R40]") {
     LogIdCodec names("random at first");
     const auto id = some_id(3);
-    names.learn("shared");
+    names.set_shared_secret("shared");
     CHECK(names.of_record(id) == LogIdCodec("shared").of_record(id));
-    names.learn("too late");
+    names.set_shared_secret("too late");
     CHECK(names.of_record(id) == LogIdCodec("shared").of_record(id));
     CHECK(names.of_fingerprint(id) == LogIdCodec("shared").of_fingerprint(id));
 }

@@ -171,11 +171,11 @@ TEST_CASE("a scope holds as long as the authorisation service says the same of w
     ScopeSource source{"r", head};
     source.authorization = &answer;
     const auto scope = *read_scope(parts, source);
-    CHECK(still_holds(parts, scope, answer));
-    CHECK(still_holds(parts, scope, {{"x-tenant", "acme"}, {"X-User", "bob"}}));
-    CHECK_FALSE(still_holds(parts, scope, {{"X-Tenant", "zebra"}}));
-    CHECK_FALSE(still_holds(parts, scope, {{"X-User", "alice"}}));
-    CHECK_FALSE(still_holds(parts, scope, {{"X-Tenant", "acme"}, {"X-Team", "red"}}));
+    CHECK(auth_scope_matches(parts, scope, answer));
+    CHECK(auth_scope_matches(parts, scope, {{"x-tenant", "acme"}, {"X-User", "bob"}}));
+    CHECK_FALSE(auth_scope_matches(parts, scope, {{"X-Tenant", "zebra"}}));
+    CHECK_FALSE(auth_scope_matches(parts, scope, {{"X-User", "alice"}}));
+    CHECK_FALSE(auth_scope_matches(parts, scope, {{"X-Tenant", "acme"}, {"X-Team", "red"}}));
 }
 
 }  // namespace record_scope_test

@@ -16,7 +16,7 @@ namespace {
 const std::vector<Cidr> trusted{*Cidr::parse("10.0.0.0/8"), *Cidr::parse("fd00::/8")};
 
 Peer peer_at(std::string_view address, std::string_view scheme = "http") {
-    return {address, scheme, is_among(address, trusted) ? Peer::Trust::trusted : Peer::Trust::none};
+    return {address, scheme, contains_address(address, trusted) ? Peer::Trust::trusted : Peer::Trust::none};
 }
 
 std::string address(const Fields& fields, std::string_view peer = "10.0.0.1") {

@@ -18,15 +18,15 @@ RequestHead asking(std::string method, Fields fields) {
     return head;
 }
 
-CorsAnswer answer(std::string origin, Credentials credentials = Credentials::omitted) {
-    CorsAnswer out;
+CorsHeaders answer(std::string origin, Credentials credentials = Credentials::omitted) {
+    CorsHeaders out;
     out.allow_origin = std::move(origin);
     out.credentials = credentials;
     out.expose = "Retry-After, Link";
     return out;
 }
 
-Fields applied(const CorsAnswer& about, Fields fields) {
+Fields applied(const CorsHeaders& about, Fields fields) {
     about.apply(fields);
     return fields;
 }
@@ -132,7 +132,7 @@ TEST_CASE("Vary is added to and not replaced nor repeated", "[R100]") {
 }
 
 TEST_CASE("a preflight's answer allows an origin everything or nothing", "[R100]") {
-    PreflightAnswer about;
+    PreflightResponse about;
     about.about = answer("https://a");
     about.methods = "POST, PATCH";
     about.headers = "Idempotency-Key, Content-Type";

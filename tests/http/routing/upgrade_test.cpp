@@ -113,16 +113,16 @@ TEST_CASE("a switch of protocols tells the client to which", "[R135]") {
 
 TEST_CASE("only a protocol that was asked for is switched to", "[R135]") {
     const auto asked = request(sent(websocket("chat/2, websocket"), Upgrade::keep));
-    CHECK(switches_as_asked(asked, switching("websocket")));
-    CHECK(switches_as_asked(asked, switching("WebSocket")));
-    CHECK(switches_as_asked(asked, switching("chat/2")));
-    CHECK_FALSE(switches_as_asked(asked, switching("chat/3")));
-    CHECK_FALSE(switches_as_asked(asked, switching("h2c")));
-    CHECK_FALSE(switches_as_asked(asked, switching("websocket, h2c")));
-    CHECK_FALSE(switches_as_asked(asked, switching("")));
-    CHECK_FALSE(switches_as_asked(asked, switching("web socket")));
-    CHECK_FALSE(switches_as_asked(asked, switching("websocket", 200)));
-    CHECK_FALSE(switches_as_asked(request({{"Host", "a"}}), switching("websocket")));
+    CHECK(is_valid_upgrade_response(asked, switching("websocket")));
+    CHECK(is_valid_upgrade_response(asked, switching("WebSocket")));
+    CHECK(is_valid_upgrade_response(asked, switching("chat/2")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("chat/3")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("h2c")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("websocket, h2c")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("web socket")));
+    CHECK_FALSE(is_valid_upgrade_response(asked, switching("websocket", 200)));
+    CHECK_FALSE(is_valid_upgrade_response(request({{"Host", "a"}}), switching("websocket")));
 }
 
 }  // namespace routing_upgrade_test

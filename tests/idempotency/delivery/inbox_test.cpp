@@ -111,7 +111,7 @@ TEST_CASE("a message is acknowledged before it is delivered, and so is each dupl
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(), inbox([](core::Policy& policy) {
-                             policy.accepted = core::AcceptedAnswer{200, "text/plain", "thanks"};
+                             policy.accepted = core::AcceptedResponse{200, "text/plain", "thanks"};
                          }));
     auto sender = proxy.connect();
     const auto check_accepted = [](const RawSocket::Message& answer) {

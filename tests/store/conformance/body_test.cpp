@@ -37,7 +37,7 @@ TEST_CASE("every byte value survives in every field that takes bytes", "[R74]") 
     for (std::size_t index = 0; index < claim.id.size(); ++index)
         claim.id[index] = static_cast<std::uint8_t>(index * 8);
     for (auto& byte : claim.owner) byte = 0;
-    claim.fingerprint.recipe = bytes;
+    claim.fingerprint.spec = bytes;
     claim.fingerprint.parts = {0, ~std::uint64_t{0}};
     claimed(client.claim(claim));
     auto response = std::make_shared<core::StoredResponse>();

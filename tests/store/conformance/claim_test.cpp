@@ -187,7 +187,7 @@ TEST_CASE("a key that looks like SQL is an ordinary value everywhere", "[R39]") 
     const std::string hostile = "'; DROP TABLE records; --";
     auto claim = claim_of(base::Sha256().finish(), hostile);
     claim.route = hostile;
-    claim.fingerprint.recipe = hostile;
+    claim.fingerprint.spec = hostile;
     std::copy_n(hostile.begin(), claim.owner.size(), claim.owner.begin());
     std::copy_n(hostile.begin(), hostile.size(), claim.id.begin());
 

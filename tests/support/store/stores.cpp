@@ -114,7 +114,7 @@ core::Fingerprint fingerprint_of(std::string_view request) {
     base::Sha256 hash;
     hash.update(request);
     core::Fingerprint fingerprint;
-    fingerprint.recipe = "1 bytes method path query header:content-type body";
+    fingerprint.spec = "1 bytes method path query header:content-type body";
     fingerprint.digest = hash.finish();
     fingerprint.parts = {1, 2, request.size()};
     return fingerprint;
