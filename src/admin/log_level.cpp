@@ -23,7 +23,7 @@ constexpr std::chrono::hours max_duration{24};
 constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};  // indexed by Log::Level
 
 Result<void, Error> read_member(std::string_view name, const json::value& value, const config::Config& config,
-                                telemetry::Attention& setting) {
+                                telemetry::LogOverride& setting) {
     if (value.is_null()) return {};
     if (!value.is_string()) return Error{fmt::format("{} is a text.", name)};
     const std::string_view text = value.get_string();
@@ -50,7 +50,7 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
 }  // namespace
 
 Task<Response> show_log(const Request& request) {
-    const auto now = request.services.log.attention();
+    const auto now = request.services.log.current_override();
     const auto level = static_cast<std::size_t>(now.level.value_or(request.services.status.config()->log.level));
     json::object body{{"level", level_names[level]}, {"route", nullptr}, {"duration", nullptr}};
     if (!now.route.empty()) body["route"] = now.route;
@@ -66,13 +66,13 @@ Task<Response> change_log(const Request& request) {
     const auto body = json::parse(request.body, malformed);
     if (malformed) co_return problem(400, "The body is not JSON.");
     if (!body.is_object()) co_return problem(400, "Send a JSON object.");
-    telemetry::Attention setting;
+    telemetry::LogOverride setting;
     setting.until = steady_clock::now() + default_duration;
     for (const auto& [name, value] : body.get_object()) {
         if (const auto read = read_member(name, value, *request.services.status.config(), setting); !read)
             co_return problem(400, read.error().message);
     }
-    request.services.log.attend(std::move(setting));
+    request.services.log.set_override(std::move(setting));
     co_return co_await show_log(request);
 }
 

@@ -22,7 +22,7 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
         return std::tie(s.schema, s.connections, s.timeout, s.required, s.migrate, s.cache, s.encryption_key_file);
     };
     const auto log_settings = [](const config::Log& log) {
-        return std::tie(log.level, log.format, log.keys, log.hash_key, log.file);
+        return std::tie(log.level, log.format, log.keys, log.access, log.hash_key, log.file);
     };
     std::vector<std::string_view> names;
     const auto bind = &config::Listener::bind;
@@ -116,16 +116,16 @@ void ConfigReloader::apply(config::Config next, std::string_view success_message
     update_health_checks();
     const auto servers = server_labels(snapshot_->config());
     for (const auto& [upstream, server] : server_labels(previous->config())) {
-        if (!servers.contains({upstream, server})) metrics_.forget_server(upstream, server);
+        if (!servers.contains({upstream, server})) metrics_.remove_server(upstream, server);
     }
     log_.info(success_message);
-    metrics_.reloaded(telemetry::Metrics::Reload::taken);
+    ++metrics_.reload_successes;
 }
 
 void ConfigReloader::reject(std::string_view detail) {
     const auto* separator = detail.empty() ? "" : ": ";
     log_.error(fmt::format("the configuration was not reloaded; the running one goes on{}{}", separator, detail));
-    metrics_.reloaded(telemetry::Metrics::Reload::refused);
+    ++metrics_.reload_failures;
 }
 
 void ConfigReloader::update_health_checks() {

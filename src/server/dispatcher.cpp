@@ -71,7 +71,7 @@ class ActiveRequest {
         in_flight_ = {};
         proxy::log_request_end(process_, config_, client_, info_, start_);
         (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
-        process_.recent.note(info_);
+        process_.recent.add(info_);
     }
 
  private:

@@ -68,10 +68,11 @@ Server::Server(std::string file, config::Config config)
       admin_connections_(main_context_.get_executor(),
                          [this](std::exception_ptr) { log_.debug("a connection of the admin listener broke off"); }) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
-    metrics_.show_dropped(access_log_.dropped(), log_.dropped());
+    metrics_.access_lines_dropped = &access_log_.dropped();
+metrics_.error_lines_dropped = &log_.dropped();
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
-    if (!active.log.hash_key.empty()) log_names_.learn(active.log.hash_key);
+    if (!active.log.hash_key.empty()) log_names_.set_shared_secret(active.log.hash_key);
     store_.emplace(*reloader_.snapshot(), metrics_, log_, log_names_);
     if (const auto status = store_->status(); !status && active.store.required)
         throw StartupError(fmt::format("store: {}", status.error().message));
@@ -146,6 +147,7 @@ Task<void> Server::handle_signals() {
             admin_tasks_.spawn(drain());
         } else if (now - *asked_to_stop > same_stop) {  // asked twice: at once
             access_log_.flush();
+            log_.flush();
             std::_Exit(EXIT_FAILURE);
         }
     }

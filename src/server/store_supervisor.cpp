@@ -22,7 +22,7 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
     if (config_.cache.bytes == 0) return;
     cache_ = std::make_unique<store::ResponseCache>(
         store::ResponseCache::Bounds{config_.cache.bytes, config_.cache.max_age});
-    metrics_.show(*cache_);
+    metrics_.cache = cache_.get();
 }
 
 Result<void, Error> StoreSupervisor::prepare_schema() {
@@ -30,7 +30,7 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
     if (const auto name = database_->begun(); !name.empty())
         log_.info(fmt::format(
             "a new database was begun: {} (keys that were accepted with another one are unknown here)", name));
-    if (const auto secret = database_->log_secret(); !secret.empty()) log_ids_.learn(secret);
+    if (const auto secret = database_->log_secret(); !secret.empty()) log_ids_.set_shared_secret(secret);
     return {};
 }
 
@@ -64,7 +64,7 @@ Result<void, Error> StoreSupervisor::status() const {
 }
 
 void StoreSupervisor::set_status(const Result<void, Error>& status) {
-    metrics_.store_answers(status.has_value());
+    metrics_.store_up = status.has_value();
     const std::lock_guard lock(status_mutex_);
     if (std::exchange(status_, status) == status) return;
     if (status) return log_.info("the store is there");
@@ -98,14 +98,14 @@ Task<void> StoreSupervisor::reap_expired(store::Store& store) {
         while (more && store.reachable()) {
             const auto step = co_await store.reap(reap_step);
             more = step.has_value() && step->more;
-            if (step.has_value() && step->records > 0) metrics_.reaped(step->records);
+            if (step.has_value() && step->records > 0) metrics_.reaped += step->records;
             if (step.has_value() && step->census) {
-                metrics_.records(step->census);
+                metrics_.set_records(step->census);
                 counted_at = std::chrono::steady_clock::now();
             }
         }
         // Only one instance counts records, and another instance may have taken over that role.
-        if (std::chrono::steady_clock::now() - counted_at > record_counts_max_age) metrics_.records(std::nullopt);
+        if (std::chrono::steady_clock::now() - counted_at > record_counts_max_age) metrics_.set_records(std::nullopt);
     }
 }
 

@@ -54,7 +54,7 @@ Response unavailable() {
 /// lookup, so that it takes the same time. `start` is the time at which the handler started.
 Task<Result<Record, Response>> find_attempt(const Request& request, Clock::time_point start) {
     const auto named = core::read_attempt_token(request.path_parameter);
-    const auto attempt = named.value_or(core::NamedAttempt());
+    const auto attempt = named.value_or(core::AttemptId());
     const store::Lookup lookup{attempt.id};
     auto found = co_await request.services.store.lookup(lookup);
     // Only operators may learn that a record is unreadable.

@@ -122,7 +122,7 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const json::value
 
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request) {
     if (const auto id = read_id(request.path_parameter)) co_return *id;
-    const auto beginning = request.services.log_names.record_called(request.path_parameter);
+    const auto beginning = request.services.log_names.decode(request.path_parameter);
     if (!beginning)
         co_return problem(404, "A record is named by its id (64 hexadecimal digits) or by its key_hash (32 of them).");
     store::ListRecords wanted;

@@ -8,13 +8,14 @@
 #include <string_view>
 #include <vector>
 
+#include "base/result.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::http {
 
-/// Why a text can never equal the Origin field of a browser, as the end of a sentence; empty: it can. An origin is
+/// Checks that a browser could send `text` as Origin. The error continues a sentence about `text`. An origin is
 /// `scheme://host[:port]` in lower case, without a path and without the port that the scheme has anyway.
-std::string origin_fault(std::string_view text);
+Result<void, Error> validate_origin(std::string_view text);
 
 /// The origin that the request comes from; nothing when it says none, or several.
 std::optional<std::string_view> origin_of(const RequestHead& head);
@@ -30,7 +31,7 @@ std::optional<std::string> allowed_origin(const std::vector<std::string>& allowe
                                           std::string_view origin);
 
 /// What a route's final answers say to the script that reads them. Made for one request.
-struct CorsAnswer {
+struct CorsHeaders {
     std::string allow_origin;  ///< empty: the request comes from no origin that is allowed
     Credentials credentials = Credentials::omitted;
     std::string expose;  ///< list of field names that scripts may read
@@ -41,8 +42,8 @@ struct CorsAnswer {
 };
 
 /// The answer to a preflight, without its status: an origin that is not allowed gets no Allow fields.
-struct PreflightAnswer {
-    CorsAnswer about;
+struct PreflightResponse {
+    CorsHeaders about;
     std::string methods;
     std::string headers;
     std::int64_t max_age_s = 0;

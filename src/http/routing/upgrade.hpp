@@ -1,5 +1,5 @@
 #pragma once
-// Switching one connection to another protocol (RFC 9110 §7.8, R135): which requests ask for it in a form that can be
+// Switching one connection to another protocol (RFC 9110 §7.8): which requests ask for it in a form that can be
 // passed on. Whether a route passes it on, and the tunnel that follows, are others' to say.
 
 #include <cstdint>
@@ -22,6 +22,6 @@ std::string tunnel_protocols(const Fields& fields);
 bool wants_upgrade(const RequestHead& head);
 
 /// Whether `received` is a 101 to a protocol that `sent` asked for. Any other 101 is a fault of the upstream.
-bool switches_as_asked(const RequestHead& sent, const ResponseHead& received);
+bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received);
 
 }  // namespace oncegate::http
