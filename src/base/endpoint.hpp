@@ -1,6 +1,7 @@
 #pragma once
-// One server of an upstream, as the configuration names it.
+// Connection settings shared by the configuration and the network layers.
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 
@@ -13,6 +14,23 @@ struct Endpoint {
     enum class Scheme : std::uint8_t { http, https };
     Scheme scheme = Scheme::http;
     std::string unix_path;  ///< path of a unix socket; empty: TCP
+
+    bool is_https() const { return scheme == Scheme::https; }
+    friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
+
+/// Selects the server of an upstream for each request. `least_requests` breaks ties in round-robin order.
+enum class Balance : std::uint8_t { round_robin, least_requests };
+
+/// Passive health checking: a server is excluded for `time` after `failures` consecutive failed requests.
+struct Ejection {
+    unsigned failures = 3;  ///< 0 disables ejection.
+    std::chrono::milliseconds time{10'000};
+
+    friend bool operator==(const Ejection&, const Ejection&) = default;
+};
+
+/// Specifies whether a TLS listener requests or requires a client certificate.
+enum class ClientAuth : std::uint8_t { none, optional, required };
 
 }  // namespace oncegate::base

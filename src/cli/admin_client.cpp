@@ -28,7 +28,7 @@ constexpr std::size_t body_bytes_max = 64U << 20;
 
 [[noreturn]] void broke_off() { throw AdminUnreachable("the answer broke off, or none came in time"); }
 
-Task<void> exchange(const config::UpstreamServer& to, const http::RequestHead& request, const std::string& body,
+Task<void> exchange(const base::Endpoint& to, const http::RequestHead& request, const std::string& body,
                     AdminReply& reply) {
     const auto executor = co_await asio::this_coro::executor;
     upstream::Connector connector(executor, upstream::ConnectorOptions());
@@ -85,10 +85,10 @@ AdminReply AdminClient::ask(const std::string& method, const std::string& target
     return reply;
 }
 
-config::UpstreamServer admin_address_of(const config::Admin& admin) {
+base::Endpoint admin_address_of(const config::Admin& admin) {
     const auto bind = net::parse_bind(admin.bind).value_or(net::BindAddress());
     const bool everywhere = bind.host.empty() || bind.host == "*" || bind.host == "0.0.0.0";
-    config::UpstreamServer server;
+    base::Endpoint server;
     server.host = everywhere ? "127.0.0.1" : base::canonical_address(bind.host).value_or(bind.host);
     if (server.host == "::") server.host = "::1";
     server.port = bind.port;

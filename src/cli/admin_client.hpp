@@ -22,8 +22,7 @@ struct AdminReply {
 
 class AdminClient {
  public:
-    AdminClient(config::UpstreamServer server, std::string token)
-        : server_(std::move(server)), token_(std::move(token)) {}
+    AdminClient(base::Endpoint server, std::string token) : server_(std::move(server)), token_(std::move(token)) {}
 
     /// Throws AdminUnreachable.
     AdminReply get(const std::string& target) const;
@@ -32,11 +31,11 @@ class AdminClient {
  private:
     AdminReply ask(const std::string& method, const std::string& target, const std::string& body) const;
 
-    config::UpstreamServer server_;
+    base::Endpoint server_;
     std::string token_;  ///< empty: none is sent
 };
 
 /// Where the listener of this configuration is reached from the same machine.
-config::UpstreamServer admin_address_of(const config::Admin& admin);
+base::Endpoint admin_address_of(const config::Admin& admin);
 
 }  // namespace oncegate::cli

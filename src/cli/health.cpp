@@ -26,7 +26,7 @@ std::string url_of(const std::string& bind) {
     return "http://" + (everywhere ? "127.0.0.1" : host == "[::]" ? "[::1]" : host) + bind.substr(colon);
 }
 
-std::optional<config::UpstreamServer> listener_of(const HealthQuestion& question) {
+std::optional<base::Endpoint> listener_of(const HealthQuestion& question) {
     std::string url = question.admin;
     if (!question.config_file.empty()) {
         const auto bind = config::admin_bind_of(question.config_file, config::process_environment());

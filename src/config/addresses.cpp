@@ -73,7 +73,7 @@ std::optional<HostAndPort> split_host(std::string_view text) {
 }
 
 /// A path to a unix socket, which must fit into the system's address of one.
-std::optional<UpstreamServer> parse_unix_server(std::string_view url, std::string& why) {
+std::optional<base::Endpoint> parse_unix_server(std::string_view url, std::string& why) {
     const auto path = url.substr(std::string_view("unix:").size());
     if (!path.starts_with('/') || path.ends_with('/')) {
         why = "'" + std::string(url) + "' is not unix:/PATH, the absolute path of a socket";
@@ -88,7 +88,7 @@ std::optional<UpstreamServer> parse_unix_server(std::string_view url, std::strin
               " bytes that a unix socket may have";
         return std::nullopt;
     }
-    UpstreamServer server;
+    base::Endpoint server;
     server.unix_path = path;
     server.authority = "localhost";
     return server;
@@ -132,9 +132,9 @@ bool has_wrong_port(std::string_view address) {
     return !port || *port == 0 || *port > 65'535;
 }
 
-std::optional<UpstreamServer> parse_server(std::string_view url, std::string& why) {
+std::optional<base::Endpoint> parse_server(std::string_view url, std::string& why) {
     if (url.starts_with("unix:")) return parse_unix_server(url, why);
-    UpstreamServer server;
+    base::Endpoint server;
     std::string_view rest = url.substr(std::min(url.size(), url.find("//") + 2));
     if (rest.ends_with('/')) rest.remove_suffix(1);
     const auto parts = split_host(rest);
@@ -158,9 +158,9 @@ std::optional<UpstreamServer> parse_server(std::string_view url, std::string& wh
         why = "'" + std::string(url) + "' does not name a host, or a host and a port";
         return std::nullopt;
     }
-    server.scheme = url.starts_with("https:") ? UpstreamServer::Scheme::https : UpstreamServer::Scheme::http;
+    server.scheme = url.starts_with("https:") ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http;
     server.host = parts->host;
-    server.port = parts->port.value_or(server.scheme == UpstreamServer::Scheme::https ? 443 : 80);
+    server.port = parts->port.value_or(server.scheme == base::Endpoint::Scheme::https ? 443 : 80);
     server.authority = rest;
     return server;
 }

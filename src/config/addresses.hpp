@@ -33,7 +33,7 @@ bool has_wrong_port(std::string_view address);
 
 /// `http://HOST[:PORT]` or https, with at most a `/` after it, or `unix:/PATH`; `url` begins with one of the three
 /// schemes. Nothing when the rest is anything else; `why` then says so.
-std::optional<UpstreamServer> parse_server(std::string_view url, std::string& why);
+std::optional<base::Endpoint> parse_server(std::string_view url, std::string& why);
 
 /// A DNS name or an IP address, IPv6 without brackets.
 bool is_host(std::string_view text);

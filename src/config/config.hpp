@@ -8,7 +8,9 @@
 #include <string>
 #include <vector>
 
+#include <algorithm>
 #include "base/cidr.hpp"
+#include "base/endpoint.hpp"
 #include "core/policy/policy.hpp"
 #include "http/routing/header_edits.hpp"
 #include "http/routing/route_table.hpp"
@@ -28,11 +30,10 @@ struct CertificateFiles {
 /// TLS of one listener. The client rules hold for the whole listener, whatever name the client asks for: a
 /// certificate that is asked for under one name must not be skipped under another.
 struct ListenerTls {
-    enum class ClientAuth : std::uint8_t { none, optional, required };
     std::vector<CertificateFiles>
         certificates;       ///< several: chosen by the name the client asks for; the first is default
     std::string client_ca;  ///< path of PEM; empty: none
-    ClientAuth client_auth = ClientAuth::none;
+    base::ClientAuth client_auth = base::ClientAuth::none;
 
     friend bool operator==(const ListenerTls&, const ListenerTls&) = default;
 };
@@ -100,19 +101,6 @@ struct Store {
     friend bool operator==(const Store&, const Store&) = default;
 };
 
-struct UpstreamServer {
-    std::string host;  ///< name or address; IPv6 without brackets; empty for a unix socket
-    std::uint16_t port = 80;
-    std::string authority;  ///< as a Host field says it: "payments:9000"; "localhost" for a unix socket
-    enum class Scheme : std::uint8_t { http, https };
-    Scheme scheme = Scheme::http;
-    std::string unix_path;  ///< "/run/app.sock"; empty: TCP
-
-    friend bool operator==(const UpstreamServer&, const UpstreamServer&) = default;
-};
-
-enum class Balance : std::uint8_t { round_robin, least_requests };
-
 /// Active checks: GET `path` on every server, every `interval`. 2xx and 3xx are well.
 struct Health {
     std::string path;
@@ -121,14 +109,6 @@ struct Health {
     unsigned healthy_after = 2;    ///< successes in a row
 
     friend bool operator==(const Health&, const Health&) = default;
-};
-
-/// Passive ejection: a server that failed `failures` requests in a row is left out for `time`.
-struct Ejection {
-    unsigned failures = 3;  ///< 0: never
-    milliseconds time{10'000};
-
-    friend bool operator==(const Ejection&, const Ejection&) = default;
 };
 
 /// How https servers are verified and what they are shown.
@@ -144,7 +124,7 @@ struct UpstreamTls {
 
 struct Upstream {
     std::string name;
-    std::vector<UpstreamServer> servers;
+    std::vector<base::Endpoint> servers;
     struct Timeouts {
         milliseconds connect{2'000};
         milliseconds response{30'000};
@@ -153,12 +133,13 @@ struct Upstream {
         friend bool operator==(const Timeouts&, const Timeouts&) = default;
     } timeouts;
     std::size_t max_connections = 256;
-    Balance balance = Balance::round_robin;
+    base::Balance balance = base::Balance::round_robin;
     std::optional<Health> health;
-    Ejection ejection;
+    base::Ejection ejection;
     UpstreamTls tls;
     bool made_for_authorize = false;  ///< not written as an upstream, but as the URL of an `authorize`
 
+    bool has_https() const { return std::ranges::any_of(servers, &base::Endpoint::is_https); }
     friend bool operator==(const Upstream&, const Upstream&) = default;
 };
 
@@ -248,7 +229,7 @@ struct Log {
 
 /// Spans of requests for a collector (OTLP over HTTP).
 struct Tracing {
-    UpstreamServer server;
+    base::Endpoint server;
     std::string target;  ///< "/v1/traces"
     double sample = 1;   ///< share of the requests that bring no decision of their own, 0 to 1
 

@@ -305,7 +305,7 @@ std::string health_text(const Upstream& upstream) {
            ", healthy_after: " + std::to_string(health.healthy_after) + " }";
 }
 
-std::string ejection_text(const Ejection& ejection) {
+std::string ejection_text(const base::Ejection& ejection) {
     if (ejection.failures == 0) return "never";
     return "{ failures: " + std::to_string(ejection.failures) + ", time: " + duration_text(ejection.time) + " }";
 }
@@ -319,15 +319,16 @@ std::string tls_text(const UpstreamTls& tls) {
     return out;
 }
 
-bool is_https(const UpstreamServer& server) { return server.scheme == UpstreamServer::Scheme::https; }
+bool is_https(const base::Endpoint& server) { return server.scheme == base::Endpoint::Scheme::https; }
 
 std::string listener_text(const Listener& listener) {
-    using ClientAuth = ListenerTls::ClientAuth;
     std::string out = listener.bind;
     if (!listener.tls && !listener.proxy_protocol) return out;
     std::string how = listener.tls ? "tls" : "";
-    if (listener.tls && listener.tls->client_auth == ClientAuth::optional) how += ", client certificates optional";
-    if (listener.tls && listener.tls->client_auth == ClientAuth::required) how += ", client certificates required";
+    if (listener.tls && listener.tls->client_auth == base::ClientAuth::optional)
+        how += ", client certificates optional";
+    if (listener.tls && listener.tls->client_auth == base::ClientAuth::required)
+        how += ", client certificates required";
     if (listener.proxy_protocol) how += how.empty() ? "PROXY protocol" : ", PROXY protocol";
     return out.append(" (").append(how).append(")");
 }
@@ -340,7 +341,7 @@ std::string row(const std::string& name, const std::string& value, std::size_t w
     return line + "  " + value + "\n";
 }
 
-std::string server_text(const UpstreamServer& server) {
+std::string server_text(const base::Endpoint& server) {
     if (!server.unix_path.empty()) return "unix:" + server.unix_path;
     return (is_https(server) ? "https://" : "http://") + server.authority;
 }
@@ -368,7 +369,7 @@ std::string upstream_text(const Upstream& upstream) {
     std::vector<std::string> servers;
     for (const auto& server : upstream.servers) servers.push_back(server_text(server));
     const bool secure = std::any_of(upstream.servers.begin(), upstream.servers.end(), is_https);
-    const bool least = upstream.balance == Balance::least_requests;
+    const bool least = upstream.balance == base::Balance::least_requests;
     return "upstream: " + upstream.name + "\n" + row("servers", yaml_list(servers), width) +
            row("balance", least ? "least_requests" : "round_robin", width) +
            row("health", health_text(upstream), width) + row("ejection", ejection_text(upstream.ejection), width) +

@@ -25,7 +25,7 @@ std::string explain(const Config& config, const http::RequestHead& head);
 std::string row(const std::string& name, const std::string& value, std::size_t width);
 
 /// "https://payments:9000", "unix:/run/app.sock".
-std::string server_text(const UpstreamServer& server);
+std::string server_text(const base::Endpoint& server);
 
 std::string listeners_text(const Server& server);
 std::string forwarding_text(const Route& route);

@@ -21,15 +21,7 @@ net::TlsServerOptions tls_options(const config::ListenerTls& tls) {
     net::TlsServerOptions options;
     for (const auto& [certificate, key] : tls.certificates) options.certificates.push_back({certificate, key});
     options.client_ca = tls.client_ca;
-    switch (tls.client_auth) {
-        case config::ListenerTls::ClientAuth::none: break;
-        case config::ListenerTls::ClientAuth::optional:
-            options.client_auth = net::TlsServerOptions::ClientAuth::optional;
-            break;
-        case config::ListenerTls::ClientAuth::required:
-            options.client_auth = net::TlsServerOptions::ClientAuth::required;
-            break;
-    }
+    options.client_auth = tls.client_auth;
     return options;
 }
 
@@ -53,12 +45,6 @@ base::Digest digest_of_files(const config::ListenerTls& tls) {
     return digest_of(paths);
 }
 
-bool has_https(const config::Upstream& upstream) {
-    return std::any_of(upstream.servers.begin(), upstream.servers.end(), [](const config::UpstreamServer& server) {
-        return server.scheme == config::UpstreamServer::Scheme::https;
-    });
-}
-
 /// Position of the same upstream with the same settings in an earlier configuration.
 std::optional<std::size_t> same_upstream(const config::Config& earlier, const config::Upstream& upstream) {
     const auto& list = earlier.upstreams;
@@ -70,12 +56,11 @@ std::optional<std::size_t> same_upstream(const config::Config& earlier, const co
 upstream::PoolOptions pool_options(const config::Upstream& upstream, const ConfigSnapshot::Upstream& shared,
                                    Place place, std::atomic<int>& open_connections) {
     upstream::PoolOptions options;
-    for (const auto& server : upstream.servers) options.servers.push_back(server_options(server));
+    options.servers = upstream.servers;
     options.tls = shared.tls;
     options.tls_server_name = upstream.tls.server_name;
     options.health = shared.health;
-    options.balance = upstream.balance == config::Balance::least_requests ? upstream::Balance::least_requests
-                                                                          : upstream::Balance::round_robin;
+    options.balance = upstream.balance;
     options.connect = upstream.timeouts.connect;
     options.idle = upstream.timeouts.idle;
     options.open = &open_connections;
@@ -84,17 +69,6 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 }
 
 }  // namespace
-
-base::Endpoint server_options(const config::UpstreamServer& server) {
-    const bool secure = server.scheme == config::UpstreamServer::Scheme::https;
-    base::Endpoint options;
-    options.host = server.host;
-    options.port = server.port;
-    options.authority = server.authority;
-    options.scheme = secure ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http;
-    options.unix_path = server.unix_path;
-    return options;
-}
 
 ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), routes_(matches(config_)) {}
 
@@ -120,7 +94,7 @@ std::string ConfigSnapshot::read_listener_files(const config::Listener& listener
 /// Kept connections and sessions live with the object, too.
 std::string ConfigSnapshot::read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* before) {
     auto& made = upstreams_.emplace_back();
-    if (!has_https(upstream)) return {};
+    if (!upstream.has_https()) return {};
     const auto& [ca, server_name, certificate, private_key, verify] = upstream.tls;
     made.files = digest_of({ca, certificate, private_key});
     const auto earlier = before == nullptr ? std::nullopt : same_upstream(before->config_, upstream);
@@ -205,10 +179,10 @@ void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log
         const auto& upstream = config_.upstreams[i];
         upstreams_[i].counts = &metrics.upstream(upstream.name);
         if (upstreams_[i].health) continue;
-        const upstream::Ejection ejection{upstream.ejection.failures, upstream.ejection.time};
         auto news = std::make_unique<telemetry::HealthReporter>(upstream, metrics, log);
         upstreams_[i].news = news.get();
-        upstreams_[i].health = std::make_shared<upstream::Health>(upstream.servers.size(), ejection, std::move(news));
+        upstreams_[i].health =
+            std::make_shared<upstream::Health>(upstream.servers.size(), upstream.ejection, std::move(news));
     }
 }
 
@@ -229,7 +203,7 @@ std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const 
         const auto& upstream = config_.upstreams[i];
         if (!upstream.health) continue;
         upstream::HealthCheckOptions check;
-        for (const auto& server : upstream.servers) check.servers.push_back(server_options(server));
+        check.servers = upstream.servers;
         check.health = upstreams_[i].health;
         check.tls = upstreams_[i].tls;
         check.tls_server_name = upstream.tls.server_name;

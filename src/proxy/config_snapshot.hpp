@@ -24,9 +24,6 @@
 
 namespace oncegate::proxy {
 
-/// A server of the configuration as connections are made to it.
-base::Endpoint server_options(const config::UpstreamServer& server);
-
 /// Shared by all threads and never changed. Positions are those of the configuration.
 class ConfigSnapshot {
  public:

@@ -20,7 +20,7 @@ bool is_good(upstream::ServerChange change) {
 
 }  // namespace
 
-std::string server_name(const config::UpstreamServer& server) {
+std::string server_name(const base::Endpoint& server) {
     return server.unix_path.empty() ? server.authority : std::string("unix:").append(server.unix_path);
 }
 

@@ -14,7 +14,7 @@
 namespace oncegate::telemetry {
 
 /// A server as log and metrics call it: "payments:9000", "unix:/run/app.sock".
-std::string server_name(const config::UpstreamServer& server);
+std::string server_name(const base::Endpoint& server);
 
 /// From any thread. Log and metrics must outlive it.
 class HealthReporter final : public upstream::HealthObserver {

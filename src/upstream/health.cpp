@@ -17,7 +17,7 @@ Health::clock::rep ticks(Health::clock::time_point at) { return at.time_since_ep
 
 }  // namespace
 
-Health::Health(std::size_t servers, Ejection ejection, std::unique_ptr<HealthObserver> observer)
+Health::Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer)
     : servers_(servers), ejection_(ejection), observer_(std::move(observer)) {
     if (servers == 1) ejection_.failures = 0;
 }

@@ -10,6 +10,7 @@
 #include <mutex>
 #include <string_view>
 #include <vector>
+#include "base/endpoint.hpp"
 
 namespace oncegate::upstream {
 
@@ -28,12 +29,6 @@ class HealthObserver {
     virtual void server_changed(std::size_t server, ServerChange change, std::string_view reason) = 0;
 };
 
-/// When a server is left out for what requests met.
-struct Ejection {
-    unsigned failures = 0;  ///< in a row; 0: never
-    std::chrono::milliseconds time{10'000};
-};
-
 /// Safe from any thread. Without trouble its calls are a few relaxed loads.
 class Health {
  public:
@@ -41,7 +36,7 @@ class Health {
     enum class Verdict : std::uint8_t { up, down };
 
     /// Every server begins well. `observer` may be null.
-    Health(std::size_t servers, Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
+    Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
 
     /// Whether a request may go to the server. After an ejection's time it may, until somebody is admitted.
     bool usable(std::size_t server, clock::time_point now) const;
@@ -82,7 +77,7 @@ class Health {
     void tell(const Server& server, ServerChange change, std::string_view reason);
 
     std::vector<Server> servers_;
-    Ejection ejection_;
+    base::Ejection ejection_;
     std::unique_ptr<HealthObserver> observer_;
     std::mutex mutex_;  ///< of every change
     std::atomic<std::uint64_t> falls_ = 0;

@@ -118,7 +118,7 @@ std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
     for (std::size_t offset = 0; offset < servers.size(); ++offset) {
         const std::size_t server = in_turn(offset);
         if (!usable(server, now)) continue;
-        if (options.balance == Balance::round_robin) return server;
+        if (options.balance == base::Balance::round_robin) return server;
         if (!best || servers[server].in_use < servers[*best].in_use) best = server;
     }
     return best;
@@ -127,7 +127,7 @@ std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
 std::vector<std::size_t> Pool::State::by_preference() const {
     std::vector<std::size_t> order(servers.size());
     for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = in_turn(offset);
-    if (options.balance == Balance::least_requests) {
+    if (options.balance == base::Balance::least_requests) {
         std::stable_sort(order.begin(), order.end(), [&](std::size_t one, std::size_t other) {
             return servers[one].in_use < servers[other].in_use;
         });

@@ -20,14 +20,9 @@
 
 namespace oncegate::upstream {
 
-enum class Balance : std::uint8_t {
-    round_robin,
-    least_requests,  ///< the server with the fewest connections of this pool in use; of equals the next in turn
-};
-
 struct PoolOptions {
     std::vector<base::Endpoint> servers;
-    Balance balance = Balance::round_robin;
+    base::Balance balance = base::Balance::round_robin;
     std::shared_ptr<Health> health;  ///< of these servers in this order, shared with other pools; may be null
     std::shared_ptr<const net::TlsClient> tls;  ///< for https servers; may be null when there are none
     std::string tls_server_name;                ///< empty: the server's host

@@ -65,7 +65,7 @@ TEST_CASE("edge.yaml balances several upstreams on PostgreSQL") {
     CHECK(config.upstreams.size() > 1);
     CHECK(config.upstreams[0].servers.size() > 1);
     CHECK(config.upstreams[0].health);
-    CHECK(config.upstreams[1].balance == oncegate::config::Balance::least_requests);
+    CHECK(config.upstreams[1].balance == oncegate::base::Balance::least_requests);
     CHECK(config.server.trusted_proxies.size() == 1);
 }
 

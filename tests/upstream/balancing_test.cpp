@@ -18,6 +18,7 @@ namespace balancing_test {
 using namespace oncegate;
 namespace asio = boost::asio;
 using namespace std::chrono_literals;
+using base::Ejection;
 using base::Endpoint;
 using test::answer_pings;
 using test::FakeNames;
@@ -28,7 +29,6 @@ using test::RefusingPort;
 using test::run;
 using test::ScriptedPeer;
 using upstream::AcquireError;
-using upstream::Ejection;
 using upstream::Health;
 using upstream::Pool;
 using upstream::PooledConnection;
@@ -83,7 +83,7 @@ TEST_CASE("least_requests turns to the server with the fewest requests under way
     ScriptedPeer b(answer_pings);
     asio::io_context io;
     auto options = loopback_upstream({a.port(), b.port()});
-    options.balance = upstream::Balance::least_requests;
+    options.balance = base::Balance::least_requests;
     Pool pool(io.get_executor(), options);
     auto first = run(io, pool.take());
     REQUIRE(first.has_value());
@@ -108,7 +108,7 @@ TEST_CASE("with least_requests idle servers take turns") {
     ScriptedPeer c(answer_pings);
     asio::io_context io;
     auto options = loopback_upstream({a.port(), b.port(), c.port()});
-    options.balance = upstream::Balance::least_requests;
+    options.balance = base::Balance::least_requests;
     Pool pool(io.get_executor(), options);
     for (int round = 0; round < 2; ++round) {
         for (const auto port : {a.port(), b.port(), c.port()}) CHECK(port_of_next(io, pool) == port);

@@ -46,8 +46,8 @@ class Checking {
     Checking(asio::io_context& io, std::vector<Endpoint> servers)
         : io_(io), tasks_(io.get_executor(), [](const std::exception_ptr&) {}) {
         options.servers = std::move(servers);
-        options.health = std::make_shared<Health>(options.servers.size(), upstream::Ejection(),
-                                                  std::make_unique<HealthNotes>(heard));
+        options.health =
+            std::make_shared<Health>(options.servers.size(), base::Ejection{0}, std::make_unique<HealthNotes>(heard));
         options.path = "/healthz?deep=1";
         options.interval = 150ms;
         options.unhealthy_after = 2;

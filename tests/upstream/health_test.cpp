@@ -12,9 +12,9 @@ namespace health_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
+using base::Ejection;
 using test::HealthNotes;
 using test::Heard;
-using upstream::Ejection;
 using upstream::Health;
 using upstream::ServerChange;
 using Verdict = upstream::Health::Verdict;

@@ -79,7 +79,7 @@ std::vector<std::string> fields(const Node& node, Problems& problems, Objection 
 /// The upstream that has this server alone, with its TLS and pool settings; made when there is none. A name that is
 /// taken grows until it is not.
 std::size_t upstream_of(const ServiceUrl& url, milliseconds timeout, std::vector<Upstream>& upstreams) {
-    const auto scheme = url.server.scheme == UpstreamServer::Scheme::https ? "https://" : "http://";
+    const auto scheme = url.server.scheme == base::Endpoint::Scheme::https ? "https://" : "http://";
     std::string made_name = std::string("authorize ").append(scheme).append(url.server.authority);
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
         auto& upstream = upstreams[i];

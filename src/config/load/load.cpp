@@ -14,7 +14,7 @@ namespace {
 using ClientCertificates = RouteSurroundings::ClientCertificates;
 
 bool asks_for_certificate(const Listener& listener) {
-    return listener.tls && listener.tls->client_auth != ListenerTls::ClientAuth::none;
+    return listener.tls && listener.tls->client_auth != base::ClientAuth::none;
 }
 
 /// `before`: how many problems there were before the server's own were looked for.

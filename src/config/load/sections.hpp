@@ -67,7 +67,7 @@ void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Pro
 
 /// Where a service of its own is reached: `http://HOST[:PORT][/PATH]`, or https.
 struct ServiceUrl {
-    UpstreamServer server;
+    base::Endpoint server;
     std::string target;  ///< "/" when none is written
 };
 std::optional<ServiceUrl> service_url(const Node& node, Problems& problems);

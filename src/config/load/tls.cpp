@@ -9,10 +9,9 @@ namespace oncegate::config {
 
 namespace {
 
-using ClientAuth = ListenerTls::ClientAuth;
-
-const Choice<ClientAuth> client_auths{
-    {{"none", ClientAuth::none}, {"optional", ClientAuth::optional}, {"required", ClientAuth::required}}};
+const Choice<base::ClientAuth> client_auths{{{"none", base::ClientAuth::none},
+                                             {"optional", base::ClientAuth::optional},
+                                             {"required", base::ClientAuth::required}}};
 
 /// The client rules of a listener, which may stand beside any of its certificates.
 struct ClientRules {
@@ -57,7 +56,7 @@ void load_entry(const Node& node, ListenerTls& tls, ClientRules& rules, Problems
 }
 
 void check_client_rules(const ListenerTls& tls, const ClientRules& rules, Problems& problems) {
-    if (tls.client_auth != ClientAuth::none && rules.ca_node == nullptr) {
+    if (tls.client_auth != base::ClientAuth::none && rules.ca_node == nullptr) {
         problems.add(*rules.auth_node, "needs client_ca, the authority that client certificates are checked against");
     }
     if (rules.ca_node != nullptr && !rules.auth_written) {
@@ -77,7 +76,7 @@ void check_upstream_tls(const Node& node, const UpstreamTls& tls, Problems& prob
 
 bool has_https(const Upstream& upstream) {
     return std::any_of(upstream.servers.begin(), upstream.servers.end(),
-                       [](const UpstreamServer& server) { return server.scheme == UpstreamServer::Scheme::https; });
+                       [](const base::Endpoint& server) { return server.scheme == base::Endpoint::Scheme::https; });
 }
 
 }  // namespace

@@ -36,10 +36,10 @@ void load_servers(const Node& node, Upstream& upstream, Problems& problems) {
     }
 }
 
-const Choice<Balance> known_balances{
-    {{"round_robin", Balance::round_robin}, {"least_requests", Balance::least_requests}}};
+const Choice<base::Balance> known_balances{
+    {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
 
-std::optional<Balance> balances(const Node& node, Problems& problems) {
+std::optional<base::Balance> balances(const Node& node, Problems& problems) {
     const auto foreign = foreign_name(node.text, "balance");
     if (foreign.empty()) return known_balances(node, problems);
     const bool renamed = foreign.starts_with(';');
@@ -64,7 +64,7 @@ void load_health(const Node& node, Upstream& upstream, Problems& problems) {
     section.finish();
 }
 
-void load_ejection(const Node& node, Ejection& ejection, Problems& problems) {
+void load_ejection(const Node& node, base::Ejection& ejection, Problems& problems) {
     Section section(node, problems);
     section.read("failures", ejection.failures, Integer{0, 1000});
     const Node* time = section.take("time");

@@ -62,7 +62,7 @@ int choose_protocol(SSL*, const unsigned char** chosen, unsigned char* size, con
 }
 
 std::string ask_for_certificates(SSL_CTX* context, const TlsServerOptions& options) {
-    using Auth = TlsServerOptions::ClientAuth;
+    using Auth = base::ClientAuth;
     if (options.client_auth == Auth::none) return {};
     if (options.client_ca.empty()) return "client certificates are asked for, but no client_ca is given";
     std::string fault = trust_authorities(context, options.client_ca);

@@ -8,20 +8,20 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
 
 struct TlsServerOptions {
-    enum class ClientAuth : std::uint8_t { none, optional, required };
     struct Certificate {
         std::string certificate;  ///< path of a PEM file, leaf first
         std::string private_key;  ///< path of a PEM file
     };
     std::vector<Certificate> certificates;  ///< the first is shown when no name matches
     std::string client_ca;                  ///< path of a PEM file; empty: none
-    ClientAuth client_auth = ClientAuth::none;
+    base::ClientAuth client_auth = base::ClientAuth::none;
 };
 
 /// Immutable once loaded; safe from any thread. Streams that came of it keep what they need alive.

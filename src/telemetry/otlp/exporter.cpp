@@ -81,10 +81,10 @@ Task<void> SpanExporter::finish(milliseconds limit) {
 Task<void> SpanExporter::serve(config::Tracing collector) {
     complaint_.clear();
     upstream::PoolOptions options;
-    options.servers.push_back(proxy::server_options(collector.server));
+    options.servers.push_back(collector.server);
     options.connect = connect_limit;
     options.max_connections = 1;
-    if (collector.server.scheme == config::UpstreamServer::Scheme::https) {
+    if (collector.server.scheme == base::Endpoint::Scheme::https) {
         auto tls = net::TlsClient::load({});
         if (tls.has_error()) {
             note(tls.error());

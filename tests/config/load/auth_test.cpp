@@ -30,7 +30,7 @@ TEST_CASE("services of one origin are one upstream that connects as fast as the 
     CHECK(config.upstreams[1].name == "authorize http://auth.internal:9100");
     CHECK(config.upstreams[1].timeouts.connect == config::milliseconds(300));
     CHECK(config.upstreams[2].name == "authorize https://auth.internal");
-    CHECK(config.upstreams[2].servers.front().scheme == config::UpstreamServer::Scheme::https);
+    CHECK(config.upstreams[2].servers.front().scheme == base::Endpoint::Scheme::https);
     CHECK(config.upstreams[2].tls.verify);
     CHECK(config.routes[0].authorize->upstream == 1);
     CHECK(config.routes[0].authorize->target == "/one?x=1");

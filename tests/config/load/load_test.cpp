@@ -120,23 +120,23 @@ TEST_CASE("schemes and unix sockets and the care for servers arrive as written")
                "' }\n"
                "  plain: { servers: [http://a.example] }\n"
                "routes: [{ name: one, match: { path: /** }, upstream: payments }]\n");
-    using Scheme = config::UpstreamServer::Scheme;
+    using Scheme = base::Endpoint::Scheme;
     const auto& upstream = loaded_config.upstreams.at(0);
     REQUIRE(upstream.servers.size() == 3);
-    CHECK(upstream.servers[0] == config::UpstreamServer{"a.example", 443, "a.example", Scheme::https, ""});
-    CHECK(upstream.servers[1] == config::UpstreamServer{"::1", 8443, "[::1]:8443", Scheme::https, ""});
+    CHECK(upstream.servers[0] == base::Endpoint{"a.example", 443, "a.example", Scheme::https, ""});
+    CHECK(upstream.servers[1] == base::Endpoint{"::1", 8443, "[::1]:8443", Scheme::https, ""});
     CHECK(upstream.servers[2].unix_path == "/run/app.sock");
     CHECK(upstream.servers[2].host.empty());
     CHECK(upstream.servers[2].authority == "localhost");
     CHECK(upstream.servers[2].scheme == Scheme::http);
-    CHECK(upstream.balance == config::Balance::least_requests);
+    CHECK(upstream.balance == base::Balance::least_requests);
     CHECK(upstream.health == config::Health{"/up", 1s, 4, 5});
-    CHECK(upstream.ejection == config::Ejection{6, 7s});
+    CHECK(upstream.ejection == base::Ejection{6, 7s});
     CHECK(upstream.tls == config::UpstreamTls{pem, "b.example", pem, pem, true});
     const auto& plain = loaded_config.upstreams.at(1);
     CHECK_FALSE(plain.health);
-    CHECK(plain.balance == config::Balance::round_robin);
-    CHECK(plain.ejection == config::Ejection{3, 10s});
+    CHECK(plain.balance == base::Balance::round_robin);
+    CHECK(plain.ejection == base::Ejection{3, 10s});
     CHECK(plain.tls == config::UpstreamTls{});
 }
 
@@ -163,7 +163,7 @@ TEST_CASE("a listener's certificates and client rules arrive as written") {
         "    - bind: 127.0.0.1:8080\n"
         "  trusted_proxies: [10.0.0.0/8, '::1']\n" +
         upstream_and_route);
-    using ClientAuth = config::ListenerTls::ClientAuth;
+    using ClientAuth = base::ClientAuth;
     const auto& listeners = loaded_config.server.listeners;
     REQUIRE(listeners.size() == 3);
     CHECK(listeners[0].tls == config::ListenerTls{{{a, b}}, "", ClientAuth::none});
@@ -304,7 +304,7 @@ TEST_CASE("spans go to /v1/traces of a collector, or to the path that is written
     CHECK(plain->sample == 1.0);
     const auto placed = tracing_of("{ otlp: \"https://apm.example/api/otlp/traces\", sample: 0.25 }");
     REQUIRE(placed);
-    CHECK(placed->server.scheme == config::UpstreamServer::Scheme::https);
+    CHECK(placed->server.scheme == base::Endpoint::Scheme::https);
     CHECK(placed->server.port == 443);
     CHECK(placed->target == "/api/otlp/traces");
     CHECK(placed->sample == 0.25);

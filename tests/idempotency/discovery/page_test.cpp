@@ -211,7 +211,7 @@ TEST_CASE("nothing of the inside is on the page", "[R101][R103]") {
     });
     config::Upstream upstream;
     upstream.name = "secret-upstream";
-    config::UpstreamServer server;
+    base::Endpoint server;
     server.host = "secret-server.internal";
     server.authority = "secret-server.internal:9000";
     upstream.servers.push_back(server);

@@ -25,7 +25,7 @@ using test::in_background;
 using test::run;
 using test::TestAuthority;
 using test::TlsPeer;
-using Auth = TlsServerOptions::ClientAuth;
+using Auth = base::ClientAuth;
 
 namespace {
 

@@ -31,7 +31,7 @@ ProxyUnderTest::Adjust asking(std::uint16_t port, std::chrono::milliseconds time
     return [port, timeout](config::Config& config) {
         config::Upstream service;
         service.name = "authorize";
-        config::UpstreamServer server;
+        base::Endpoint server;
         server.host = server.authority = "127.0.0.1";
         server.port = port;
         service.servers.push_back(server);

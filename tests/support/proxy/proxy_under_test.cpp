@@ -30,7 +30,7 @@ config::Config two_routes(std::uint16_t upstream) {
     config.store.cache.bytes = 0;
     config::Upstream target;
     target.name = "target";
-    config::UpstreamServer server;
+    base::Endpoint server;
     server.host = server.authority = "127.0.0.1";
     server.port = upstream;
     target.servers.push_back(server);
