@@ -20,6 +20,7 @@ server:
     request_head: 64KiB                        # longer: 431
     request_body: 64MiB                        # longer: 413
     memory_body: 1MiB                          # of one request; what is longer goes to a temporary file
+    spool: 1GiB                                # total size of those temporary files; at least request_body
     connections: 10000                         # of clients at a time
     in_flight: 10000                           # requests at a time; more: 503
   timeouts:
@@ -90,7 +91,7 @@ routes:                                        # required; the first that matche
         reject_personal_data: false            # e-mail addresses, card and national id numbers
       scope: [route, header:Authorization]     # required, no default; also jwt:CLAIM, auth:NAME
       fingerprint:                             # or: fingerprint: off
-        include: [method, path, query, header:Content-Type?, body]  # also json:/pointer
+        include: [method, path, query, "header:Content-Type?", body]  # also json:/pointer
         body: bytes                            # bytes | json | form
         ignore: []                             # JSON pointers, with body: json
         mismatch_status: 422                   # 422 | 400 | 409
@@ -101,7 +102,7 @@ routes:                                        # required; the first that matche
         retry_after: 1s
       lease: 60s
       unknown_outcome: hold                    # hold | ask | retry | fail
-      # ask: { get: /payments/by-key/{key}, done: 200, not_done: 404, not_done_after: 60s }  # with unknown_outcome: ask
+      # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }  # with unknown_outcome: ask
       record:
         free_statuses: [307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503]
         unknown_statuses: [502, 504]
@@ -136,6 +137,7 @@ routes:                                        # required; the first that matche
 log:
   level: info                                  # debug | info | warning | error: of the program's own log, on standard error
   format: json                                 # json | text
+  access: true                                 # false disables the access log
   keys: hash                                   # plain shows idempotency keys in the access log
   hash_key_file:                               # a secret by which logs name keys; blank: the store has one for all its instances
   file:                                        # of the access log; blank: standard output

@@ -43,9 +43,8 @@ std::string read_route(std::string_view text, const config::Config& config, tele
 }
 
 std::string read_time(std::string_view text, telemetry::Attention& attention) {
-    std::string why;
-    const auto time = config::parse_duration(text, why);
-    if (!time) return std::string("for: ").append(why);
+    const auto time = config::parse_duration(text);
+    if (!time) return std::string("for: ").append(time.error().message);
     if (*time <= milliseconds(0) || *time > longest_time) return "for is from 1ms to 24h.";
     attention.until = steady_clock::now() + *time;
     return {};

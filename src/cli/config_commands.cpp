@@ -35,10 +35,9 @@ int run_explain(const std::string& file, const std::string& method, const std::s
                 const std::vector<std::string>& headers) {
     const auto config = load_or_report(file);
     if (!config) return exit_bad_input;
-    std::string why;
-    const auto request = config::explained_request(method, url, headers, why);
+    const auto request = config::explained_request(method, url, headers);
     if (!request) {
-        std::cerr << "oncegate: " << why << '\n';
+        std::cerr << "oncegate: " << request.error().message << '\n';
         return exit_bad_input;
     }
     std::cout << config::explain(*config, *request);

@@ -8,7 +8,7 @@
 
 #include "cli/command_line.hpp"
 #include "config/addresses.hpp"
-#include "config/load/admin_address.hpp"
+#include "config/load/load.hpp"
 #include "net/listener.hpp"
 
 namespace oncegate::cli {
@@ -36,10 +36,9 @@ std::optional<base::Endpoint> listener_of(const HealthQuestion& question) {
         }
         url = url_of(*bind);
     }
-    std::string why;
-    auto server = url.starts_with("http://") ? config::parse_server(url, why) : std::nullopt;
-    if (!server) std::cerr << "oncegate: http://HOST:PORT is expected, not '" << url << "'\n";
-    return server;
+    if (const auto server = config::parse_server(url); server && url.starts_with("http://")) return *server;
+    std::cerr << "oncegate: http://HOST:PORT is expected, not '" << url << "'\n";
+    return std::nullopt;
 }
 
 }  // namespace

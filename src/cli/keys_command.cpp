@@ -77,11 +77,10 @@ AdminClient client_of(const KeysOptions& options) {
     }
     auto server = admin_address_of(admin);
     if (!options.admin_url.empty()) {
-        std::string why;
         const bool bare = options.admin_url.find("://") == std::string::npos;
         const auto url = (bare ? "http://" : "") + options.admin_url;
-        const auto parsed = config::parse_server(url, why);
-        if (!parsed) throw BadInput("--admin: " + why);
+        const auto parsed = config::parse_server(url);
+        if (!parsed) throw BadInput("--admin: " + parsed.error().message);
         if (!url.starts_with("http://")) throw BadInput("--admin: the admin listener speaks plain http");
         server = *parsed;
     }

@@ -1,10 +1,11 @@
 #include "config/addresses.hpp"
 
-#include <arpa/inet.h>
+#include <fmt/format.h>
 #include <sys/un.h>
 
 #include <algorithm>
-#include <array>
+#include <boost/url/authority_view.hpp>
+#include <boost/url/parse.hpp>
 
 #include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
@@ -15,19 +16,8 @@ namespace oncegate::config {
 
 namespace {
 
-bool is_ipv4(std::string_view text) {
-    std::array<unsigned char, 4> bytes{};
-    return inet_pton(AF_INET, std::string(text).c_str(), bytes.data()) == 1;
-}
-
 bool is_ipv6(std::string_view text) {
-    std::array<unsigned char, 16> bytes{};
-    return inet_pton(AF_INET6, std::string(text).c_str(), bytes.data()) == 1;
-}
-
-bool is_wildcard(std::string_view host) {
-    const auto network = base::Cidr::parse(host);
-    return network && (network == base::Cidr::parse("0.0.0.0") || network == base::Cidr::parse("::"));
+    return text.find(':') != std::string_view::npos && base::canonical_address(text);
 }
 
 bool is_dns_name(std::string_view text) {
@@ -50,127 +40,113 @@ struct HostAndPort {
     std::optional<std::uint16_t> port;
 };
 
-/// `host`, `host:port`, `[v6]`, `[v6]:port`; nothing when brackets or the port are malformed.
+/// Parses `host[:port]` (RFC 3986, section 3.2). Returns nullopt if it is malformed or has user information.
 std::optional<HostAndPort> split_host(std::string_view text) {
-    HostAndPort out;
-    std::string_view rest;
-    if (!text.empty() && text.front() == '[') {
-        const auto end = text.find(']');
-        if (end == std::string_view::npos || !is_ipv6(text.substr(1, end - 1))) return std::nullopt;
-        out.host = text.substr(1, end - 1);
-        rest = text.substr(end + 1);
-    } else {
-        const auto colon = text.find(':');
-        out.host = text.substr(0, colon);
-        rest = colon == std::string_view::npos ? std::string_view() : text.substr(colon);
-    }
-    if (rest.empty()) return out;
-    std::string why;
-    const auto port = parse_integer(rest.substr(1), why);
-    if (rest.front() != ':' || !port || *port > 65'535) return std::nullopt;
-    out.port = static_cast<std::uint16_t>(*port);
-    return out;
+    // Boost 1.81 rejects a name that starts with an IPv4 address, such as 10.0.0.1.example. A prefix avoids that.
+    const bool bracketed = text.starts_with('[');
+    const auto input = fmt::format("{}{}", bracketed ? "" : "x", text);
+    const auto authority = boost::urls::parse_authority(input);
+    if (!authority || authority->has_userinfo()) return std::nullopt;
+    const auto length = authority->encoded_host().size();
+    const auto host = bracketed ? text.substr(1, length - 2) : text.substr(0, length - 1);
+    if (bracketed && !is_ipv6(host)) return std::nullopt;
+    if (!authority->has_port()) return HostAndPort{host, std::nullopt};
+    const auto port = parse_integer(authority->port());
+    if (!port || *port > 65'535) return std::nullopt;
+    return HostAndPort{host, static_cast<std::uint16_t>(*port)};
 }
 
 /// A path to a unix socket, which must fit into the system's address of one.
-std::optional<base::Endpoint> parse_unix_server(std::string_view url, std::string& why) {
+Result<base::Endpoint, Error> parse_unix_server(std::string_view url) {
     const auto path = url.substr(std::string_view("unix:").size());
     if (!path.starts_with('/') || path.ends_with('/')) {
-        why = "'" + std::string(url) + "' is not unix:/PATH, the absolute path of a socket";
-        return std::nullopt;
+        return Error{fmt::format("'{}' is not unix:/PATH, the absolute path of a socket", url)};
     }
     if (path.find(":/") != std::string_view::npos) {
-        why = "'" + std::string(url) + "' holds ':/'; a socket's path stands alone, and requests keep theirs";
-        return std::nullopt;
+        return Error{fmt::format("'{}' holds ':/'; a socket's path stands alone, and requests keep theirs", url)};
     }
     if (path.size() >= sizeof(sockaddr_un::sun_path)) {
-        why = "the path is longer than the " + std::to_string(sizeof(sockaddr_un::sun_path) - 1) +
-              " bytes that a unix socket may have";
-        return std::nullopt;
+        return Error{fmt::format("the path is longer than the {} bytes that a unix socket may have",
+                                 sizeof(sockaddr_un::sun_path) - 1)};
     }
-    base::Endpoint server;
-    server.unix_path = path;
-    server.authority = "localhost";
-    return server;
+    return base::Endpoint{"", 80, "localhost", base::Endpoint::Scheme::http, std::string(path)};
 }
 
 }  // namespace
 
-std::optional<Reach> reach_of_bind(std::string_view bind) {
-    const auto parts = split_host(bind);
-    if (!parts || !parts->port) return std::nullopt;
-    if (parts->host.empty() || parts->host == "*") return Reach::wider;
-    if (is_ipv4(parts->host)) return parts->host.starts_with("127.") ? Reach::loopback : Reach::wider;
-    if (is_ipv6(parts->host)) return parts->host == "::1" ? Reach::loopback : Reach::wider;
-    return std::nullopt;
-}
-
-bool is_named_bind(std::string_view bind) {
-    const auto parts = split_host(bind);
-    return parts && parts->port && is_dns_name(parts->host) && !reach_of_bind(bind);
+Result<BindAddress, Error> parse_bind(std::string_view text) {
+    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", text, reason)}; };
+    if (const auto parts = split_host(text); parts && parts->port) {
+        const auto address = base::canonical_address(parts->host);
+        if (address || parts->host.empty() || parts->host == "*")
+            return BindAddress{address.value_or(""), *parts->port};
+        if (is_dns_name(parts->host))
+            return invalid(" names a host; a bind needs an IP address, such as 127.0.0.1:8080");
+    }
+    if (text.starts_with("unix:")) return invalid(": listeners on sockets are not supported yet; write ADDRESS:PORT");
+    if (has_invalid_port(text)) return invalid(": the port must be from 0 to 65535");
+    return invalid(" is not ADDRESS:PORT, such as 0.0.0.0:8080 or \"[::1]:8080\"");
 }
 
 bool binds_overlap(std::string_view a, std::string_view b) {
-    const auto one = split_host(a);
-    const auto other = split_host(b);
-    if (!one || !other || one->port != other->port || one->port == std::uint16_t{0}) return false;
-    const auto takes_in = [](std::string_view wide, std::string_view address) {
-        if (wide.empty() || wide == "*") return true;
-        return is_wildcard(wide) && is_ipv6(wide) == is_ipv6(address);
+    const auto first = parse_bind(a);
+    const auto second = parse_bind(b);
+    if (!first || !second || first->port != second->port || first->port == 0) return false;
+    const auto covers = [](std::string_view outer, std::string_view inner) {
+        return outer.empty() || outer == inner || outer == (is_ipv6(inner) ? "::" : "0.0.0.0");
     };
-    return takes_in(one->host, other->host) || takes_in(other->host, one->host) ||
-           base::Cidr::parse(one->host) == base::Cidr::parse(other->host);
+    return covers(first->address, second->address) || covers(second->address, first->address);
 }
 
-bool has_wrong_port(std::string_view address) {
-    const auto colon = address.rfind(':');
-    if (colon == std::string_view::npos || colon + 1 == address.size()) return false;
-    const auto digits = address.substr(colon + 1);
-    if (!std::all_of(digits.begin(), digits.end(), base::is_digit)) return false;
-    std::string why;
-    const auto port = parse_integer(digits, why);
+bool has_invalid_port(std::string_view address) {
+    const auto digits = address.substr(address.rfind(':') + 1);
+    if (digits.empty() || digits == address || !std::ranges::all_of(digits, base::is_digit)) return false;
+    const auto port = parse_integer(digits);
     return !port || *port == 0 || *port > 65'535;
 }
 
-std::optional<base::Endpoint> parse_server(std::string_view url, std::string& why) {
-    if (url.starts_with("unix:")) return parse_unix_server(url, why);
-    base::Endpoint server;
-    std::string_view rest = url.substr(std::min(url.size(), url.find("//") + 2));
-    if (rest.ends_with('/')) rest.remove_suffix(1);
-    const auto parts = split_host(rest);
-    if (rest.starts_with("unix:")) {
-        why = "'" + std::string(url) + "' is a socket's; write unix:/PATH";
-        return std::nullopt;
+Result<base::Endpoint, Error> parse_server(std::string_view url) {
+    if (url.starts_with("unix:")) return parse_unix_server(url);
+    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", url, reason)}; };
+    if (!has_http_scheme(url)) return invalid(" must begin with http://, https:// or unix:");
+    auto authority = url.substr(url.find("//") + 2);
+    if (authority.ends_with('/')) authority.remove_suffix(1);
+    if (authority.starts_with("unix:")) return invalid(" is a socket's; write unix:/PATH");
+    if (authority.find_first_of(" \t") != std::string_view::npos) {
+        return invalid(" holds more than a URL; weights and other parameters are not supported yet");
     }
-    if (rest.find_first_of(" \t") != std::string_view::npos) {
-        why = "'" + std::string(url) + "' holds more than a URL; weights and other parameters are not supported yet";
-        return std::nullopt;
+    if (authority.find_first_of("/?#@") != std::string_view::npos) {
+        return invalid(" holds more than a host and a port; requests keep the path they came with");
     }
-    if (rest.find_first_of("/?#@") != std::string_view::npos) {
-        why = "'" + std::string(url) + "' holds more than a host and a port; requests keep the path they came with";
-        return std::nullopt;
-    }
-    if (has_wrong_port(rest)) {
-        why = "'" + std::string(url) + "': the port must be from 1 to 65535";
-        return std::nullopt;
-    }
-    if (!parts || !is_host(parts->host) || parts->port == std::uint16_t{0}) {
-        why = "'" + std::string(url) + "' does not name a host, or a host and a port";
-        return std::nullopt;
-    }
-    server.scheme = url.starts_with("https:") ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http;
-    server.host = parts->host;
-    server.port = parts->port.value_or(server.scheme == base::Endpoint::Scheme::https ? 443 : 80);
-    server.authority = rest;
-    return server;
+    if (has_invalid_port(authority)) return invalid(": the port must be from 1 to 65535");
+    const auto parts = split_host(authority);
+    if (!parts || !is_host(parts->host)) return invalid(" does not name a host, or a host and a port");
+    const bool https = url.starts_with("https:");
+    return base::Endpoint{std::string(parts->host), parts->port.value_or(https ? 443 : 80), std::string(authority),
+                          https ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http, ""};
 }
 
-bool is_host(std::string_view text) { return is_dns_name(text) || is_ipv6(text); }
+Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
+    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}' {}", url, reason)}; };
+    if (!has_http_scheme(url)) return invalid("is not an http:// or https:// URL");
+    if (url.find('#') != std::string_view::npos) return invalid("has a fragment, which is never sent");
+    const auto origin = url.substr(0, url.find_first_of("/?", url.find("//") + 2));
+    if (origin.find('@') != std::string_view::npos) return invalid("holds credentials, which are not sent");
+    const auto server = parse_server(origin);
+    if (!server) return server.error();
+    const auto target = url.substr(origin.size());
+    if (!is_request_target(target)) return invalid("holds what a request target cannot, such as a space");
+    return ServiceUrl{*server, fmt::format("{}{}", target.starts_with('/') ? "" : "/", target)};
+}
+
+bool has_http_scheme(std::string_view url) { return url.starts_with("http://") || url.starts_with("https://"); }
 
 bool is_host_with_port(std::string_view text) {
     const auto parts = split_host(text);
     return parts && is_host(parts->host) && parts->port != std::uint16_t{0};
 }
+
+bool is_host(std::string_view text) { return is_dns_name(text) || is_ipv6(text); }
 
 bool is_host_pattern(std::string_view text) {
     if (text.starts_with("*.")) return is_dns_name(text.substr(2));
@@ -178,17 +154,12 @@ bool is_host_pattern(std::string_view text) {
 }
 
 bool is_request_target(std::string_view text) {
-    return std::all_of(text.begin(), text.end(), [](char c) { return c > ' ' && c < 0x7f && c != '#'; });
+    return std::ranges::all_of(text, [](char c) { return c > ' ' && c < 0x7f && c != '#'; });
 }
 
 bool is_http_url(std::string_view text) {
-    const bool graphic = std::all_of(text.begin(), text.end(), [](char c) {
-        return c > ' ' && c < 0x7f && std::string_view("\"<>\\^`{|}").find(c) == std::string_view::npos;
-    });
-    if (!graphic || !(text.starts_with("http://") || text.starts_with("https://"))) return false;
-    const auto authority = text.substr(text.find("//") + 2);
-    const auto parts = split_host(authority.substr(0, authority.find_first_of("/?#")));
-    return parts && is_host(parts->host);
+    const auto url = parse_service_url(text);
+    return url && boost::urls::parse_origin_form(url->target).has_value();
 }
 
 bool is_json_pointer(std::string_view text) {
@@ -199,15 +170,15 @@ bool is_json_pointer(std::string_view text) {
     return true;
 }
 
-std::string no_identity_of(std::string_view name) {
+Result<void, Error> check_identity_header(std::string_view name) {
     const auto known = http::known_field(name);
     using http::FieldTrait;
     if (known.is(FieldTrait::hop_by_hop | FieldTrait::framing))
-        return "is of one connection and says nothing of the request";
-    if (known.is(FieldTrait::proxy_only)) return "is only for the proxy to send";
-    if (known.id == http::FieldId::idempotency_outcome) return "is a field of responses";
+        return Error{"is of one connection and says nothing of the request"};
+    if (known.is(FieldTrait::proxy_only)) return Error{"is only for the proxy to send"};
+    if (known.id == http::FieldId::idempotency_outcome) return Error{"is a field of responses"};
     if (base::iequals(name, "Forwarded") || base::iequals(name, "X-Forwarded-For"))
-        return "is whatever a client writes there; client_ip in a scope believes server.trusted_proxies alone";
+        return Error{"is whatever a client writes there; client_ip in a scope believes server.trusted_proxies alone"};
     return {};
 }
 

@@ -3,37 +3,45 @@
 // or opened.
 
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <string_view>
 
-#include "config/config.hpp"
+#include "base/endpoint.hpp"
+#include "base/result.hpp"
 
 namespace oncegate::config {
 
-/// Why no key, scope or fingerprint can be made of the request field `name`; empty: one can.
-std::string no_identity_of(std::string_view name);
+/// Fails if the request header `name` cannot be part of a key, scope or fingerprint.
+Result<void, Error> check_identity_header(std::string_view name);
 
-enum class Reach : std::uint8_t { loopback, wider };
+struct BindAddress {
+    std::string address;  ///< In canonical form. Empty means every address of both families.
+    std::uint16_t port = 0;
 
-/// Whom a bind reaches: `127.0.0.1:9901`, `[::1]:9901`, `0.0.0.0:8080`, `*:8080`, `:8080`. Nothing when it is not an
-/// address and port.
-std::optional<Reach> reach_of_bind(std::string_view bind);
+    bool is_loopback() const { return address.starts_with("127.") || address == "::1"; }
+};
 
-/// Whether it is a host name, and no address, with a port: `localhost:8080`.
-bool is_named_bind(std::string_view bind);
+/// Parses `127.0.0.1:9901`, `[::1]:9901`, `*:8080` or `:8080`.
+Result<BindAddress, Error> parse_bind(std::string_view text);
 
 /// Whether the system cannot bind both: the same port, and addresses that are equal or of which one is a wildcard over
 /// the other. `*` and an empty host are every address of both families, `0.0.0.0` and `[::]` those of their own. Never
-/// for port 0. Both must be binds.
+/// for port 0 or a malformed address.
 bool binds_overlap(std::string_view a, std::string_view b);
 
 /// Whether what is wrong with an address is the number of its port: not from 1 to 65535.
-bool has_wrong_port(std::string_view address);
+bool has_invalid_port(std::string_view address);
 
-/// `http://HOST[:PORT]` or https, with at most a `/` after it, or `unix:/PATH`; `url` begins with one of the three
-/// schemes. Nothing when the rest is anything else; `why` then says so.
-std::optional<base::Endpoint> parse_server(std::string_view url, std::string& why);
+/// Parses `http[s]://HOST[:PORT][/]` or `unix:/PATH`.
+Result<base::Endpoint, Error> parse_server(std::string_view url);
+
+struct ServiceUrl {
+    base::Endpoint server;
+    std::string target;  ///< The path and query. It starts with "/".
+};
+
+/// Parses `http[s]://HOST[:PORT][/PATH][?QUERY]`.
+Result<ServiceUrl, Error> parse_service_url(std::string_view url);
 
 /// A DNS name or an IP address, IPv6 without brackets.
 bool is_host(std::string_view text);
@@ -47,6 +55,7 @@ bool is_host_pattern(std::string_view text);
 /// Visible ASCII without `#`: what may stand in a request line.
 bool is_request_target(std::string_view text);
 
+bool has_http_scheme(std::string_view url);
 bool is_http_url(std::string_view text);
 bool is_json_pointer(std::string_view text);
 

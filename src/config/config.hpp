@@ -2,13 +2,13 @@
 // The loaded configuration: plain values, every reference resolved, every default in place. Reference of the keys:
 // config/README.md.
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include <algorithm>
 #include "base/cidr.hpp"
 #include "base/endpoint.hpp"
 #include "core/policy/policy.hpp"
@@ -50,6 +50,7 @@ struct Limits {
     std::size_t request_head = 64U << 10;
     std::uint64_t request_body = 64ULL << 20;
     std::uint64_t memory_body = 1ULL << 20;
+    std::uint64_t spool = 1ULL << 30;  ///< Total bytes of request bodies in temporary files, per process.
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;
 
@@ -137,7 +138,7 @@ struct Upstream {
     std::optional<Health> health;
     base::Ejection ejection;
     UpstreamTls tls;
-    bool made_for_authorize = false;  ///< not written as an upstream, but as the URL of an `authorize`
+    bool implicit = false;  ///< not written as an upstream, but as the URL of an `authorize`
 
     bool has_https() const { return std::ranges::any_of(servers, &base::Endpoint::is_https); }
     friend bool operator==(const Upstream&, const Upstream&) = default;
@@ -207,8 +208,8 @@ struct Route {
     std::optional<Jwt> jwt;  ///< with a scope that reads claims
     std::optional<Cors> cors;
     std::optional<core::Policy> policy;  ///< none: a plain proxy route
-    /// The methods that the policy holds for: those of the match without the safe ones, else POST and PATCH (R1, R2,
-    /// R6). Empty without a policy and with `mode: off`: everything is then plainly proxied.
+    /// The methods that the policy holds for: those of the match without the safe ones, else POST and PATCH. Empty
+    /// without a policy and with `mode: off`: everything is then plainly proxied.
     std::vector<std::string> enforced_methods;
     std::vector<PolicyValue> policy_values;
 };
@@ -220,6 +221,7 @@ struct Log {
     Level level = Level::info;
     Format format = Format::json;
     Keys keys = Keys::hash;
+    bool access = true;    ///< whether the access log is written
     std::string hash_key;  ///< content of hash_key_file: instances that share it give one key one name; empty: random
     std::string file;      ///< of the access log; empty: standard output
     milliseconds slow{0};  ///< a request that takes as long is named in the program's log; 0: none is

@@ -1,7 +1,12 @@
 #include "config/explain.hpp"
 
-#include <algorithm>
+#include <fmt/format.h>
+#include <fmt/ranges.h>
 
+#include <algorithm>
+#include <boost/json/object.hpp>
+
+#include "config/addresses.hpp"
 #include "config/format.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
@@ -16,83 +21,173 @@ namespace oncegate::config {
 
 namespace {
 
-std::string route_text(const Config& config, std::size_t index) {
-    constexpr std::size_t width = 8;
-    const Route& route = config.routes[index];
-    const Upstream& upstream = config.upstreams[route.upstream];
-    std::vector<std::string> servers;
-    for (const auto& server : upstream.servers) servers.push_back(server_text(server));
-    const std::string methods = route.match.methods.empty() ? "any" : yaml_texts(route.match.methods);
-    return "route: " + route.name + " (number " + std::to_string(index + 1) + " of " +
-           std::to_string(config.routes.size()) + ")\n" +
-           row("host", route.match.host.empty() ? "any" : route.match.host, width) + row("methods", methods, width) +
-           row("path", route.match.path ? route.match.path->text() : "any", width) +
-           row("upstream", upstream.name + " " + yaml_list(servers), width);
-}
+using Rows = std::vector<std::pair<std::string, std::string>>;
 
-std::string policy_text(const Route& route) {
-    std::size_t key_width = 0;
-    std::size_t value_width = 0;
-    for (const auto& value : route.policy_values) {
-        key_width = std::max(key_width, value.key.size());
-        value_width = std::max(value_width, std::min<std::size_t>(value.value.size(), 56));
-    }
-    std::string out = "policy:\n";
-    for (const auto& value : route.policy_values) {
-        std::string shown = value.value;
-        if (shown.size() < value_width) shown.append(value_width - shown.size(), ' ');
-        out += row(value.key, shown + "  # " + value.origin, key_width);
-    }
+/// Formats a title followed by indented rows of a name and a value. The values are aligned.
+std::string table(std::string_view title, const Rows& rows, std::size_t width = 0) {
+    for (const auto& [name, value] : rows) width = std::max(width, name.size());
+    auto out = fmt::format("{}\n", title);
+    for (const auto& [name, value] : rows) out += fmt::format("  {:{}}  {}\n", name, width, value);
     return out;
 }
 
-/// What a request without a key gets; on a day to come it may be something else.
-std::string keyless_text(const core::KeyRule& rule, const std::string& refusal) {
-    using Required = core::KeyRule::Required;
-    if (rule.required == Required::yes) return refusal;
-    std::string text = "none; forwarded without protection";
-    if (rule.required == Required::from_date) {
-        text.append(" before ")
-            .append(date_text(rule.required_from))
-            .append(" (UTC), and from then on ")
-            .append(refusal);
+std::string list_or(const std::vector<std::string>& items, const std::string& fallback) {
+    return items.empty() ? fallback : yaml_text(items);
+}
+
+std::string server_text(const base::Endpoint& server) {
+    if (!server.unix_path.empty()) return "unix:" + server.unix_path;
+    return fmt::format("{}://{}", server.is_https() ? "https" : "http", server.authority);
+}
+
+std::string listener_text(const Listener& listener) {
+    const auto auth = listener.tls ? listener.tls->client_auth : base::ClientAuth::none;
+    std::vector<std::string_view> options;
+    if (listener.tls) options.emplace_back("tls");
+    if (auth == base::ClientAuth::optional) options.emplace_back("client certificates optional");
+    if (auth == base::ClientAuth::required) options.emplace_back("client certificates required");
+    if (listener.proxy_protocol) options.emplace_back("PROXY protocol");
+    return options.empty() ? listener.bind : fmt::format("{} ({})", listener.bind, fmt::join(options, ", "));
+}
+
+std::string authorize_text(const Upstream& upstream, const Authorize& authorize) {
+    auto url = yaml_text(server_text(upstream.servers.front()) + authorize.target);
+    if (!upstream.implicit) url += fmt::format(" (upstream {})", upstream.name);
+    const Rows rows{{"url", url},
+                    {"headers", authorize.all_headers ? "all of the request" : yaml_text(authorize.headers)},
+                    {"forward", list_or(authorize.forward, "none")},
+                    {"timeout", duration_text(authorize.timeout)}};
+    return table("authorize:", rows, 10);
+}
+
+std::string jwt_text(const Jwt& jwt) {
+    return table("jwt:", {{"keys", yaml_text(jwt.keys)},
+                          {"issuer", list_or(jwt.issuer, "any")},
+                          {"audience", list_or(jwt.audience, "any")},
+                          {"algorithms", list_or(jwt.algorithms, "those that the keys are for")},
+                          {"header", jwt.header}});
+}
+
+std::string edits_text(const http::HeaderEdits& edits) {
+    const auto entry = [](const auto& field) { return fmt::format("{}: {}", field.first, yaml_text(field.second)); };
+    std::vector<std::string> parts;
+    if (!edits.set.empty()) parts.push_back(fmt::format("set: {{ {} }}", comma_separated(edits.set, entry)));
+    if (!edits.remove.empty()) parts.push_back(fmt::format("remove: {}", yaml_text(edits.remove)));
+    return parts.empty() ? "none" : fmt::format("{{ {} }}", fmt::join(parts, ", "));
+}
+
+std::string cors_text(const Cors& cors) {
+    return fmt::format(
+        "{{ allow_origins: {}, allow_headers: {}, expose_headers: {}, allow_credentials: {}, max_age: {} }}",
+        yaml_text(cors.allow_origins), yaml_text(cors.allow_headers), yaml_text(cors.expose_headers),
+        cors.allow_credentials, duration_text(cors.max_age));
+}
+
+std::string health_text(const Upstream& upstream) {
+    if (!upstream.health) return "none";
+    const Health& health = *upstream.health;
+    return fmt::format("{{ path: {}, interval: {}, unhealthy_after: {}, healthy_after: {} }}", yaml_text(health.path),
+                       duration_text(health.interval), health.unhealthy_after, health.healthy_after);
+}
+
+std::string ejection_text(const base::Ejection& ejection) {
+    if (ejection.failures == 0) return "never";
+    return fmt::format("{{ failures: {}, time: {} }}", ejection.failures, duration_text(ejection.time));
+}
+
+std::string tls_text(const UpstreamTls& tls) {
+    std::string out = tls.verify
+                          ? "verified against " + (tls.ca.empty() ? "the system's authorities" : yaml_text(tls.ca))
+                          : "not verified";
+    if (!tls.server_name.empty()) out += ", as " + tls.server_name;
+    if (!tls.certificate.empty()) out += ", with the client certificate " + yaml_text(tls.certificate);
+    return out;
+}
+
+std::string forwarding_text(const Route& route) {
+    const auto* keyword = route.host.kind == HostRule::Kind::preserve ? "preserve" : "upstream";
+    Rows rows{{"host", route.host.kind == HostRule::Kind::name ? yaml_text(route.host.name) : keyword},
+              {"headers.request", edits_text(route.request_headers)},
+              {"headers.response", edits_text(route.response_headers)},
+              {"upgrade", yaml_text(route.upgrade)},
+              {"retries", yaml_text(route.retries)}};
+    if (route.cors) rows.emplace_back("cors", cors_text(*route.cors));
+    return table("forwarding:", rows);
+}
+
+std::string upstream_text(const Upstream& upstream) {
+    Rows rows{{"servers", fmt::format("[{}]", comma_separated(upstream.servers, server_text))},
+              {"balance", upstream.balance == base::Balance::least_requests ? "least_requests" : "round_robin"},
+              {"health", health_text(upstream)},
+              {"ejection", ejection_text(upstream.ejection)}};
+    if (upstream.has_https()) rows.emplace_back("tls", tls_text(upstream.tls));
+    return table("upstream: " + upstream.name, rows);
+}
+
+std::string route_text(const Config& config, std::size_t index) {
+    const Route& route = config.routes[index];
+    const Upstream& upstream = config.upstreams[route.upstream];
+    return table(fmt::format("route: {} (number {} of {})", route.name, index + 1, config.routes.size()),
+                 {{"host", route.match.host.empty() ? "any" : route.match.host},
+                  {"methods", list_or(route.match.methods, "any")},
+                  {"path", route.match.path ? route.match.path->text() : "any"},
+                  {"upstream", fmt::format("{} [{}]", upstream.name, comma_separated(upstream.servers, server_text))}});
+}
+
+std::string policy_text(const Route& route) {
+    std::size_t width = 0;
+    for (const auto& value : route.policy_values) width = std::clamp<std::size_t>(value.value.size(), width, 56);
+    Rows rows;
+    for (const auto& [key, value, origin] : route.policy_values) {
+        rows.emplace_back(key, fmt::format("{:{}}  # {}", value, width, origin));
     }
-    return text;
+    return table("policy:", rows);
+}
+
+/// What a request without a key gets; on a day to come it may be something else.
+std::string keyless_text(const core::KeyRule& rule, const std::string& rejection) {
+    if (rule.required == core::KeyRule::Required::yes) return rejection;
+    if (rule.required == core::KeyRule::Required::no) return "none; forwarded without protection";
+    return fmt::format("none; forwarded without protection before {} (UTC), and from then on {}",
+                       date_text(rule.required_from), rejection);
 }
 
 std::string key_text(const core::Policy& policy, const http::RequestHead& head) {
     const auto key = core::read_key(policy.key, head);
     if (key) {
         const auto parts = core::key_parts(*key);
-        if (parts.size() == 1) return "key: " + yaml_text(*key) + "\n";
-        return "key: " + yaml_texts({parts.begin(), parts.end()}) + "\n";
+        if (parts.size() == 1) return fmt::format("key: {}\n", yaml_text(*key));
+        return fmt::format("key: {}\n", yaml_text(parts));
     }
-    const auto& fault = key.error();
-    if (fault.kind == core::KeyError::Kind::invalid) return "key: refused (400 key-invalid): " + fault.detail + "\n";
+    const auto& error = key.error();
+    if (error.kind == core::KeyError::Kind::invalid)
+        return fmt::format("key: refused (400 key-invalid): {}\n", error.detail);
     std::string text =
         core::reads_content(policy.key) ? "key: not in the head; the body is looked into too; without one: " : "key: ";
-    return text.append(keyless_text(policy.key, "refused (400 key-missing): " + fault.detail)).append("\n");
+    return fmt::format("{}{}\n", text, keyless_text(policy.key, "refused (400 key-missing): " + error.detail));
 }
 
 std::string scope_text(const Route& route, const http::RequestHead& head) {
-    const ScopeStandIns unknown(route.policy->scope);
-    const bool has_token = route.jwt && head.fields.contains(route.jwt->header);
-    const core::ScopeSource source{
-        route.name,     head, "the client's address", "the client's certificate", has_token ? &unknown.claims : nullptr,
-        &unknown.answer};
-    const auto scope = core::read_scope(route.policy->scope, source);
-    if (!scope) return "scope: refused (400 principal-missing): the request lacks " + scope.error() + "\n";
-    std::size_t width = 0;
-    for (const auto& part : *scope) width = std::max(width, part.part.size());
-    std::string out = "scope:\n";
-    for (std::size_t i = 0; i < scope->size(); ++i) {
-        const auto& [part, value] = (*scope)[i];
-        const auto kind = route.policy->scope[i].kind;
-        const bool stands_in = kind == core::ScopePart::Kind::client_ip || kind == core::ScopePart::Kind::client_cert ||
-                               kind == core::ScopePart::Kind::jwt || kind == core::ScopePart::Kind::auth;
-        out += row(part, !value ? "absent" : stands_in ? *value : yaml_text(*value), width);
+    using Kind = core::ScopePart::Kind;
+    // Placeholders replace the values that are only known at run time.
+    boost::json::object claims;
+    http::Fields auth_headers;
+    for (const auto& part : route.policy->scope) {
+        if (part.kind == Kind::jwt) claims[part.name] = "the token's claim (the token is not verified here)";
+        if (part.kind == Kind::auth) auth_headers.set(part.name, "the authorisation service's word");
     }
-    return out;
+    const auto* token = route.jwt && head.fields.contains(route.jwt->header) ? &claims : nullptr;
+    const auto scope = core::read_scope(route.policy->scope, {route.name, head, "the client's address",
+                                                              "the client's certificate", token, &auth_headers});
+    if (!scope) return fmt::format("scope: refused (400 principal-missing): the request lacks {}\n", scope.error());
+    Rows rows;
+    for (const auto& [part, value] : *scope) {
+        const auto kind = route.policy->scope[rows.size()].kind;
+        const bool placeholder =
+            kind == Kind::client_ip || kind == Kind::client_cert || kind == Kind::jwt || kind == Kind::auth;
+        rows.emplace_back(part, !value ? "absent" : placeholder ? *value : yaml_text(*value));
+    }
+    return table("scope:", rows);
 }
 
 /// What of the content is left out of a part: the pointers that lead into it.
@@ -101,7 +196,7 @@ std::string without_text(const core::FingerprintRule& rule, const std::string& p
     for (const auto& ignored : rule.ignore) {
         if (ignored.starts_with(pointer + "/")) inside.push_back(ignored);
     }
-    return inside.empty() ? std::string() : " without " + yaml_texts(inside);
+    return inside.empty() ? std::string() : " without " + yaml_text(inside);
 }
 
 /// How the content takes part; there is none here to show.
@@ -109,7 +204,7 @@ std::string body_text(const core::FingerprintRule& rule) {
     switch (rule.body) {
         case core::BodyComparison::bytes: return "the content's bytes";
         case core::BodyComparison::json:
-            return "the content's JSON value" + without_text(rule, "") + ", or its bytes when it is not JSON";
+            return fmt::format("the content's JSON value{}, or its bytes when it is not JSON", without_text(rule, ""));
         case core::BodyComparison::form:
             return "the content's form fields in their order, or its bytes when it is no form";
     }
@@ -132,43 +227,27 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
         }
         case Kind::body: return body_text(rule);
         case Kind::json:
-            return "the value at " + part.name + " of the content" + without_text(rule, part.name) +
-                   ", or its absence; all bytes when it is not JSON";
+            return fmt::format("the value at {} of the content{}, or its absence; all bytes when it is not JSON",
+                               part.name, without_text(rule, part.name));
     }
     return {};
 }
 
 std::string fingerprint_text(const core::FingerprintRule& rule, const http::RequestHead& head) {
     if (rule.off) return "fingerprint: off; the key alone decides\n";
-    std::size_t width = 0;
-    for (const auto& part : rule.include) width = std::max(width, yaml_text(part).size());
-    std::string out = "fingerprint (recipe '" + core::recipe_of(rule) + "'):\n";
-    for (const auto& part : rule.include) out += row(yaml_text(part), input_text(part, rule, head), width);
-    return out;
-}
-
-/// Empty when the policy holds for the method.
-std::string not_enforced(const Route& route, const std::string& method) {
-    const auto& methods = route.enforced_methods;
-    if (route.policy->mode == core::Mode::off) return "mode is off: the request is proxied without protection\n";
-    if (std::find(methods.begin(), methods.end(), method) != methods.end()) return {};
-    std::string list;
-    for (const auto& enforced : methods) list += (list.empty() ? "" : ", ") + enforced;
-    return "not enforced for " + method + ": this policy holds for " + list +
-           "; the request is proxied without protection, whatever key it carries\n";
+    Rows rows;
+    for (const auto& part : rule.include) rows.emplace_back(part_name(part), input_text(part, rule, head));
+    return table(fmt::format("fingerprint (recipe '{}'):", core::recipe_of(rule)), rows);
 }
 
 }  // namespace
 
-std::optional<http::RequestHead> explained_request(const std::string& method, const std::string& url,
-                                                   const std::vector<std::string>& headers, std::string& why) {
+Result<http::RequestHead, Error> explained_request(const std::string& method, const std::string& url,
+                                                   const std::vector<std::string>& headers) {
     std::string target = url;
     std::string host = "localhost";
     if (const auto scheme = url.find("://"); scheme != std::string::npos && url.find('/') > scheme) {
-        if (!url.starts_with("http://") && !url.starts_with("https://")) {
-            why = "the URL must begin with http://, https:// or /";
-            return std::nullopt;
-        }
+        if (!has_http_scheme(url)) return Error{"the URL must begin with http://, https:// or /"};
         const auto path = url.find_first_of("/?#", scheme + 3);
         host = url.substr(scheme + 3, path - scheme - 3);
         target = path == std::string::npos ? "/" : url.substr(path);
@@ -179,33 +258,28 @@ std::optional<http::RequestHead> explained_request(const std::string& method, co
     std::string lines;
     bool has_host = false;
     for (const auto& header : headers) {
-        if (header.find_first_of("\r\n") != std::string::npos) {
-            why = "a header may not hold a line break";
-            return std::nullopt;
-        }
+        if (header.find_first_of("\r\n") != std::string::npos) return Error{"a header may not hold a line break"};
         has_host = has_host || base::iequals(header.substr(0, header.find(':')), "host");
         lines += header + "\r\n";
     }
-    if (!has_host) lines = "Host: " + host + "\r\n" + lines;
+    if (!has_host) lines = fmt::format("Host: {}\r\n{}", host, lines);
     auto head = http::parse_request_head(method + " " + target + " HTTP/1.1\r\n" + lines + "\r\n");
-    if (!head) {
-        why = head.error().detail;
-        return std::nullopt;
-    }
+    if (!head) return Error{head.error().detail};
     return std::move(*head);
 }
 
 std::string explain(const Config& config, const http::RequestHead& head) {
-    std::string out = listeners_text(config.server) + "request: " + head.method + " " + head.target + "\n";
+    std::string out = fmt::format("listeners: {}\nrequest: {} {}\n",
+                                  comma_separated(config.server.listeners, listener_text), head.method, head.target);
     std::vector<http::RouteMatch> matches;
     for (const auto& route : config.routes) matches.push_back(route.match);
     const http::RouteTable table(std::move(matches));
     if (const auto meant = http::find_miscased_method(head.method, table.methods()); !meant.empty()) {
-        return out.append("refused (400 bad-request): methods are case-sensitive; send ").append(meant).append("\n");
+        return fmt::format("{}refused (400 bad-request): methods are case-sensitive; send {}\n", out, meant);
     }
     if (const auto preflight = preflight_route(table, config, head)) {
-        return out + route_text(config, *preflight) +
-               "preflight: answered by the proxy itself, as the cors block of this route says\n";
+        return fmt::format("{}{}preflight: answered by the proxy itself, as the cors block of this route says\n", out,
+                           route_text(config, *preflight));
     }
     const auto found = table.find(head);
     if (!found) {
@@ -213,167 +287,19 @@ std::string explain(const Config& config, const http::RequestHead& head) {
         return out + "route: refused (400 bad-request): an encoded separator in the path would select another route\n";
     }
     const Route& route = config.routes[*found];
-    out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]) +
-           access_text(config, route);
+    out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]);
+    if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);
+    if (route.jwt) out += jwt_text(*route.jwt);
     if (!route.policy) return out + "policy: none; the request is proxied without protection\n";
     out += policy_text(route);
-    const auto exempt = not_enforced(route, head.method);
-    if (!exempt.empty()) return out + exempt;
+    if (route.policy->mode == core::Mode::off) return out + "mode is off: the request is proxied without protection\n";
+    if (std::ranges::count(route.enforced_methods, head.method) == 0) {
+        out += fmt::format("not enforced for {}: this policy holds for {}", head.method,
+                           fmt::join(route.enforced_methods, ", "));
+        return out + "; the request is proxied without protection, whatever key it carries\n";
+    }
     return out + key_text(*route.policy, head) + scope_text(route, head) +
            fingerprint_text(route.policy->fingerprint, head);
-}
-
-namespace {
-
-constexpr std::size_t width = 10;
-
-std::string any_or(const std::vector<std::string>& texts, const std::string& any) {
-    return texts.empty() ? any : yaml_texts(texts);
-}
-
-std::string authorize_text(const Config& config, const Authorize& authorize) {
-    const Upstream& upstream = config.upstreams[authorize.upstream];
-    const std::string url = server_text(upstream.servers.front()).append(authorize.target);
-    const std::string by =
-        upstream.made_for_authorize ? "" : std::string(" (upstream ").append(upstream.name).append(")");
-    return std::string("authorize:\n") + row("url", yaml_text(url).append(by), width) +
-           row("headers", authorize.all_headers ? "all of the request" : yaml_texts(authorize.headers), width) +
-           row("forward", any_or(authorize.forward, "none"), width) +
-           row("timeout", duration_text(authorize.timeout), width);
-}
-
-std::string jwt_text(const Jwt& jwt) {
-    return std::string("jwt:\n") + row("keys", yaml_texts(jwt.keys), width) +
-           row("issuer", any_or(jwt.issuer, "any"), width) + row("audience", any_or(jwt.audience, "any"), width) +
-           row("algorithms", any_or(jwt.algorithms, "those that the keys are for"), width) +
-           row("header", jwt.header, width);
-}
-
-}  // namespace
-
-std::string access_text(const Config& config, const Route& route) {
-    std::string out;
-    if (route.authorize) out += authorize_text(config, *route.authorize);
-    if (route.jwt) out += jwt_text(*route.jwt);
-    return out;
-}
-
-ScopeStandIns::ScopeStandIns(const std::vector<core::ScopePart>& parts) {
-    for (const auto& part : parts) {
-        if (part.kind == core::ScopePart::Kind::jwt)
-            claims[part.name] = "the token's claim (the token is not verified here)";
-        if (part.kind == core::ScopePart::Kind::auth) answer.set(part.name, "the authorisation service's word");
-    }
-}
-
-namespace {
-
-std::string host_text(const HostRule& host) {
-    switch (host.kind) {
-        case HostRule::Kind::preserve: return "preserve";
-        case HostRule::Kind::upstream: return "upstream";
-        case HostRule::Kind::name: return yaml_text(host.name);
-    }
-    return {};
-}
-
-std::string edits_text(const http::HeaderEdits& edits) {
-    std::string set;
-    for (const auto& [name, value] : edits.set) {
-        set.append(set.empty() ? "" : ", ").append(name).append(": ").append(yaml_text(value));
-    }
-    std::string out;
-    if (!set.empty()) out.append("set: { ").append(set).append(" }");
-    if (!edits.remove.empty()) {
-        out.append(out.empty() ? "" : ", ").append("remove: ").append(yaml_texts(edits.remove));
-    }
-    return out.empty() ? "none" : "{ " + out + " }";
-}
-
-std::string cors_text(const Cors& cors) {
-    return "{ allow_origins: " + yaml_texts(cors.allow_origins) + ", allow_headers: " + yaml_texts(cors.allow_headers) +
-           ", expose_headers: " + yaml_texts(cors.expose_headers) +
-           ", allow_credentials: " + yaml_text(truth(cors.allow_credentials)) +
-           ", max_age: " + duration_text(cors.max_age) + " }";
-}
-
-std::string health_text(const Upstream& upstream) {
-    if (!upstream.health) return "none";
-    const Health& health = *upstream.health;
-    return "{ path: " + yaml_text(health.path) + ", interval: " + duration_text(health.interval) +
-           ", unhealthy_after: " + std::to_string(health.unhealthy_after) +
-           ", healthy_after: " + std::to_string(health.healthy_after) + " }";
-}
-
-std::string ejection_text(const base::Ejection& ejection) {
-    if (ejection.failures == 0) return "never";
-    return "{ failures: " + std::to_string(ejection.failures) + ", time: " + duration_text(ejection.time) + " }";
-}
-
-std::string tls_text(const UpstreamTls& tls) {
-    std::string out = tls.verify
-                          ? "verified against " + (tls.ca.empty() ? "the system's authorities" : yaml_text(tls.ca))
-                          : "not verified";
-    if (!tls.server_name.empty()) out += ", as " + tls.server_name;
-    if (!tls.certificate.empty()) out += ", with the client certificate " + yaml_text(tls.certificate);
-    return out;
-}
-
-bool is_https(const base::Endpoint& server) { return server.scheme == base::Endpoint::Scheme::https; }
-
-std::string listener_text(const Listener& listener) {
-    std::string out = listener.bind;
-    if (!listener.tls && !listener.proxy_protocol) return out;
-    std::string how = listener.tls ? "tls" : "";
-    if (listener.tls && listener.tls->client_auth == base::ClientAuth::optional)
-        how += ", client certificates optional";
-    if (listener.tls && listener.tls->client_auth == base::ClientAuth::required)
-        how += ", client certificates required";
-    if (listener.proxy_protocol) how += how.empty() ? "PROXY protocol" : ", PROXY protocol";
-    return out.append(" (").append(how).append(")");
-}
-
-}  // namespace
-
-std::string row(const std::string& name, const std::string& value, std::size_t width) {
-    std::string line = "  " + name;
-    line.append(name.size() < width ? width - name.size() : 0, ' ');
-    return line + "  " + value + "\n";
-}
-
-std::string server_text(const base::Endpoint& server) {
-    if (!server.unix_path.empty()) return "unix:" + server.unix_path;
-    return (is_https(server) ? "https://" : "http://") + server.authority;
-}
-
-std::string listeners_text(const Server& server) {
-    std::string out = "listeners: ";
-    for (std::size_t i = 0; i < server.listeners.size(); ++i) {
-        out.append(i == 0 ? "" : ", ").append(listener_text(server.listeners[i]));
-    }
-    return out.append("\n");
-}
-
-std::string forwarding_text(const Route& route) {
-    constexpr std::size_t width = 16;
-    return "forwarding:\n" + row("host", host_text(route.host), width) +
-           row("headers.request", edits_text(route.request_headers), width) +
-           row("headers.response", edits_text(route.response_headers), width) +
-           row("upgrade", yaml_text(truth(route.upgrade)), width) +
-           row("retries", std::to_string(route.retries), width) +
-           (route.cors ? row("cors", cors_text(*route.cors), width) : "");
-}
-
-std::string upstream_text(const Upstream& upstream) {
-    constexpr std::size_t width = 8;
-    std::vector<std::string> servers;
-    for (const auto& server : upstream.servers) servers.push_back(server_text(server));
-    const bool secure = std::any_of(upstream.servers.begin(), upstream.servers.end(), is_https);
-    const bool least = upstream.balance == base::Balance::least_requests;
-    return "upstream: " + upstream.name + "\n" + row("servers", yaml_list(servers), width) +
-           row("balance", least ? "least_requests" : "round_robin", width) +
-           row("health", health_text(upstream), width) + row("ejection", ejection_text(upstream.ejection), width) +
-           (secure ? row("tls", tls_text(upstream.tls), width) : "");
 }
 
 }  // namespace oncegate::config

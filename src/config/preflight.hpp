@@ -1,5 +1,5 @@
 #pragma once
-// Which requests are preflights that a route's `cors` block answers (Fetch standard, R2): one rule for whoever serves
+// Which requests are preflights that a route's `cors` block answers (Fetch standard): one rule for whoever serves
 // and for whoever explains.
 
 #include <optional>

@@ -1,7 +1,8 @@
 #include "proxy/config_snapshot.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
-#include <fstream>
 #include <iterator>
 
 #include "config/yaml/readers.hpp"
@@ -27,9 +28,8 @@ net::TlsServerOptions tls_options(const config::ListenerTls& tls) {
 
 /// Empty for a file that cannot be read.
 std::string content_of(const std::string& path) {
-    if (!config::why_unreadable(path).empty()) return {};
-    std::ifstream file(path, std::ios::binary);
-    return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
+    const auto content = config::read_file(path);
+    return content ? *content : "";
 }
 
 /// What the files hold now, one after the other. An unreadable one counts as empty: loading it says what is wrong.
@@ -114,9 +114,9 @@ std::string ConfigSnapshot::read_token_keys(const config::Route& route) {
     if (!route.jwt) return {};
     const std::string place = std::string("route ").append(route.name).append(": jwt: ");
     for (const auto& path : route.jwt->keys) {
-        const auto unreadable = config::why_unreadable(path);
-        if (!unreadable.empty()) return std::string(place).append(path).append(": cannot be read: ").append(unreadable);
-        auto keys = base::parse_token_keys(content_of(path));
+        const auto content = config::read_file(path);
+        if (!content) return fmt::format("{}{}: cannot be read: {}", place, path, content.error().message);
+        auto keys = base::parse_token_keys(*content);
         if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error());
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
     }

@@ -28,7 +28,7 @@ bool same(const config::Store& a, const config::Store& b) {
 
 bool same(const config::Log& a, const config::Log& b) {
     const auto of = [](const config::Log& log) {
-        return std::tie(log.level, log.format, log.keys, log.hash_key, log.file);
+        return std::tie(log.level, log.format, log.keys, log.access, log.hash_key, log.file);
     };
     return of(a) == of(b);
 }

@@ -10,6 +10,7 @@
 #include <mutex>
 #include <string_view>
 #include <vector>
+
 #include "base/endpoint.hpp"
 
 namespace oncegate::upstream {

@@ -12,10 +12,9 @@ namespace {
 
 std::string explained(const Config& config, const std::string& method, const std::string& url,
                       const std::vector<std::string>& headers = {}) {
-    std::string why;
-    const auto head = explained_request(method, url, headers, why);
-    UNSCOPED_INFO(why);
-    REQUIRE(head);
+    const auto head = explained_request(method, url, headers);
+    UNSCOPED_INFO(head.error().message);
+    REQUIRE(head.has_value());
     return explain(config, *head);
 }
 
@@ -24,15 +23,16 @@ bool has_line(const std::string& text, const std::string& line) {
 }
 
 std::string refusal(const std::string& method, const std::string& url, const std::vector<std::string>& headers) {
-    std::string why;
-    return explained_request(method, url, headers, why) ? "accepted" : why;
+    const auto result = explained_request(method, url, headers);
+    return result ? "accepted" : result.error().message;
 }
 
 }  // namespace
 
 TEST_CASE("explain shows the route and the policy with origins and what the request brings") {
-    const auto config = loaded(with_policy("{ policy: money, key: { syntax: any }, scope: [route, header:X-Tenant?] }",
-                                           "{ money: { preset: stripe-v1, ttl: 72h } }", "{ path: /v1/payments }"));
+    const auto config =
+        loaded(with_policy("{ policy: money, key: { syntax: any }, scope: [route, 'header:X-Tenant?'] }",
+                           "{ money: { preset: stripe-v1, ttl: 72h } }", "{ path: /v1/payments }"));
     const auto text = explained(config, "POST", "https://api.example.com/v1/payments?a=1",
                                 {"Idempotency-Key: k-1", "Content-Type: application/json"});
     CAPTURE(text);

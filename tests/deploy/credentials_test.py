@@ -18,8 +18,7 @@ def shipped_policies():
         if "header:Authorization?" in text:
             if path.endswith("values.yaml"):
                 text = yaml.safe_load(text)["config"]
-            # Other sections can contain ${VARIABLE} in a flow sequence, which PyYAML rejects.
-            routes = yaml.safe_load(text[text.index("\nroutes:"):])["routes"]
+            routes = yaml.safe_load(text)["routes"]
             yield from ((path, route["idempotency"]) for route in routes if "idempotency" in route)
 
 

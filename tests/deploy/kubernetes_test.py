@@ -232,6 +232,10 @@ class Values(unittest.TestCase):
             with self.subTest(setting), self.assertRaisesRegex(CommandError, re.match(r"\w+", setting).group()):
                 render("--set", setting)
 
+    def test_invalid_yaml_is_rejected(self):
+        with self.assertRaisesRegex(CommandError, "config is not valid YAML"):
+            render(values={"config": DEFAULT_CONFIG.replace("drain: 30s", "drain: ${DRAIN}")})
+
     def test_values_of_a_parent_chart_are_accepted(self):
         render("--set=global.region=eu,enabled=true")
 
@@ -239,7 +243,7 @@ class Values(unittest.TestCase):
         for timeouts, drain in (("{ drain: 30s }", 30), ("{} # drain: 1h", 30), ("{ drain: 0s }", 0),
                                 ('{ "drain": "2m" }', 120), ("\n    drain: 1h", 3600), ("{ drain: 1d }", 86400),
                                 ("{ drain: 1500ms }", 2), ("{ drain: 090s }", 90), ("{ head: &t 9s, drain: *t }", 9),
-                                ("\n    drain: ${DRAIN:-90s}", 90), ("{ drain: ${DRAIN:-90s} } # drain: 1h", 90)):
+                                ("\n    drain: ${DRAIN:-90s}", 90), ("{ drain: '${DRAIN:-90s}' } # drain: 1h", 90)):
             values = {"config": DEFAULT_CONFIG.replace("{ drain: 30s }", timeouts)}
             with self.subTest(timeouts):
                 render(f"--set=terminationGracePeriodSeconds={drain + 6}", values=values)

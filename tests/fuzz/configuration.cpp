@@ -20,8 +20,7 @@ void fuzz::run(std::string_view input) {
         expect(!error.message.empty() && error.message.find('\n') == std::string::npos, "an error is one line");
     }
     if (!loaded.config) return;
-    std::string why;
     const auto request = oncegate::config::explained_request("POST", "/v1/payments?a=1",
-                                                             {"Host: api.example.com", "Idempotency-Key: \"k\""}, why);
+                                                             {"Host: api.example.com", "Idempotency-Key: \"k\""});
     expect(request && !oncegate::config::explain(*loaded.config, *request).empty(), "every configuration is explained");
 }

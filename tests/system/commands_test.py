@@ -107,7 +107,7 @@ class Check(WithFile):
 
     def test_environment(self):
         """`${NAME}` and `${NAME:-default}` are taken from the environment; an unset one is an error with its place."""
-        text = GOOD.replace("127.0.0.1:9000", "${APP_HOST}:${APP_PORT:-9000}")
+        text = GOOD.replace("http://127.0.0.1:9000", '"http://${APP_HOST}:${APP_PORT:-9000}"')
         path = self.write(text)
         self.assertEqual(run_command("check", "-c", path, env={"APP_HOST": "127.0.0.1"}).returncode, 0)
         done = run_command("check", "-c", path)

@@ -134,7 +134,7 @@ TEST_CASE("a server that is down is passed over and its idle connections are clo
     ScriptedPeer c(answer_pings);
     asio::io_context io;
     auto options = loopback_upstream({a.port(), b.port(), c.port()});
-    options.health = health_of(3, {});
+    options.health = health_of(3, {0});
     Pool pool(io.get_executor(), options);
     for (int i = 0; i < 3; ++i) port_of_next(io, pool);
     CHECK(pool.idle() == 3);

@@ -26,4 +26,8 @@ struct Loaded {
 Loaded load_file(const std::string& path, const Environment& environment);
 Loaded load_text(std::string_view yaml, const std::string& file_name, const Environment& environment);
 
+/// Returns the file's `admin.bind` or its default, or nullopt if the file is not readable YAML. Other errors are
+/// ignored, so that a bad edit does not fail the health check of a running process.
+std::optional<std::string> admin_bind_of(const std::string& path, const Environment& environment);
+
 }  // namespace oncegate::config

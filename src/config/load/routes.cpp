@@ -1,10 +1,15 @@
-// `routes`: what matches, where it goes, and the policy it is under with every reference resolved.
+#include "config/load/routes.hpp"
+
+#include <algorithm>
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/format.hpp"
-#include "config/load/sections.hpp"
+#include "config/load/auth.hpp"
+#include "config/load/forwarding.hpp"
+#include "config/policy/validate.hpp"
 #include "config/yaml/readers.hpp"
+#include "config/yaml/section.hpp"
 #include "core/policy/presets.hpp"
 #include "http/target.hpp"
 
@@ -12,128 +17,110 @@ namespace oncegate::config {
 
 namespace {
 
-std::optional<std::string> method_name(const Node& node, Problems& problems) {
-    auto written = text(node, problems);
+std::optional<std::string> method_name(const Node& node, Diagnostics& errors) {
+    auto written = text(node, errors);
     if (!written) return std::nullopt;
-    if (base::iequals(*written, "CONNECT")) {
-        problems.add(node, "CONNECT is refused on every route");
-        return std::nullopt;
-    }
+    if (base::iequals(*written, "CONNECT")) return errors.reject(node, "CONNECT is refused on every route");
     for (const auto method : http::common_methods) {
         if (*written == method || !base::iequals(*written, method)) continue;
-        problems.add(node, "methods are case-sensitive; write " + std::string(method));
-        return std::nullopt;
+        return errors.reject(node, "methods are case-sensitive; write {}", method);
     }
     if (base::is_token(*written)) return written;
-    problems.add(node, "'" + *written + "' is not a method");
-    return std::nullopt;
+    return errors.reject(node, "'{}' is not a method", *written);
 }
 
-void load_methods(const Node& node, http::RouteMatch& match, Problems& problems) {
-    for (const Node* item : items_of(node, problems)) {
-        auto method = method_name(*item, problems);
+void load_methods(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
+    for (const Node* item : items_of(node, errors, "must name at least one method; leave the key out to match any")) {
+        auto method = method_name(*item, errors);
         if (!method) continue;
-        if (std::find(match.methods.begin(), match.methods.end(), *method) != match.methods.end()) {
-            problems.add(*item, *method + " is already in this list");
+        if (std::ranges::find(match.methods, *method) != match.methods.end()) {
+            errors.add(*item, "{} is already in this list", *method);
         }
         match.methods.push_back(std::move(*method));
     }
-    if (node.kind == Node::Kind::list && node.items.empty()) {
-        problems.add(node, "must name at least one method; leave the key out to match any");
-    }
 }
 
-void load_match(const Node& node, http::RouteMatch& match, Problems& problems) {
-    Section section(node, problems);
-    if (const Node* host = section.take("host")) {
-        const auto written = text(*host, problems);
+void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
+    Section section(node, errors, "{ path: /** }");
+    if (const Node* host = section.optional("host")) {
+        const auto written = text(*host, errors);
         if (written && (*written == "_" || *written == "*")) {
-            problems.add(*host, "'" + *written + "' is no name; leave host out to match every one");
+            errors.add(*host, "'{}' is no name; leave host out to match every one", *written);
         } else if (written && !is_host_pattern(*written)) {
-            problems.add(*host, "'" + *written + "' is not a host name, or *. and a host name; a port takes no part");
+            errors.add(*host, "'{}' is not a host name, or *. and a host name; a port takes no part", *written);
         }
         match.host = base::to_lower(written.value_or(""));
     }
-    if (const Node* methods = section.take("methods")) load_methods(*methods, match, problems);
-    if (const Node* path = section.take("path")) {
-        const auto written = text(*path, problems);
-        std::string why;
-        if (written) match.path = http::PathPattern::parse(*written, why);
-        if (written && !match.path) problems.add(*path, "'" + *written + "' is not a path pattern: " + why);
+    if (const Node* methods = section.optional("methods")) load_methods(*methods, match, errors);
+    if (const Node* path = section.optional("path")) {
+        const auto written = text(*path, errors);
+        std::string reason;
+        if (written) match.path = http::PathPattern::parse(*written, reason);
+        if (written && !match.path) errors.add(*path, "'{}' is not a path pattern: {}", *written, reason);
     }
     section.finish();
 }
 
-/// The methods of a match that a policy holds for (R1, R2, R6).
+/// The methods of a match that a policy holds for.
 std::vector<std::string> enforced_methods(const http::RouteMatch& match) {
     if (match.methods.empty()) return {"POST", "PATCH"};
     std::vector<std::string> methods = match.methods;
-    std::erase_if(methods, is_safe);
+    std::erase_if(methods, is_safe_method);
     return methods;
 }
 
 /// `idempotency: money` names a policy where its block belongs.
-void refuse_bare_policy(const Node& node, const NamedPolicies& policies, Problems& problems) {
-    const bool named = std::any_of(policies.begin(), policies.end(),
-                                   [&](const NamedPolicies::value_type& policy) { return policy.first == node.text; });
+void reject_bare_policy(const Node& node, const NamedPolicies& policies, Diagnostics& errors) {
+    const bool named = std::ranges::count(policies, node.text, &NamedPolicies::value_type::first) > 0;
     const std::string key = core::preset(node.text) && !named ? "preset" : "policy";
     const std::string value = named || key == "preset" ? yaml_text(node.text) : "NAME";
-    problems.add(node, "a mapping is expected here; write idempotency: { " + key + ": " + value + " }");
+    errors.add(node, "a mapping is expected here; write idempotency: {{ {}: {} }}", key, value);
 }
 
-void check_client_cert(const ResolvedPolicy& resolved, const RouteSurroundings& around, Problems& problems) {
-    using ClientCertificates = RouteSurroundings::ClientCertificates;
-    const auto& scope = resolved.policy.scope;
-    const bool wanted = std::any_of(scope.begin(), scope.end(), [](const core::ScopePart& part) {
-        return part.kind == core::ScopePart::Kind::client_cert;
-    });
-    if (!wanted || around.client_certificates != ClientCertificates::none) return;
-    problems.add(resolved.place_of("scope"),
-                 "client_cert needs a listener that asks for it: tls with client_auth: required or optional");
-}
-
-void load_policy(const Node& node, const RouteSurroundings& around, Route& route, Problems& problems) {
-    if (node.kind == Node::Kind::scalar) return refuse_bare_policy(node, around.policies, problems);
-    const auto layer = read_policy_layer(node, "route " + route.name, problems);
-    auto resolved = resolve_policy(layer, around.policies, problems);
+void load_policy(const Node& node, const RouteContext& context, Route& route, Diagnostics& errors) {
+    if (node.kind == Node::Kind::scalar) return reject_bare_policy(node, context.policies, errors);
+    const auto layer = read_policy_layer(node, "route " + route.name, errors);
+    auto resolved = resolve_policy(layer, context.policies, errors);
     if (!resolved) return;
-    check_combinations(*resolved, problems);
-    check_client_cert(*resolved, around, problems);
-    check_scope_sources(*resolved, route, problems);
+    check_combinations(*resolved, errors);
+    if (!context.allow_client_cert && has_kind(resolved->policy.scope, core::ScopePart::Kind::client_cert)) {
+        errors.add(resolved->node_for("scope"),
+                   "client_cert needs a listener that asks for it: tls with client_auth: required or optional");
+    }
+    check_scope_sources(*resolved, route, errors);
     if (resolved->policy.mode != core::Mode::off) {
         route.enforced_methods = enforced_methods(route.match);
         if (route.enforced_methods.empty()) {
-            problems.add(node,
-                         "no method of this route can be enforced: GET, HEAD, OPTIONS and TRACE never are; "
-                         "add one to match.methods, or leave the block out");
+            errors.add(node,
+                       "no method of this route can be enforced: GET, HEAD, OPTIONS and TRACE never are; "
+                       "add one to match.methods, or leave the block out");
         }
     }
     route.policy = std::move(resolved->policy);
     route.policy_values = std::move(resolved->values);
 }
 
-void load_name(Section& section, const std::vector<Route>& before, Route& route, Problems& problems) {
-    const Node* node = section.need("name");
+void load_name(Section& section, const std::vector<Route>& before, Route& route, Diagnostics& errors) {
+    const Node* node = section.required("name");
     if (node == nullptr) return;
-    route.name = name(*node, problems).value_or("");
-    const bool taken = std::any_of(before.begin(), before.end(),
-                                   [&](const Route& other) { return !route.name.empty() && other.name == route.name; });
-    if (taken) problems.add(*node, "another route is called '" + route.name + "' already");
+    route.name = name(*node, errors).value_or("");
+    const bool taken = !route.name.empty() && std::ranges::count(before, route.name, &Route::name) > 0;
+    if (taken) errors.add(*node, "another route is called '{}' already", route.name);
 }
 
 void load_upstream_reference(Section& section, const std::vector<Upstream>& upstreams, Route& route,
-                             Problems& problems) {
-    const Node* node = section.need("upstream");
+                             Diagnostics& errors) {
+    const Node* node = section.required("upstream");
     if (node == nullptr) return;
-    const auto written = name(*node, problems);
+    const auto written = name(*node, errors);
     if (!written) return;
     std::vector<std::string> names;
     for (const auto& upstream : upstreams) {
-        if (!upstream.made_for_authorize) names.push_back(upstream.name);
+        if (!upstream.implicit) names.push_back(upstream.name);
     }
-    const auto found = std::find(names.begin(), names.end(), *written);
+    const auto found = std::ranges::find(names, *written);
     if (found == names.end()) {
-        problems.add(*node, "there is no upstream '" + *written + "'" + name_hint(*written, names));
+        errors.add(*node, "there is no upstream '{}'{}", *written, name_hint(*written, names));
     } else {
         route.upstream = static_cast<std::size_t>(found - names.begin());
     }
@@ -145,40 +132,36 @@ bool matches_everything(const http::RouteMatch& match) {
 
 }  // namespace
 
-bool is_safe(std::string_view method) {
-    return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
-}
-
-void load_routes(const Node& node, const RouteSurroundings& around, std::vector<Route>& routes, Problems& problems) {
+void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors) {
     std::optional<std::string> catch_all;  // the first route that leaves nothing to those behind it
-    for (const Node* item : items_of(node, problems)) {
-        Section section(*item, problems);
+    for (const Node* item : items_of(node, errors, "must name at least one route")) {
+        Section section(*item, errors);
         Route route;
-        load_name(section, routes, route, problems);
+        load_name(section, routes, route, errors);
         if (catch_all) {
-            problems.add(*item, "no request can get to this route: '" + *catch_all +
-                                    "' before it matches everything; the first match wins");
+            errors.add(*item,
+                       "no request can get to this route: '{}' before it matches everything; the first match wins",
+                       *catch_all);
         }
-        if (const Node* match = section.need("match")) {
-            const auto before = problems.count();
-            load_match(*match, route.match, problems);
-            const bool sound = problems.count() == before;
-            if (sound && !catch_all && matches_everything(route.match)) catch_all = route.name;
+        if (const Node* match = section.required("match")) {
+            const auto before = errors.count();
+            load_match(*match, route.match, errors);
+            const bool valid = errors.count() == before;
+            if (valid && !catch_all && matches_everything(route.match)) catch_all = route.name;
         }
-        load_upstream_reference(section, around.upstreams, route, problems);
-        const AccessNodes access{section.take("authorize"), section.take("jwt")};
-        const Node* policy = section.take("idempotency");
-        const auto before_access = problems.count();
-        if (access.authorize != nullptr) load_authorize(*access.authorize, around.upstreams, route, problems);
-        if (access.jwt != nullptr) load_jwt(*access.jwt, route, problems);
-        if (policy != nullptr) load_policy(*policy, around, route, problems);
-        if (problems.count() == before_access) check_access(access, route, problems);
-        load_forwarding(section, route, problems);
-        load_cors(section, route, problems);
+        load_upstream_reference(section, context.upstreams, route, errors);
+        const Node* authorize = section.optional("authorize");
+        const Node* jwt = section.optional("jwt");
+        const Node* policy = section.optional("idempotency");
+        const auto before_access = errors.count();
+        if (authorize != nullptr) load_authorize(*authorize, context.upstreams, route, errors);
+        if (jwt != nullptr) load_jwt(*jwt, route, errors);
+        if (policy != nullptr) load_policy(*policy, context, route, errors);
+        if (errors.count() == before_access) check_auth(*item, route, errors);
+        load_forwarding(section, route, errors);
         section.finish();
         routes.push_back(std::move(route));
     }
-    if (node.kind == Node::Kind::list && node.items.empty()) problems.add(node, "must name at least one route");
 }
 
 }  // namespace oncegate::config

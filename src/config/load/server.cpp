@@ -1,213 +1,220 @@
-// Binds that cannot stand beside each other: the system would refuse the second at start, and say only that an address
-// is in use.
-
-#include <fstream>
-#include <iterator>
+#include "config/load/server.hpp"
 
 #include "config/addresses.hpp"
-#include "config/load/sections.hpp"
 #include "config/yaml/readers.hpp"
+#include "config/yaml/section.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
-/// The binds of the listeners that are written right.
-std::vector<const Node*> listener_binds(const Node& root) {
-    std::vector<const Node*> binds;
-    const Node* server = root.find("server");
-    const Node* listeners = server == nullptr ? nullptr : server->find("listeners");
-    if (listeners == nullptr) return binds;
-    for (const auto& item : listeners->items) {
-        const Node* bind = item.find("bind");
-        if (bind != nullptr && bind->kind == Node::Kind::scalar && reach_of_bind(bind->text)) binds.push_back(bind);
-    }
-    return binds;
-}
-
-void check_pair(const Node& first, const Node& second, Problems& problems) {
+void check_pair(const Node& first, const Node& second, Diagnostics& errors) {
     if (!binds_overlap(first.text, second.text)) return;
-    if (first.text == second.text) {
-        return problems.add(second, "another listener is bound to " + second.text + " already");
-    }
-    problems.add(second, second.text + " and " + first.text + " of line " + std::to_string(first.place.line) +
-                             " overlap; only one of them can be bound");
+    if (first.text == second.text) return errors.add(second, "another listener is bound to {} already", second.text);
+    errors.add(second, "{} and {} of line {} overlap; only one of them can be bound", second.text, first.text,
+               first.location.line);
 }
 
-void check_admin(const Node& listener, const Node* written, const std::string& admin, Problems& problems) {
+void check_admin(const Node& listener, const Node* written, const std::string& admin, Diagnostics& errors) {
     if (!binds_overlap(listener.text, admin)) return;
     const bool equal = listener.text == admin;
     if (written == nullptr) {
         const std::string what = equal ? "is the default of admin.bind too" : "overlaps the default of admin.bind, ";
-        return problems.add(listener, listener.text + " " + what + (equal ? "" : admin) + "; write admin.bind");
+        return errors.add(listener, "{} {}{}; write admin.bind", listener.text, what, equal ? "" : admin);
     }
-    const std::string line = " of line " + std::to_string(listener.place.line);
-    if (equal) return problems.add(*written, admin + " is a listener's address too, that" + line);
-    problems.add(*written,
-                 admin + " and the listener " + listener.text + line + " overlap; only one of them can be bound");
+    const std::string line = " of line " + std::to_string(listener.location.line);
+    if (equal) return errors.add(*written, "{} is a listener's address too, that{}", admin, line);
+    errors.add(*written, "{} and the listener {}{} overlap; only one of them can be bound", admin, listener.text, line);
 }
-
-}  // namespace
-
-void check_binds(const Node& root, const Admin& admin, Problems& problems) {
-    const auto binds = listener_binds(root);
-    const Node* block = root.find("admin");
-    const Node* written = block == nullptr ? nullptr : block->find("bind");
-    for (std::size_t i = 0; i < binds.size(); ++i) {
-        for (std::size_t j = 0; j < i; ++j) check_pair(*binds[j], *binds[i], problems);
-        check_admin(*binds[i], written, admin.bind, problems);
-    }
-}
-
-namespace {
 
 using std::chrono::hours;
 
-constexpr Duration any_timeout{milliseconds(1), hours(24)};
+constexpr Duration timeout_range{milliseconds(1), hours(24)};
 constexpr std::uint64_t kib = 1024;
 constexpr std::uint64_t tib = kib * kib * kib * kib;
 
-std::optional<std::string> bind(const Node& node, Problems& problems) {
-    auto written = text(node, problems);
-    if (!written || reach_of_bind(*written)) return written;
-    if (is_named_bind(*written)) {
-        problems.add(node, "'" + *written + "' names a host; a bind needs an IP address, such as 127.0.0.1:8080");
-        return std::nullopt;
-    }
-    if (written->starts_with("unix:")) {
-        problems.add(node, "'" + *written + "': listeners on sockets are not supported yet; write ADDRESS:PORT");
-        return std::nullopt;
-    }
-    if (has_wrong_port(*written)) {
-        problems.add(node, "'" + *written + "': the port must be from 0 to 65535");
-        return std::nullopt;
-    }
-    problems.add(node, "'" + *written + "' is not ADDRESS:PORT, such as 0.0.0.0:8080 or \"[::1]:8080\"");
-    return std::nullopt;
+std::optional<std::string> bind(const Node& node, Diagnostics& errors) {
+    return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
 
-void load_listener(const Node& node, Server& server, Problems& problems) {
-    Section section(node, problems);
-    Listener listener;
-    if (const Node* address = section.need("bind")) {
-        if (auto written = bind(*address, problems)) listener.bind = std::move(*written);
+const Choice<base::ClientAuth> client_auths{{{"none", base::ClientAuth::none},
+                                             {"optional", base::ClientAuth::optional},
+                                             {"required", base::ClientAuth::required}}};
+
+/// The client rules of a listener, which may stand beside any of its certificates.
+struct ClientRules {
+    const Node* ca_node = nullptr;
+    const Node* auth_node = nullptr;
+    bool auth_written = false;  ///< perhaps as something that is not known
+};
+
+/// Keeps the first value; another one beside another certificate cannot be, for a client that asks for one name may
+/// not be let off under another.
+template <class T>
+void merge_listener_value(const Node& node, const Node*& first, T& target, T value, Diagnostics& errors) {
+    if (first == nullptr) {
+        first = &node;
+        target = std::move(value);
+    } else if (value != target) {
+        errors.add(node, "differs from line {}; it holds for the whole listener, whatever name the client asks for",
+                   first->location.line);
     }
-    if (const Node* tls = section.take("tls")) load_listener_tls(*tls, listener, problems);
+}
+
+void load_certificate(const Node& node, ListenerTls& tls, ClientRules& rules, Diagnostics& errors) {
+    Section section(node, errors);
+    CertificateFiles files;
+    section.read_required("certificate", files.certificate, readable_file);
+    section.read_required("private_key", files.private_key, readable_file);
+    if (const Node* ca = section.nullable("client_ca")) {
+        merge_listener_value(*ca, rules.ca_node, tls.client_ca, readable_file(*ca, errors).value_or(""), errors);
+    }
+    if (const Node* auth = section.optional("client_auth")) {
+        rules.auth_written = true;
+        if (const auto value = client_auths(*auth, errors)) {
+            merge_listener_value(*auth, rules.auth_node, tls.client_auth, *value, errors);
+        }
+    }
+    section.finish();
+    tls.certificates.push_back(std::move(files));
+}
+
+void load_listener_tls(const Node& node, ListenerTls& tls, Diagnostics& errors) {
+    ClientRules rules;
+    for (const Node* item : one_or_more(node, errors, "must name at least one certificate and its private_key")) {
+        load_certificate(*item, tls, rules, errors);
+    }
+    if (tls.client_auth != base::ClientAuth::none && rules.ca_node == nullptr) {
+        errors.add(*rules.auth_node, "needs client_ca, the authority that client certificates are checked against");
+    }
+    if (rules.ca_node != nullptr && !rules.auth_written) {
+        errors.add(*rules.ca_node, "has no effect without client_auth: optional or required");
+    }
+}
+
+void load_listener(const Node& node, Server& server, Diagnostics& errors) {
+    Section section(node, errors);
+    Listener listener;
+    section.read_required("bind", listener.bind, bind);
+    if (const Node* tls = section.optional("tls")) load_listener_tls(*tls, listener.tls.emplace(), errors);
     section.read("proxy_protocol", listener.proxy_protocol, flag);
     section.finish();
     server.listeners.push_back(std::move(listener));
 }
 
-void load_trusted_proxies(const Node& node, std::vector<base::Cidr>& networks, Problems& problems) {
-    for (const Node* item : items_of(node, problems)) {
-        const auto written = text(*item, problems);
+void load_trusted_proxies(const Node& node, std::vector<base::Cidr>& networks, Diagnostics& errors) {
+    for (const Node* item : items_of(node, errors)) {
+        const auto written = text(*item, errors);
         if (!written) continue;
         const auto network = base::Cidr::parse(*written);
         if (!network) {
-            problems.add(*item, "'" + *written + "' is not an address or a network such as 10.0.0.0/8");
+            errors.add(*item, "'{}' is not an address or a network such as 10.0.0.0/8", *written);
         } else if (network->masked() != *network) {
-            problems.add(*item, "'" + *written + "' is an address within a network; write " + network->masked().text() +
-                                    " for the network, or the address alone");
+            errors.add(*item, "'{}' is an address within a network; write {} for the network, or the address alone",
+                       *written, network->masked().text());
         } else {
             networks.push_back(*network);
         }
     }
 }
 
-void load_limits(const Node& node, Limits& limits, Problems& problems) {
-    Section section(node, problems);
+void load_limits(const Node& node, Limits& limits, Diagnostics& errors) {
+    Section section(node, errors);
     section.read("request_head", limits.request_head, Size{kib, 16 * kib * kib});
     section.read("request_body", limits.request_body, Size{0, tib});
     section.read("memory_body", limits.memory_body, Size{kib, kib * kib * kib});
+    limits.spool = std::max(limits.spool, limits.request_body);
+    section.read("spool", limits.spool, Size{0, kib * tib});
+    if (limits.spool < limits.request_body) {
+        errors.add(*node.find("spool"), "must be at least limits.request_body ({})", size_text(limits.request_body));
+    }
     section.read("connections", limits.connections, Integer{1, 1'000'000});
     section.read("in_flight", limits.in_flight, Integer{1, 1'000'000});
     section.finish();
 }
 
-void load_timeouts(const Node& node, Timeouts& timeouts, Problems& problems) {
-    Section section(node, problems);
-    section.read("head", timeouts.head, any_timeout);
-    section.read("body_idle", timeouts.body_idle, any_timeout);
-    section.read("keep_alive", timeouts.keep_alive, any_timeout);
-    section.read("write_idle", timeouts.write_idle, any_timeout);
+void load_timeouts(const Node& node, Timeouts& timeouts, Diagnostics& errors) {
+    Section section(node, errors, "each by its name, such as { connect: 2s } or { head: 10s }");
+    section.read("head", timeouts.head, timeout_range);
+    section.read("body_idle", timeouts.body_idle, timeout_range);
+    section.read("keep_alive", timeouts.keep_alive, timeout_range);
+    section.read("write_idle", timeouts.write_idle, timeout_range);
     section.read("drain", timeouts.drain, Duration{milliseconds(0), hours(24)});
     section.finish();
 }
 
 }  // namespace
 
-void load_server(const Node& node, Server& server, Problems& problems) {
-    Section section(node, problems);
-    if (const Node* listeners = section.need("listeners")) {
-        for (const Node* item : items_of(*listeners, problems)) load_listener(*item, server, problems);
-        if (listeners->kind == Node::Kind::list && listeners->items.empty()) {
-            problems.add(*listeners, "must name at least one listener, such as - bind: 127.0.0.1:8080");
-        }
+void load_server(const Node& node, Server& server, Diagnostics& errors) {
+    Section section(node, errors);
+    if (const Node* listeners = section.required("listeners")) {
+        for (const Node* item :
+             items_of(*listeners, errors, "must name at least one listener, such as - bind: 127.0.0.1:8080"))
+            load_listener(*item, server, errors);
     }
     section.read("threads", server.threads, Integer{0, 1024});
-    if (const Node* proxies = section.take("trusted_proxies"))
-        load_trusted_proxies(*proxies, server.trusted_proxies, problems);
-    if (const Node* limits = section.take("limits")) load_limits(*limits, server.limits, problems);
-    if (const Node* timeouts = section.take("timeouts")) load_timeouts(*timeouts, server.timeouts, problems);
+    if (const Node* proxies = section.optional("trusted_proxies"))
+        load_trusted_proxies(*proxies, server.trusted_proxies, errors);
+    if (const Node* limits = section.optional("limits")) load_limits(*limits, server.limits, errors);
+    if (const Node* timeouts = section.optional("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
     section.finish();
 }
 
-std::optional<std::string> read_secret(const Node& node, Problems& problems) {
-    const auto path = name(node, problems);
-    if (!path) return std::nullopt;
-    if (const auto reason = why_unreadable(*path); !reason.empty()) {
-        problems.add(node, "the file '" + *path + "' cannot be read: " + reason);
-        return std::nullopt;
-    }
-    std::ifstream file(*path, std::ios::binary);
-    std::string secret{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-    while (!secret.empty() && (secret.back() == '\n' || secret.back() == '\r')) secret.pop_back();
-    if (!secret.empty()) return secret;
-    problems.add(node, "the file '" + *path + "' is empty");
-    return std::nullopt;
-}
-
-void load_admin(const Node& node, Admin& admin, Problems& problems) {
-    Section section(node, problems);
-    const Node* address = section.take("bind");
-    if (address != nullptr) admin.bind = bind(*address, problems).value_or(admin.bind);
-    const Node* token_file = section.take_or_blank("token_file");
-    if (token_file != nullptr) admin.token = read_secret(*token_file, problems).value_or("");
-    if (token_file == nullptr && reach_of_bind(admin.bind) == Reach::wider) {
-        problems.add(*address, admin.bind + " can be reached from other machines; that needs admin.token_file");
+void load_admin(const Node& node, Admin& admin, Diagnostics& errors) {
+    Section section(node, errors, "{ bind: 127.0.0.1:9901 }");
+    const Node* address = section.optional("bind");
+    if (address != nullptr) admin.bind = bind(*address, errors).value_or(admin.bind);
+    const Node* token_file = section.nullable("token_file");
+    if (token_file != nullptr) admin.token = read_secret(*token_file, errors).value_or("");
+    if (token_file == nullptr && !parse_bind(admin.bind)->is_loopback()) {
+        errors.add(*address, "{} can be reached from other machines; that needs admin.token_file", admin.bind);
     }
     section.finish();
 }
 
-void load_log(const Node& node, Log& log, Problems& problems) {
+void load_log(const Node& node, Log& log, Diagnostics& errors) {
     static const Choice<Log::Level> levels{{{"debug", Log::Level::debug},
                                             {"info", Log::Level::info},
                                             {"warning", Log::Level::warning},
                                             {"error", Log::Level::error}}};
     static const Choice<Log::Format> formats{{{"json", Log::Format::json}, {"text", Log::Format::text}}};
     static const Choice<Log::Keys> keys{{{"hash", Log::Keys::hash}, {"plain", Log::Keys::plain}}};
-    Section section(node, problems);
+    Section section(node, errors);
     section.read("level", log.level, levels);
     section.read("format", log.format, formats);
     section.read("keys", log.keys, keys);
-    section.read_or_blank("hash_key_file", log.hash_key, read_secret);
-    section.read_or_blank("file", log.file, name);
-    section.read_or_blank("slow", log.slow, any_timeout);
+    section.read_nullable("hash_key_file", log.hash_key, read_secret);
+    section.read_nullable("file", log.file, name);
+    section.read_nullable("slow", log.slow, timeout_range);
+    section.read("access", log.access, flag);
     section.finish();
 }
 
 /// A collector takes spans at /v1/traces where it is not told otherwise (OTLP/HTTP).
-void load_tracing(const Node& node, std::optional<Tracing>& tracing, Problems& problems) {
-    Tracing& wanted = tracing.emplace();
-    Section section(node, problems);
-    if (const Node* collector = section.need("otlp")) {
-        if (auto url = service_url(*collector, problems)) {
-            wanted.server = std::move(url->server);
-            wanted.target = url->target == "/" ? "/v1/traces" : std::move(url->target);
+void load_tracing(const Node& node, Tracing& tracing, Diagnostics& errors) {
+    Section section(node, errors);
+    if (const Node* collector = section.required("otlp")) {
+        if (auto url = parse_scalar(*collector, errors, parse_service_url)) {
+            tracing.server = std::move(url->server);
+            tracing.target = url->target == "/" ? "/v1/traces" : std::move(url->target);
         }
     }
-    section.read("sample", wanted.sample, share);
+    section.read("sample", tracing.sample, fraction);
     section.finish();
+}
+
+void check_binds(const Node& root, const Admin& admin, Diagnostics& errors) {
+    const auto child = [](const Node* parent, const char* key) { return parent ? parent->find(key) : nullptr; };
+    const Node* listeners = child(root.find("server"), "listeners");
+    if (listeners == nullptr) return;
+    std::vector<const Node*> earlier;
+    for (const auto& item : listeners->items) {
+        const Node* address = item.find("bind");
+        if (address == nullptr) continue;
+        for (const Node* other : earlier) check_pair(*other, *address, errors);
+        check_admin(*address, child(root.find("admin"), "bind"), admin.bind, errors);
+        earlier.push_back(address);
+    }
 }
 
 }  // namespace oncegate::config

@@ -1,9 +1,8 @@
-// `upstreams`: named groups of servers.
+#include "config/load/upstreams.hpp"
 
 #include "config/addresses.hpp"
-#include "config/load/sections.hpp"
-#include "config/yaml/key_hints.hpp"
 #include "config/yaml/readers.hpp"
+#include "config/yaml/section.hpp"
 
 namespace oncegate::config {
 
@@ -12,106 +11,112 @@ namespace {
 using std::chrono::hours;
 
 constexpr Duration upstream_timeout_range{milliseconds(1), hours(24)};
-constexpr Duration any_pause{milliseconds(10), hours(24)};
+constexpr Duration interval_range{milliseconds(10), hours(24)};
 
-void load_server_url(const Node& node, Upstream& upstream, Problems& problems) {
-    if (node.kind == Node::Kind::mapping) {
-        return problems.add(node, "a server is its URL alone; weight, backup and the like are not supported yet");
-    }
-    const auto url = name(node, problems);
-    if (!url) return;
-    if (!url->starts_with("https://") && !url->starts_with("http://") && !url->starts_with("unix:")) {
-        return problems.add(node, "'" + *url + "' must begin with http://, https:// or unix:");
-    }
-    std::string why;
-    auto server = parse_server(*url, why);
-    if (!server) return problems.add(node, why);
-    upstream.servers.push_back(std::move(*server));
-}
-
-void load_servers(const Node& node, Upstream& upstream, Problems& problems) {
-    for (const Node* item : items_of(node, problems)) load_server_url(*item, upstream, problems);
-    if (node.kind == Node::Kind::list && node.items.empty()) {
-        problems.add(node, "must name at least one server, such as http://127.0.0.1:9000");
-    }
-}
-
-const Choice<base::Balance> known_balances{
-    {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
-
-std::optional<base::Balance> balances(const Node& node, Problems& problems) {
-    const auto foreign = foreign_name(node.text, "balance");
-    if (foreign.empty()) return known_balances(node, problems);
-    const bool renamed = foreign.starts_with(';');
-    problems.add(node, "'" + node.text + "'" + (renamed ? " is not known" : "") + std::string(foreign));
-    return std::nullopt;
-}
-
-void load_health(const Node& node, Upstream& upstream, Problems& problems) {
-    Health& health = upstream.health.emplace();
-    Section section(node, problems);
-    if (const Node* path = section.need("path")) {
-        health.path = name(*path, problems).value_or("/");
-        if (!health.path.starts_with('/')) {
-            problems.add(*path, "must begin with '/'");
-        } else if (!is_request_target(health.path)) {
-            problems.add(*path, "'" + health.path + "' holds what a request target cannot, such as a space or '#'");
+void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
+    for (const Node* item : items_of(node, errors, "must name at least one server, such as http://127.0.0.1:9000")) {
+        if (item->kind == Node::Kind::mapping) {
+            errors.add(*item, "a server is its URL alone; weight, backup and the like are not supported yet");
+        } else if (name(*item, errors)) {
+            if (auto server = parse_scalar(*item, errors, parse_server)) upstream.servers.push_back(std::move(*server));
         }
     }
-    section.read("interval", health.interval, any_pause);
+}
+
+const Choice<base::Balance> balances{
+    {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
+
+void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
+    Health& health = upstream.health.emplace();
+    Section section(node, errors, "{ path: /healthz }");
+    if (const Node* path = section.required("path")) {
+        health.path = name(*path, errors).value_or("/");
+        if (!health.path.starts_with('/')) {
+            errors.add(*path, "must begin with '/'");
+        } else if (!is_request_target(health.path)) {
+            errors.add(*path, "'{}' holds what a request target cannot, such as a space or '#'", health.path);
+        }
+    }
+    section.read("interval", health.interval, interval_range);
     section.read("unhealthy_after", health.unhealthy_after, Integer{1, 1000});
     section.read("healthy_after", health.healthy_after, Integer{1, 1000});
     section.finish();
 }
 
-void load_ejection(const Node& node, base::Ejection& ejection, Problems& problems) {
-    Section section(node, problems);
+void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& errors) {
+    Section section(node, errors, "{ failures: 3 }, or { failures: 0 } for never");
     section.read("failures", ejection.failures, Integer{0, 1000});
-    const Node* time = section.take("time");
-    if (time != nullptr) ejection.time = any_pause(*time, problems).value_or(ejection.time);
+    const Node* time = section.optional("time");
+    if (time != nullptr) ejection.time = interval_range(*time, errors).value_or(ejection.time);
     if (time != nullptr && ejection.failures == 0) {
-        problems.add(*time, "has no effect with failures: 0, which leaves no server out");
+        errors.add(*time, "has no effect with failures: 0, which leaves no server out");
     }
     section.finish();
 }
 
-void load_upstream(const Node& node, Upstream& upstream, Problems& problems) {
-    Section section(node, problems);
-    const auto before = problems.count();
-    if (const Node* servers = section.need("servers")) load_servers(*servers, upstream, problems);
-    const auto servers_sound = problems.count() == before ? ServersSound::yes : ServersSound::no;
+void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid, Diagnostics& errors) {
+    UpstreamTls& tls = upstream.tls;
+    Section section(node, errors);
+    const auto before = errors.count();
+    section.read_nullable("ca", tls.ca, readable_file);
+    section.read_nullable("certificate", tls.certificate, readable_file);
+    section.read_nullable("private_key", tls.private_key, readable_file);
+    if (const Node* server_name = section.nullable("server_name")) {
+        tls.server_name = name(*server_name, errors).value_or("");
+        if (!tls.server_name.empty() && !is_host(tls.server_name)) {
+            errors.add(*server_name, "'{}' is not a host name; a port takes no part", tls.server_name);
+        }
+    }
+    section.read("verify", tls.verify, flag);
+    section.finish();
+    if (errors.count() != before) return;
+    if (tls.certificate.empty() != tls.private_key.empty()) {
+        errors.add(node, tls.certificate.empty() ? "private_key needs certificate" : "certificate needs private_key");
+    }
+    if (!tls.verify && !tls.ca.empty()) {
+        errors.add(*node.find("ca"), "has no effect with verify: false, which checks no certificate");
+    }
+    if (tls != UpstreamTls{} && servers_valid && !upstream.has_https()) {
+        errors.add(node, "has no effect: none of these servers is https://");
+    }
+}
+
+void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
+    Section section(node, errors);
+    const auto before = errors.count();
+    if (const Node* servers = section.required("servers")) load_servers(*servers, upstream, errors);
+    const auto servers_valid = errors.count() == before;
     section.read("balance", upstream.balance, balances);
-    if (const Node* timeouts = section.take("timeouts")) {
-        Section inner(*timeouts, problems);
+    if (const Node* timeouts = section.optional("timeouts")) {
+        Section inner(*timeouts, errors, "each by its name, such as { connect: 2s } or { head: 10s }");
         inner.read("connect", upstream.timeouts.connect, upstream_timeout_range);
         inner.read("response", upstream.timeouts.response, upstream_timeout_range);
         inner.read("idle", upstream.timeouts.idle, upstream_timeout_range);
         inner.finish();
     }
-    if (const Node* pool = section.take("pool")) {
-        Section inner(*pool, problems);
+    if (const Node* pool = section.optional("pool")) {
+        Section inner(*pool, errors, "{ max_connections: 256 }");
         inner.read("max_connections", upstream.max_connections, Integer{1, 100'000});
         inner.finish();
     }
-    if (const Node* health = section.take_or_blank("health")) load_health(*health, upstream, problems);
-    if (const Node* ejection = section.take("ejection")) load_ejection(*ejection, upstream.ejection, problems);
-    if (const Node* tls = section.take_or_blank("tls")) load_upstream_tls(*tls, upstream, servers_sound, problems);
+    if (const Node* health = section.nullable("health")) load_health(*health, upstream, errors);
+    if (const Node* ejection = section.optional("ejection")) load_ejection(*ejection, upstream.ejection, errors);
+    if (const Node* tls = section.nullable("tls")) load_upstream_tls(*tls, upstream, servers_valid, errors);
     section.finish();
 }
 
 }  // namespace
 
-void load_upstreams(const Node& node, std::vector<Upstream>& upstreams, Problems& problems) {
+void load_upstreams(const Node& node, std::vector<Upstream>& upstreams, Diagnostics& errors) {
     if (node.kind != Node::Kind::mapping) {
-        return problems.add(node, "a mapping from upstream names to upstreams is expected here");
+        return errors.add(node, "a mapping from upstream names to upstreams is expected here");
     }
-    if (node.entries.empty()) problems.add(node, "must name at least one upstream");
+    if (node.entries.empty()) errors.add(node, "must name at least one upstream");
     for (const auto& entry : node.entries) {
-        Upstream upstream;
+        Upstream& upstream = upstreams.emplace_back();
         upstream.name = entry.key;
-        if (entry.key.empty()) problems.add(entry.place, "an upstream needs a name");
-        load_upstream(entry.value, upstream, problems);
-        upstreams.push_back(std::move(upstream));
+        if (entry.key.empty()) errors.add(entry.location, "an upstream needs a name");
+        load_upstream(entry.value, upstream, errors);
     }
 }
 

@@ -1,5 +1,7 @@
 // The rows about requests that the proxy sends by itself: the completer, messages that are taken in, and their order.
 
+#include <fmt/format.h>
+
 #include "config/format.hpp"
 #include "config/policy/settings.hpp"
 #include "config/units.hpp"
@@ -14,114 +16,90 @@ using core::CompleterRule;
 using core::Delivery;
 using core::Policy;
 
-constexpr Duration any_moment{milliseconds(1), std::chrono::hours(24)};
-constexpr std::uint64_t most_attempts = 1000;
+constexpr Duration delay_range{milliseconds(1), std::chrono::hours(24)};
+constexpr std::uint64_t max_attempts = 1000;
 
 const Choice<Delivery> deliveries{{{"sync", Delivery::sync}, {"async", Delivery::async}}};
 
 /// `5s..5m`: the first pause and the longest.
-void read_backoff(const Node& node, Problems& problems, CompleterRule& rule) {
-    const auto written = text(node, problems);
+void read_backoff(const Node& node, Diagnostics& errors, CompleterRule& rule) {
+    const auto written = text(node, errors);
     if (!written) return;
     const auto dots = written->find("..");
-    std::string why;
-    const auto first = dots == std::string::npos ? std::nullopt : parse_duration(written->substr(0, dots), why);
-    const auto longest = dots == std::string::npos ? std::nullopt : parse_duration(written->substr(dots + 2), why);
+    const auto first = parse_duration(written->substr(0, dots));
+    const auto longest = parse_duration(dots == std::string::npos ? "" : written->substr(dots + 2));
     if (!first || !longest || *first > *longest) {
-        problems.add(node, "'" + *written + "' is not a span of durations; write 5s..5m");
-    } else if (*first < any_moment.least || *longest > any_moment.most) {
-        problems.add(node,
-                     "must lie within " + duration_text(any_moment.least) + ".." + duration_text(any_moment.most));
+        errors.add(node, "'{}' is not a span of durations; write 5s..5m", *written);
+    } else if (*first < delay_range.min || *longest > delay_range.max) {
+        errors.add(node, "must lie within {}..{}", duration_text(delay_range.min), duration_text(delay_range.max));
     } else {
         rule.backoff_first = *first;
         rule.backoff_longest = *longest;
     }
 }
 
-void read_completer(const Node& node, Problems& problems, Policy& policy) {
-    const auto before = problems.count();
-    CompleterRule rule;
-    Section section(node, problems);
-    section.read("after", rule.after, any_moment);
-    section.read("attempts", rule.attempts, Integer{1, most_attempts});
-    if (const Node* backoff = section.take("backoff")) read_backoff(*backoff, problems, rule);
+void read_completer(const Node& node, Diagnostics& errors, Policy& policy) {
+    auto& rule = policy.completer.emplace();
+    Section section(node, errors);
+    section.read("after", rule.after, delay_range);
+    section.read("attempts", rule.attempts, Integer{1, max_attempts});
+    if (const Node* backoff = section.optional("backoff")) read_backoff(*backoff, errors, rule);
     section.finish();
-    if (problems.count() == before) policy.completer = rule;
 }
 
 std::string show_completer(const Policy& policy) {
     if (!policy.completer) return {};
     const auto& rule = *policy.completer;
-    return "{after: " + duration_text(rule.after) + ", attempts: " + std::to_string(rule.attempts) +
-           ", backoff: " + duration_text(rule.backoff_first) + ".." + duration_text(rule.backoff_longest) + "}";
+    return fmt::format("{{after: {}, attempts: {}, backoff: {}..{}}}", duration_text(rule.after), rule.attempts,
+                       duration_text(rule.backoff_first), duration_text(rule.backoff_longest));
 }
 
-std::string show_delivery(const Policy& policy) { return policy.delivery == Delivery::async ? "async" : "sync"; }
-
-/// 200 to 299: any other would tell the sender that its message was not taken.
-std::optional<int> success(const Node& node, Problems& problems) {
-    const auto written = Integer{200, 299}(node, problems);
-    if (!written) return std::nullopt;
-    return static_cast<int>(*written);
-}
-
-void read_accepted(const Node& node, Problems& problems, Policy& policy) {
-    const auto before = problems.count();
+void read_accepted(const Node& node, Diagnostics& errors, Policy& policy) {
+    const auto before = errors.count();
     core::AcceptedAnswer answer;
-    Section section(node, problems);
-    section.read("status", answer.status, success);
-    const Node* type = section.take("content_type");
-    if (type != nullptr) answer.content_type = media_type(*type, problems).value_or("");
+    Section section(node, errors);
+    section.read("status", answer.status, Integer{200, 299});
+    const Node* type = section.optional("content_type");
+    if (type != nullptr) answer.content_type = media_type(*type, errors).value_or("");
     section.read("body", answer.body, text);
     section.finish();
-    if (problems.count() != before) return;
+    if (errors.count() != before) return;
     const bool has_no_content = answer.status == 204 || answer.status == 205;
     if (has_no_content && !answer.body.empty())
-        return problems.add(node, "an answer with status " + std::to_string(answer.status) + " has no body");
-    if (type != nullptr && answer.body.empty()) return problems.add(*type, "has no effect without a body");
+        return errors.add(node, "an answer with status {} has no body", answer.status);
+    if (type != nullptr && answer.body.empty()) return errors.add(*type, "has no effect without a body");
     if (!answer.body.empty() && answer.content_type.empty()) answer.content_type = "application/json";
     policy.accepted = std::move(answer);
 }
 
 std::string show_accepted(const Policy& policy) {
     if (policy.delivery != Delivery::async) return {};
-    std::string out = "{status: " + std::to_string(policy.accepted.status);
-    if (!policy.accepted.body.empty()) {
-        out.append(", content_type: ").append(yaml_text(policy.accepted.content_type));
-        out.append(", body: ").append(yaml_text(policy.accepted.body));
-    }
-    return out.append("}");
+    const auto& [status, type, body] = policy.accepted;
+    if (body.empty()) return fmt::format("{{status: {}}}", status);
+    return fmt::format("{{status: {}, content_type: {}, body: {}}}", status, yaml_text(type), yaml_text(body));
 }
 
 /// `json:/data/id`.
-std::string read_place(Section& section, std::string_view key, Problems& problems) {
-    constexpr std::string_view prefix = "json:";
-    const Node* node = section.need(key);
-    const auto written = node == nullptr ? std::nullopt : text(*node, problems);
-    if (!written) return {};
-    if (!written->starts_with("json:/")) {
-        problems.add(*node, "must be json:/POINTER");
-        return {};
-    }
-    Node pointer = *node;
-    pointer.text = written->substr(prefix.size());
-    return json_pointer(pointer, problems).value_or("");
+std::optional<std::string> json_source(const Node& node, Diagnostics& errors) {
+    if (!text(node, errors)) return std::nullopt;
+    if (!node.text.starts_with("json:/")) return errors.reject(node, "must be json:/POINTER");
+    Node pointer = node;
+    pointer.text = node.text.substr(node.text.find('/'));
+    return json_pointer(pointer, errors);
 }
 
-void read_order(const Node& node, Problems& problems, Policy& policy) {
-    const auto before = problems.count();
-    core::OrderRule rule;
-    Section section(node, problems);
-    rule.entity = read_place(section, "entity", problems);
-    rule.sequence = read_place(section, "sequence", problems);
+void read_order(const Node& node, Diagnostics& errors, Policy& policy) {
+    auto& rule = policy.order.emplace();
+    Section section(node, errors);
+    section.read_required("entity", rule.entity, json_source);
+    section.read_required("sequence", rule.sequence, json_source);
     section.finish();
-    if (problems.count() == before) policy.order = std::move(rule);
 }
 
 std::string show_order(const Policy& policy) {
     if (!policy.order) return {};
-    return "{entity: " + yaml_text("json:" + policy.order->entity) +
-           ", sequence: " + yaml_text("json:" + policy.order->sequence) + "}";
+    return fmt::format("{{entity: {}, sequence: {}}}", yaml_text("json:" + policy.order->entity),
+                       yaml_text("json:" + policy.order->sequence));
 }
 
 }  // namespace
@@ -129,8 +107,7 @@ std::string show_order(const Policy& policy) {
 std::vector<Setting> delivery_settings() {
     return {
         {"completer", read_completer, show_completer},
-        {"delivery", [](const Node& n, Problems& e, Policy& p) { read_into(p.delivery, n, e, deliveries); },
-         show_delivery},
+        field<&Policy::delivery>("delivery", deliveries),
         {"accepted", read_accepted, show_accepted},
         {"order", read_order, show_order},
     };

@@ -1,6 +1,8 @@
 // The rows `errors` and `documentation`: problem documents or templates by the name of the problem, and where they
 // point.
 
+#include <fmt/format.h>
+
 #include "config/format.hpp"
 #include "config/policy/settings.hpp"
 #include "config/yaml/readers.hpp"
@@ -12,50 +14,45 @@ namespace {
 
 using core::Policy;
 
-std::optional<core::ErrorTemplate> read_template(const Node& node, Problems& problems) {
-    const auto before = problems.count();
+std::optional<core::ErrorTemplate> read_template(const Node& node, Diagnostics& errors) {
+    const auto before = errors.count();
     core::ErrorTemplate out;
-    Section section(node, problems);
+    Section section(node, errors);
     section.read("content_type", out.content_type, media_type);
-    const Node* body = section.need("body");
-    const auto written = body == nullptr ? std::nullopt : text(*body, problems);
+    section.read_required("body", out.body, text);
     section.finish();
-    if (problems.count() != before) return std::nullopt;
-    out.body = *written;
-    const auto fault = core::template_fault(out);
-    if (fault.empty()) return out;
-    problems.add(*body, fault);
-    return std::nullopt;
+    if (errors.count() != before) return std::nullopt;
+    const auto error = core::template_fault(out);
+    if (error.empty()) return out;
+    return errors.reject(*node.find("body"), "{}", error);
 }
 
-void read_errors(const Node& node, Problems& problems, Policy& policy) {
+void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
     policy.errors.clear();
     if (node.kind == Node::Kind::scalar) {
-        if (node.text != "problem") problems.add(node, "must be problem, or templates by problem name");
+        if (node.text != "problem") errors.add(node, "must be problem, or templates by problem name");
         return;
     }
-    Section templates(node, problems);
+    Section templates(node, errors);
     for (const auto kind : core::all_problem_kinds()) {
-        const Node* one = templates.take(core::fragment(kind));
+        const Node* one = templates.optional(core::fragment(kind));
         if (one == nullptr) continue;
         if (!core::has_route(kind)) {
-            problems.add(*one, "is answered before a route is known, always as a problem document");
+            errors.add(*one, "is answered before a route is known, always as a problem document");
             continue;
         }
-        if (auto read = read_template(*one, problems)) policy.errors.insert_or_assign(kind, std::move(*read));
+        if (auto read = read_template(*one, errors)) policy.errors.insert_or_assign(kind, std::move(*read));
     }
     templates.finish();
 }
 
 std::string show_errors(const Policy& policy) {
     if (policy.errors.empty()) return "problem";
-    std::string out;
-    for (const auto& [kind, one] : policy.errors) {
-        out.append(out.empty() ? "{ " : ", ").append(core::fragment(kind));
-        out.append(": { content_type: ").append(yaml_text(one.content_type));
-        out.append(", body: ").append(yaml_text(one.body)).append(" }");
-    }
-    return out.append(" }");
+    const auto entry = [](const auto& item) {
+        return fmt::format("{}: {{ content_type: {}, body: {} }}", core::fragment(item.first),
+                           yaml_text(item.second.content_type), yaml_text(item.second.body));
+    };
+    return fmt::format("{{ {} }}", comma_separated(policy.errors, entry));
 }
 
 }  // namespace
@@ -63,9 +60,7 @@ std::string show_errors(const Policy& policy) {
 std::vector<Setting> error_settings() {
     return {
         {"errors", read_errors, show_errors},
-        {"documentation", [](const Node& n, Problems& e, Policy& p) { read_into(p.documentation, n, e, http_url); },
-         [](const Policy& p) { return p.documentation.empty() ? std::string("\"\"") : yaml_text(p.documentation); },
-         Setting::Blank::ignored},
+        field<&Policy::documentation>("documentation", http_url, Setting::Blank::ignored),
     };
 }
 

@@ -18,13 +18,15 @@
 
 namespace oncegate::config {
 
+/// Returns every policy setting, in the order in which `explain` prints them.
+const std::vector<Setting>& policy_settings();
+
 /// What one mapping writes. Points into the tree it was read from.
 struct PolicyLayer {
     struct Assignment {
-        enum class Form : std::uint8_t { good, malformed };
         const Setting* setting;
         const Node* node;
-        Form form;
+        bool valid;
     };
     std::string title;           ///< "policy money", "route create-payment"
     const Node* node = nullptr;  ///< the whole mapping
@@ -37,10 +39,10 @@ struct PolicyLayer {
 using NamedPolicies = std::vector<std::pair<std::string, PolicyLayer>>;
 
 /// Checks every value on its own. `node` must outlive the layer.
-PolicyLayer read_policy_layer(const Node& node, std::string title, Problems& problems);
+PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& errors);
 
 /// The top-level `policies:`.
-NamedPolicies read_named_policies(const Node& node, Problems& problems);
+NamedPolicies read_named_policies(const Node& node, Diagnostics& errors);
 
 struct ResolvedPolicy {
     core::Policy policy;
@@ -48,24 +50,12 @@ struct ResolvedPolicy {
     std::map<std::string, const Node*> nodes;  ///< of the values that were written, by path
     const Node* block = nullptr;               ///< the route's whole idempotency block
 
-    /// Where a value was written, else the block.
-    const Node& place_of(const std::string& path) const;
-    bool is_written(const std::string& path) const { return nodes.contains(path); }
+    /// Returns the node that sets `path`, or else the one that sets `fallback`, or else the block.
+    const Node& node_for(const std::string& path, const std::string& fallback = {}) const;
+    bool is_explicit(const std::string& path) const { return nodes.contains(path); }
 };
 
-/// From the named policy farthest below to the route itself.
-using PolicyChain = std::vector<const PolicyLayer*>;
-
-/// Whether what `layer` (its position) writes at `path` has lost its effect to a later layer (overruled_values.cpp).
-/// `merged`: the policy with all that is written.
-bool is_overruled(const PolicyChain& chain, std::size_t layer, std::string_view path, const core::Policy& merged);
-
 /// Nothing when a base is missing or goes round in circles, which is reported.
-std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named, Problems& problems);
-
-/// Combinations of values that contradict each other (policy_rules.cpp).
-void check_combinations(const ResolvedPolicy& resolved, Problems& problems);
-/// The part of it that is about requests which the proxy sends by itself (delivery_rules.cpp).
-void check_delivery(const ResolvedPolicy& resolved, Problems& problems);
+std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named, Diagnostics& errors);
 
 }  // namespace oncegate::config

@@ -2,10 +2,13 @@
 // Every key of an idempotency policy as a row: how it is read and how it is shown. The loader and `explain` walk these
 // rows; neither knows a key by name.
 
+#include <algorithm>
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <vector>
 
+#include "config/format.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "config/yaml/node.hpp"
 #include "core/policy/policy.hpp"
@@ -15,35 +18,56 @@ namespace oncegate::config {
 struct Setting {
     std::string path;  ///< "in_flight.wait"
 
-    /// Puts the node's value into the policy, or reports why not and leaves the policy alone.
-    void (*read)(const Node& node, Problems& problems, core::Policy& policy);
+    /// Stores the node's value in the policy. After an error, the caller must discard the policy.
+    std::function<void(const Node&, Diagnostics&, core::Policy&)> read;
 
-    /// The value as YAML would write it; empty: not worth a line.
-    std::string (*show)(const core::Policy& policy) = nullptr;
+    /// Formats the value as YAML. An empty result omits the setting from `explain`.
+    std::function<std::string(const core::Policy&)> show;
 
     /// What a key without a value means: an error, as if it were not written, or an empty text.
-    enum class Blank : std::uint8_t { refused, ignored, empty };
-    Blank blank = Blank::refused;
+    enum class Blank : std::uint8_t { invalid, ignored, empty };
+    Blank blank = Blank::invalid;
 };
 
-/// In the order of the contract's table.
-const std::vector<Setting>& policy_settings();
-
-/// Its groups; together they are policy_settings().
+/// The groups that policy_settings() concatenates.
 std::vector<Setting> mode_settings();
 std::vector<Setting> key_settings();
-std::vector<Setting> scope_settings();
-std::vector<Setting> fingerprint_settings();
-std::vector<Setting> life_settings();
+std::vector<Setting> identity_settings();
+std::vector<Setting> lifecycle_settings();
 std::vector<Setting> record_settings();
-std::vector<Setting> replay_settings();
 std::vector<Setting> error_settings();
 std::vector<Setting> delivery_settings();
 
-/// Reads with one of readers.hpp into a field.
-template <class T, class Reader>
-void read_into(T& target, const Node& node, Problems& problems, const Reader& reader) {
-    if (auto value = reader(node, problems)) target = static_cast<T>(std::move(*value));
+/// Formats a value with the reader's format() if it has one, as readers of units and enumerations do.
+std::string format_value(const auto& reader, const auto& value) {
+    if constexpr (requires { reader.format(value); }) {
+        return reader.format(value);
+    } else {
+        return yaml_text(value);
+    }
+}
+
+/// Defines a setting that `reader` reads into one field. `members` is the path from core::Policy to that field.
+template <auto... members, class Reader>
+Setting field(std::string path, Reader reader, Setting::Blank blank = Setting::Blank::invalid) {
+    const auto read = [reader](const Node& node, Diagnostics& errors, core::Policy& policy) {
+        auto& target = (policy.*....*members);  // Folds to (policy.*first).*second.
+        if (auto value = reader(node, errors)) target = std::move(*value);
+    };
+    const auto show = [reader](const core::Policy& policy) { return format_value(reader, (policy.*....*members)); };
+    return {std::move(path), read, show, blank};
+}
+
+/// Omits the setting from `explain` unless `applies` is true for the policy.
+inline Setting shown_if(bool (*applies)(const core::Policy&), Setting setting) {
+    setting.show = [applies, show = setting.show](const core::Policy& p) { return applies(p) ? show(p) : ""; };
+    return setting;
+}
+
+/// Returns true if a list of key, scope or fingerprint parts has one of this kind.
+template <class Part>
+bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
+    return std::ranges::find(parts, kind, &Part::kind) != parts.end();
 }
 
 }  // namespace oncegate::config

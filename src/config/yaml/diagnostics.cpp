@@ -1,24 +1,24 @@
 #include "config/yaml/diagnostics.hpp"
 
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
 #include <algorithm>
 #include <numeric>
-
-#include "config/yaml/node.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
 /// What is quoted from the file may hold line ends, and what a terminal takes for commands.
-std::string in_one_line(std::string_view message) {
-    constexpr std::string_view digits = "0123456789abcdef";
+std::string escape_controls(std::string_view message) {
     std::string line;
     for (const char c : message) {
         const auto byte = static_cast<unsigned char>(c);
         if (c == '\n') {
             line.append("\\n");
         } else if (byte < 0x20 || byte == 0x7F) {
-            line.append("\\x").append({digits[byte >> 4U], digits[byte & 0xFU]});
+            line += fmt::format("\\x{:02x}", byte);
         } else {
             line.push_back(c);
         }
@@ -28,38 +28,24 @@ std::string in_one_line(std::string_view message) {
 
 }  // namespace
 
-std::string ConfigError::text() const {
-    return file + ":" + std::to_string(line) + ":" + std::to_string(column) + ": " + message;
-}
+std::string ConfigError::text() const { return fmt::format("{}:{}:{}: {}", file, line, column, message); }
 
-void Problems::add(Place place, std::string_view message) {
+void Diagnostics::add(SourceLocation location, std::string_view message) {
     ++count_;
-    if (std::find(muted_.begin(), muted_.end(), place) != muted_.end()) return;
-    found_.push_back({place, in_one_line(message)});
+    if (!muted_.contains(location)) messages_.emplace(location, escape_controls(message));
 }
 
-void Problems::add(const Node& node, std::string_view message) {
-    std::string text = node.path.empty() ? "" : node.path + ": ";
-    add(node.place, text.append(message));
+void Diagnostics::add(const Node& node, std::string_view message) {
+    add(node.location, "{}{}{}", node.path, node.path.empty() ? "" : ": ", message);
 }
 
-void Problems::add_unsupported(const Node& node, std::string_view value) {
-    const std::string what = value.empty() ? node.path : node.path + ": " + std::string(value);
-    add(node.place, what + " is not supported yet");
-}
-
-void Problems::note_key(const Node& section, std::string_view key) {
+void Diagnostics::register_key(const Node& section, std::string_view key) {
     known_keys_.insert((section.path.empty() ? "" : section.path + ".").append(key));
 }
 
-std::vector<ConfigError> Problems::sorted(const std::string& file) const {
-    auto in_order = found_;
-    std::sort(in_order.begin(), in_order.end());
-    in_order.erase(std::unique(in_order.begin(), in_order.end()), in_order.end());
+std::vector<ConfigError> Diagnostics::sorted(const std::string& file) const {
     std::vector<ConfigError> errors;
-    errors.reserve(in_order.size());
-    for (auto& found : in_order)
-        errors.push_back({file, found.place.line, found.place.column, std::move(found.message)});
+    for (const auto& [location, message] : messages_) errors.push_back({file, location.line, location.column, message});
     return errors;
 }
 
@@ -80,10 +66,10 @@ std::size_t edit_distance(std::string_view a, std::string_view b) {
 }
 
 std::string name_hint(std::string_view written, const std::vector<std::string>& known) {
-    constexpr std::size_t longest_compared = 64;
+    constexpr std::size_t max_compared_length = 64;
     const std::string* nearest = nullptr;
     std::size_t nearest_distance = std::max<std::size_t>(1, written.size() / 3) + 1;
-    if (written.size() <= longest_compared) {
+    if (written.size() <= max_compared_length) {
         for (const auto& name : known) {
             const auto distance = edit_distance(written, name);
             if (distance < nearest_distance) {
@@ -92,12 +78,10 @@ std::string name_hint(std::string_view written, const std::vector<std::string>& 
             }
         }
     }
-    if (nearest != nullptr) return "; did you mean '" + *nearest + "'?";
-    constexpr std::size_t most_listed = 12;
-    if (known.empty() || known.size() > most_listed) return "";
-    std::string list;
-    for (const auto& name : known) list += (list.empty() ? "" : ", ") + name;
-    return "; expected " + std::string(known.size() == 1 ? "" : "one of ") + list;
+    if (nearest != nullptr) return fmt::format("; did you mean '{}'?", *nearest);
+    constexpr std::size_t max_listed = 12;
+    if (known.empty() || known.size() > max_listed) return "";
+    return fmt::format("; expected {}{}", known.size() == 1 ? "" : "one of ", fmt::join(known, ", "));
 }
 
 }  // namespace oncegate::config

@@ -1,21 +1,18 @@
 #pragma once
 // Every error of one configuration, each with its place. Collected, not thrown: a user sees all of them at once.
 
+#include <fmt/format.h>
+
 #include <cstddef>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "config/yaml/node.hpp"
+
 namespace oncegate::config {
-
-/// Lines and columns count from 1; columns count bytes.
-struct Place {
-    std::size_t line = 0;
-    std::size_t column = 0;
-
-    friend auto operator<=>(const Place&, const Place&) = default;
-};
 
 /// `message` is one sentence with a hint where there is one. Line and column are 0 when it is about the file as a
 /// whole: it cannot be read.
@@ -29,38 +26,41 @@ struct ConfigError {
     std::string text() const;
 };
 
-struct Node;
-
-class Problems {
+class Diagnostics {
  public:
     /// Control characters of the message are written as escapes: it is one line, whatever it quotes.
-    void add(Place place, std::string_view message);
+    void add(SourceLocation location, std::string_view message);
     /// The message after the node's path: "server.threads: must be a whole number".
     void add(const Node& node, std::string_view message);
-    /// What is understood, and has no effect yet. `value` is what was written; empty: the node as a whole.
-    void add_unsupported(const Node& node, std::string_view value = {});
+    /// Formats the message with fmt. `where` is a Node or a SourceLocation.
+    template <class Where, class First, class... Rest>
+    void add(const Where& where, fmt::format_string<const First&, const Rest&...> format, const First& first,
+             const Rest&... rest) {
+        add(where, fmt::format(format, first, rest...));
+    }
+    /// Adds an error and returns nullopt, which is the result of a reader that failed.
+    template <class... Args>
+    std::nullopt_t reject(const Node& node, fmt::format_string<const Args&...> format, const Args&... args) {
+        add(node, fmt::format(format, args...));
+        return std::nullopt;
+    }
 
     /// Drops what will be added at this place: it would only repeat in other words what is reported there already.
-    void mute(Place place) { muted_.push_back(place); }
+    void mute(SourceLocation location) { muted_.insert(location); }
 
     /// Grows with every report, dropped ones included: compare it to learn whether something was wrong.
     std::size_t count() const { return count_; }
 
     /// Notes a key that may be written at this place, whether it was or not.
-    void note_key(const Node& section, std::string_view key);
+    void register_key(const Node& section, std::string_view key);
     const std::set<std::string>& known_keys() const { return known_keys_; }
 
     /// In the file's order; what was found twice appears once.
     std::vector<ConfigError> sorted(const std::string& file) const;
 
  private:
-    struct Found {
-        Place place;
-        std::string message;
-        friend auto operator<=>(const Found&, const Found&) = default;
-    };
-    std::vector<Found> found_;
-    std::vector<Place> muted_;
+    std::set<std::pair<SourceLocation, std::string>> messages_;
+    std::set<SourceLocation> muted_;
     std::size_t count_ = 0;
     std::set<std::string> known_keys_;
 };

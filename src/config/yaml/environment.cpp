@@ -1,5 +1,8 @@
 #include "config/yaml/environment.hpp"
 
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <cstdlib>
 
 #include "base/text/ascii.hpp"
@@ -10,27 +13,21 @@ namespace {
 
 bool is_variable_name(std::string_view name) {
     if (name.empty() || base::is_digit(name.front())) return false;
-    for (const char c : name) {
-        if (!base::is_alpha(c) && !base::is_digit(c) && c != '_') return false;
-    }
-    return true;
+    return std::ranges::all_of(name, [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; });
 }
 
 /// The value of what stands between `${` and `}`.
-std::optional<std::string> value_of(std::string_view reference, const Environment& environment, std::string& why) {
+Result<std::string, Error> value_of(std::string_view reference, const Environment& environment) {
     const auto split = reference.find(":-");
     const std::string name(reference.substr(0, split));
     if (!is_variable_name(name)) {
-        why = "'${" + std::string(reference) + "}' is not ${NAME} or ${NAME:-default}";
-        return std::nullopt;
+        return Error{fmt::format("'${{{}}}' is not ${{NAME}} or ${{NAME:-default}}", reference)};
     }
     auto value = environment(name);
-    if (split != std::string_view::npos) {
-        if (!value || value->empty()) return std::string(reference.substr(split + 2));
-    } else if (!value) {
-        why = "the environment variable " + name + " is not set; set it, or write ${" + name + ":-default}";
-    }
-    return value;
+    if (split != std::string_view::npos && (!value || value->empty()))
+        return {boost::system::in_place_value, std::string(reference.substr(split + 2))};
+    if (value) return {boost::system::in_place_value, *value};
+    return Error{fmt::format("the environment variable {0} is not set; set it, or write ${{{0}:-default}}", name)};
 }
 
 }  // namespace
@@ -43,11 +40,11 @@ Environment process_environment() {
     };
 }
 
-std::optional<std::string> substitute(std::string_view text, const Environment& environment, std::string& why) {
+Result<std::string, Error> substitute(std::string_view text, const Environment& environment) {
     std::string out;
     while (true) {
         const auto at = text.find("${");
-        if (at == std::string_view::npos) return out.append(text);
+        if (at == std::string_view::npos) return {boost::system::in_place_value, out.append(text)};
         if (at > 0 && text[at - 1] == '$') {
             out.append(text.substr(0, at - 1)).append("${");
             text.remove_prefix(at + 2);
@@ -56,11 +53,10 @@ std::optional<std::string> substitute(std::string_view text, const Environment& 
         out.append(text.substr(0, at));
         const auto end = text.find('}', at);
         if (end == std::string_view::npos) {
-            why = "'${' without a '}' after it; write $${ for the two characters";
-            return std::nullopt;
+            return Error{"'${' without a '}' after it; write $${ for the two characters"};
         }
-        const auto value = value_of(text.substr(at + 2, end - at - 2), environment, why);
-        if (!value) return std::nullopt;
+        const auto value = value_of(text.substr(at + 2, end - at - 2), environment);
+        if (!value) return value.error();
         out.append(*value);
         text.remove_prefix(end + 1);
     }

@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/result.hpp"
+
 namespace oncegate::config {
 
 /// Value of an environment variable, or nothing.
@@ -15,8 +17,7 @@ Environment process_environment();
 
 /// `text` with every reference replaced; `$${` stands for a literal `${`, any other `$` for itself. A default may be
 /// empty and is taken as it is (it is not searched for references). `:-` also replaces a variable that is set but
-/// empty, as in a shell. Nothing when a variable is not set or a reference is not well formed; `why` then says so in
-/// one sentence.
-std::optional<std::string> substitute(std::string_view text, const Environment& environment, std::string& why);
+/// empty, as in a shell. Fails if a variable is not set or a reference is malformed.
+Result<std::string, Error> substitute(std::string_view text, const Environment& environment);
 
 }  // namespace oncegate::config

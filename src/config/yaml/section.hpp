@@ -13,44 +13,47 @@ namespace oncegate::config {
 
 class Section {
  public:
-    /// Reports a node that is no mapping; every key is then absent.
-    Section(const Node& node, Problems& problems);
+    /// Reports a node that is no mapping; every key is then absent. The error suggests `example`.
+    Section(const Node& node, Diagnostics& errors, std::string_view example = {});
 
     /// The value of `key`; null when it is absent, or present without a value, which is reported.
-    const Node* take(std::string_view key);
+    const Node* optional(std::string_view key);
 
     /// The same for a key that may be written and left blank.
-    const Node* take_or_blank(std::string_view key);
+    const Node* nullable(std::string_view key);
 
     /// The same for a key whose blank has a meaning: the blank node itself.
-    const Node* take_any(std::string_view key);
+    const Node* find(std::string_view key);
 
     /// The same for a key that must be there.
-    const Node* need(std::string_view key);
+    const Node* required(std::string_view key);
 
     /// Reads `key`, when present, into `target`. `reader` is one of readers.hpp.
     template <class T, class Reader>
     void read(std::string_view key, T& target, const Reader& reader) {
-        if (const Node* node = take(key)) assign(*node, target, reader);
+        if (const Node* node = optional(key)) assign(*node, target, reader);
     }
     template <class T, class Reader>
-    void read_or_blank(std::string_view key, T& target, const Reader& reader) {
-        if (const Node* node = take_or_blank(key)) assign(*node, target, reader);
+    void read_nullable(std::string_view key, T& target, const Reader& reader) {
+        if (const Node* node = nullable(key)) assign(*node, target, reader);
     }
 
-    /// Reports every key nobody asked for. To be called once, after the last take.
-    void finish();
+    template <class T, class Reader>
+    void read_required(std::string_view key, T& target, const Reader& reader) {
+        if (const Node* node = required(key)) assign(*node, target, reader);
+    }
 
-    const Node& node() const { return node_; }
+    /// Reports every key nobody asked for. To be called once, after the last lookup.
+    void finish();
 
  private:
     template <class T, class Reader>
     void assign(const Node& node, T& target, const Reader& reader) {
-        if (auto value = reader(node, problems_)) target = static_cast<T>(std::move(*value));
+        if (auto value = reader(node, errors_)) target = static_cast<T>(std::move(*value));
     }
 
     const Node& node_;
-    Problems& problems_;
+    Diagnostics& errors_;
     std::vector<std::string> known_;
 };
 

@@ -30,7 +30,7 @@ TEST_CASE("services of one origin are one upstream that connects as fast as the 
     CHECK(config.upstreams[1].name == "authorize http://auth.internal:9100");
     CHECK(config.upstreams[1].timeouts.connect == config::milliseconds(300));
     CHECK(config.upstreams[2].name == "authorize https://auth.internal");
-    CHECK(config.upstreams[2].servers.front().scheme == base::Endpoint::Scheme::https);
+    CHECK(config.upstreams[2].servers.front().is_https());
     CHECK(config.upstreams[2].tls.verify);
     CHECK(config.routes[0].authorize->upstream == 1);
     CHECK(config.routes[0].authorize->target == "/one?x=1");
@@ -71,9 +71,8 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
         "    authorize: { url: 'http://auth.internal/check', forward: [X-User], timeout: 2s }\n"
         "    jwt: { keys: /dev/null, audience: pay, algorithms: [ES256, RS256] }\n"
         "    idempotency: { scope: [route, 'jwt:sub', 'auth:X-Tenant'], key: { syntax: any } }\n");
-    std::string why;
-    const auto head = config::explained_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"}, why);
-    REQUIRE(head);
+    const auto head = config::explained_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
+    REQUIRE(head.has_value());
     const auto text = config::explain(config, *head);
     CAPTURE(text);
     const auto has = [&](const std::string& lines) { return text.find(lines) != std::string::npos; };
@@ -93,8 +92,8 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
         has("  jwt:sub        the token's claim (the token is not verified here)\n"
             "  auth:X-Tenant  the authorisation service's word\n"));
 
-    const auto without = config::explained_request("POST", "/", {"Idempotency-Key: k"}, why);
-    REQUIRE(without);
+    const auto without = config::explained_request("POST", "/", {"Idempotency-Key: k"});
+    REQUIRE(without.has_value());
     CHECK(config::explain(config, *without).find("refused (400 principal-missing): the request lacks jwt:sub") !=
           std::string::npos);
 }
@@ -109,16 +108,15 @@ TEST_CASE("explain says that a preflight is answered by the proxy", "[R2][R100]"
         "    upstream: app\n"
         "    cors: { allow_origins: ['https://shop.example'] }\n"
         "  - { name: rest, match: { path: /** }, upstream: app }\n");
-    std::string why;
     const std::string origin = "Origin: https://shop.example";
     const auto preflight =
-        config::explained_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"}, why);
-    REQUIRE(preflight);
+        config::explained_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
+    REQUIRE(preflight.has_value());
     const auto text = config::explain(config, *preflight);
     CHECK(text.find("route: pay") != std::string::npos);
     CHECK(text.find("preflight: answered by the proxy itself") != std::string::npos);
-    const auto other = config::explained_request("OPTIONS", "/pay", {origin}, why);
-    REQUIRE(other);
+    const auto other = config::explained_request("OPTIONS", "/pay", {origin});
+    REQUIRE(other.has_value());
     CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
 }
 

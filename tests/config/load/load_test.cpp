@@ -11,6 +11,7 @@ namespace load_load_test {
 
 using namespace config_test;
 using namespace std::chrono_literals;
+namespace base = oncegate::base;
 namespace config = oncegate::config;
 
 namespace {
@@ -336,6 +337,36 @@ TEST_CASE("anchors and aliases and merge keys give what they name") {
     CHECK(loaded_config.upstreams[1].servers.size() == 1);
     CHECK(loaded_config.upstreams[1].max_connections == 8);
     CHECK(loaded_config.upstreams[0].max_connections == 4);
+}
+
+TEST_CASE("log.access is true unless it is disabled") {
+    const auto yaml = with_policy("{ scope: [route] }");
+    CHECK(loaded(yaml).log.access);
+    CHECK_FALSE(loaded(yaml + "log: { access: false }").log.access);
+    CHECK(errors_of(yaml + "log: { access: a.log }").ends_with("must be true or false, not 'a.log'\n"));
+}
+
+TEST_CASE("limits.spool always has capacity for the largest request body") {
+    const auto yaml = [](const std::string& limits) {
+        auto text = with_policy("{ scope: [route] }");
+        return text.insert(text.find("listeners"), "limits: { " + limits + " }, ");
+    };
+    CHECK(loaded(yaml("")).server.limits.spool == 1ULL << 30);
+    CHECK(loaded(yaml("request_body: 4GiB")).server.limits.spool == 4ULL << 30);
+    CHECK(loaded(yaml("spool: 64MiB")).server.limits.spool == 64ULL << 20);
+    CHECK(errors_of(yaml("spool: 63MiB")).ends_with("spool: must be at least limits.request_body (64MiB)\n"));
+    CHECK(errors_of(yaml("spool: 1GiB, request_body: 2GiB")).ends_with("limits.request_body (2GiB)\n"));
+}
+
+TEST_CASE("a syntax error in a flow collection says which value to quote") {
+    const std::string policy =
+        GENERATE("{ scope: [route, header:A?] }", "{ scope: [header:A?, route] }", "{ scope: [ header:A? ] }",
+                 "{ ttl: ${TTL} }", "{ scope: [${PART}] }", "{ ask: { get: /a/{key} } }",
+                 "{ ask: { get: /a/{key}/b } }", "{ documentation: http://a/?secret }");
+    const auto errors = errors_of(with_policy(policy));
+    CAPTURE(policy, errors);
+    CHECK(errors.find("quote the value that contains this") != std::string::npos);
+    CHECK(errors.find("secret") == std::string::npos);
 }
 
 }  // namespace load_load_test

@@ -92,8 +92,8 @@ TEST_CASE("the whole policy of the contract arrives as written") {
     const auto config = loaded(with_policy(
         "{ mode: enforce, key: { from: { any: [header:X-Id, { all: [header:A, header:B] }] }, required: false, syntax: "
         "bare, "
-        "min_length: 8, max_length: 64, pattern: '[a-z]+' }, scope: [route, method, host, path, header:X-Tenant?], "
-        "fingerprint: { include: [method, header:X-A?], mismatch_status: 409 }, in_flight: { action: wait, wait: "
+        "min_length: 8, max_length: 64, pattern: '[a-z]+' }, scope: [route, method, host, path, 'header:X-Tenant?'], "
+        "fingerprint: { include: [method, 'header:X-A?'], mismatch_status: 409 }, in_flight: { action: wait, wait: "
         "200ms, retry_after: 3s }, "
         "lease: 5s, unknown_outcome: fail, record: { free_statuses: [4xx], unknown_statuses: [500-504], "
         "upstream_decides: true, "

@@ -18,25 +18,25 @@ TEST_CASE("the nearest known name is offered or the few that there are") {
 }
 
 TEST_CASE("an error is one line whatever it quotes") {
-    Problems problems;
-    problems.add(Place{1, 1}, "'a\nb\x1b[31m\x7f caf\xC3\xA9' is not known");
-    CHECK(problems.sorted("f.yaml").front().text() == "f.yaml:1:1: 'a\\nb\\x1b[31m\\x7f caf\xC3\xA9' is not known");
+    Diagnostics diagnostics;
+    diagnostics.add(SourceLocation{1, 1}, "'a\nb\x1b[31m\x7f caf\xC3\xA9' is not known");
+    CHECK(diagnostics.sorted("f.yaml").front().text() == "f.yaml:1:1: 'a\\nb\\x1b[31m\\x7f caf\xC3\xA9' is not known");
 }
 
 TEST_CASE("errors come in the file's order and once each") {
-    Problems problems;
-    problems.add(Place{2, 5}, "b");
-    problems.add(Place{1, 9}, "c");
-    problems.add(Place{2, 5}, "b");
-    problems.add(Place{2, 5}, "a");
-    problems.mute(Place{3, 1});
-    problems.add(Place{3, 1}, "only repeats what is said");
-    const auto errors = problems.sorted("f.yaml");
+    Diagnostics diagnostics;
+    diagnostics.add(SourceLocation{2, 5}, "b");
+    diagnostics.add(SourceLocation{1, 9}, "c");
+    diagnostics.add(SourceLocation{2, 5}, "b");
+    diagnostics.add(SourceLocation{2, 5}, "a");
+    diagnostics.mute(SourceLocation{3, 1});
+    diagnostics.add(SourceLocation{3, 1}, "only repeats what is said");
+    const auto errors = diagnostics.sorted("f.yaml");
     REQUIRE(errors.size() == 3);
     CHECK(errors[0].text() == "f.yaml:1:9: c");
     CHECK(errors[1].text() == "f.yaml:2:5: a");
     CHECK(errors[2].text() == "f.yaml:2:5: b");
-    CHECK(problems.count() == 5);
+    CHECK(diagnostics.count() == 5);
 }
 
 }  // namespace yaml_diagnostics_test

@@ -1,5 +1,4 @@
 #include "config/yaml/environment.hpp"
-#include "config/yaml/flow_escape.hpp"
 #include "support/catch.hpp"
 
 namespace yaml_environment_test {
@@ -15,14 +14,11 @@ std::optional<std::string> variables(const std::string& name) {
     return std::nullopt;
 }
 
-std::optional<std::string> replaced(const char* text) {
-    std::string why;
-    return substitute(text, variables, why);
-}
+std::string replaced(const char* text) { return substitute(text, variables).value(); }
 
 std::string fault(const char* text) {
-    std::string why;
-    return substitute(text, variables, why) ? "accepted" : why;
+    const auto result = substitute(text, variables);
+    return result ? "accepted" : result.error().message;
 }
 
 }  // namespace
@@ -61,22 +57,6 @@ TEST_CASE("a variable that is not set and a malformed reference are faults that 
 TEST_CASE("the process environment is what the process was started with") {
     CHECK(process_environment()("PATH"));
     CHECK_FALSE(process_environment()("ONCEGATE_TEST_NO_SUCH_VARIABLE"));
-}
-
-TEST_CASE("shielding keeps every column and comes back as the same text and leaves indicators alone") {
-    for (const std::string yaml : {"a: [route, header:A?, b?]", "a: [http://${HOST}:9000]",
-                                   "{ get: /by-key/{key}, done: 200 }", "a: http://h/?x=1", "a: \"what?\""}) {
-        auto shielded = shield(yaml);
-        CHECK(shielded.size() == yaml.size());
-        CHECK(shielded != yaml);
-        unshield(shielded);
-        CHECK(shielded == yaml);
-    }
-    for (const std::string yaml : {"? key\n: value", "[? a]", "{? a: b}", "{a: {b: c}}", "a: {b: c}", "[a, ? b]",
-                                   "${open", "${a b}", "${a, b}", "/{a: b}"}) {
-        CAPTURE(yaml);
-        CHECK(shield(yaml) == yaml);
-    }
 }
 
 }  // namespace yaml_environment_test

@@ -1,5 +1,8 @@
-# The configuration, unless the chart's pods could not work with it. It is looked at as text: the program reads YAML that Helm does not.
+# The configuration, unless the chart's pods could not work with it.
 {{- define "oncegate.configuration" -}}
+{{- with (fromYaml .Values.config).Error }}
+{{- fail (printf "config is not valid YAML; inside [...] or {...}, quote values that contain ? or a brace: %s" .) }}
+{{- end }}
 {{- if not (regexMatch "(?m)^[^#]*bind: *.?(0[.]0[.]0[.]0|.::.|[*])?:8080" .Values.config) }}
 {{- fail "config: server.listeners needs bind: 0.0.0.0:8080, which the Service leads to" }}
 {{- end }}

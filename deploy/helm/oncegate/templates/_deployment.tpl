@@ -4,10 +4,6 @@
 {{- define "oncegate.drainSeconds" -}}
 {{- $config := fromYaml .Values.config }}
 {{- $drain := (($config.server).timeouts).drain | default "" | toString }}
-{{- if $config.Error }}
-  {{- /* The program accepts some YAML that Helm cannot parse. */}}
-  {{- $drain = regexReplaceAll `(^|\s)#.*` .Values.config "" | regexFind `\bdrain["']?\s*:\s*[^\s,]+` }}
-{{- end }}
 {{- /* The search also finds the default in ${NAME:-60s}. */}}
 {{- $drain = regexFind `\b[0-9]+(ms|s|m|h|d)\b` $drain | default "30s" }}
 {{- $unit := get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) (regexFind "[a-z]+" $drain) }}

@@ -1,5 +1,6 @@
-#include "config/yaml/node.hpp"
+#include "config/yaml/parser.hpp"
 
+#include <fmt/format.h>
 #include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/exceptions.h>
 #include <yaml-cpp/parser.h>
@@ -8,30 +9,21 @@
 #include <map>
 #include <sstream>
 
-#include "config/yaml/flow_escape.hpp"
-
 namespace oncegate::config {
-
-const Node* Node::find(std::string_view key) const {
-    for (const auto& entry : entries) {
-        if (entry.key == key) return &entry.value;
-    }
-    return nullptr;
-}
 
 namespace {
 
 /// Aliases of aliases can make a short text into a huge tree.
-constexpr std::size_t most_nodes = 100'000;
+constexpr std::size_t max_nodes = 100'000;
 
-Place place_of(const YAML::Mark& mark) {
+SourceLocation location_of(const YAML::Mark& mark) {
     if (mark.is_null()) return {};
     return {static_cast<std::size_t>(mark.line) + 1, static_cast<std::size_t>(mark.column) + 1};
 }
 
-Node blank_at(Place place) {
+Node blank_at(SourceLocation location) {
     Node node;
-    node.place = place;
+    node.location = location;
     return node;
 }
 
@@ -44,7 +36,7 @@ std::size_t size_of(const Node& node) {
 
 class TreeBuilder final : public YAML::EventHandler {
  public:
-    explicit TreeBuilder(Problems& problems) : problems_(problems) {}
+    explicit TreeBuilder(Diagnostics& errors) : errors_(errors) {}
 
     Node take_root() { return std::move(root_); }
 
@@ -52,7 +44,7 @@ class TreeBuilder final : public YAML::EventHandler {
     void OnDocumentEnd() override {}
 
     void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override {
-        const Node node = blank_at(place_of(mark));
+        const Node node = blank_at(location_of(mark));
         keep(anchor, node);
         attach(node);
     }
@@ -60,14 +52,14 @@ class TreeBuilder final : public YAML::EventHandler {
     void OnAlias(const YAML::Mark& mark, YAML::anchor_t anchor) override {
         const auto named = anchors_.find(anchor);
         if (named == anchors_.end()) {
-            problems_.add(place_of(mark), "an alias cannot stand inside what it names");
-            return attach(blank_at(place_of(mark)));
+            errors_.add(location_of(mark), "an alias cannot stand inside what it names");
+            return attach(blank_at(location_of(mark)));
         }
         nodes_ += size_of(named->second);
-        if (nodes_ > most_nodes) {
-            if (!too_large_) problems_.add(place_of(mark), "aliases make this file too large");
+        if (nodes_ > max_nodes) {
+            if (!too_large_) errors_.add(location_of(mark), "aliases make this file too large");
             too_large_ = true;
-            return attach(blank_at(place_of(mark)));
+            return attach(blank_at(location_of(mark)));
         }
         attach(Node(named->second));
     }
@@ -78,9 +70,8 @@ class TreeBuilder final : public YAML::EventHandler {
         Node node;
         node.kind = Node::Kind::scalar;
         node.style = tag == "?" ? Node::Style::plain : Node::Style::quoted;
-        node.place = place_of(mark);
+        node.location = location_of(mark);
         node.text = value;
-        unshield(node.text);
         keep(anchor, node);
         attach(std::move(node));
     }
@@ -110,7 +101,7 @@ class TreeBuilder final : public YAML::EventHandler {
 
     void check_tag(const YAML::Mark& mark, const std::string& tag) {
         if (tag != "?" && tag != "!" && tag != "tag:yaml.org,2002:str" && !tag.empty()) {
-            problems_.add(place_of(mark), "YAML tags are not used here; quote the value to make it text");
+            errors_.add(location_of(mark), "YAML tags are not used here; quote the value to make it text");
         }
     }
 
@@ -121,7 +112,7 @@ class TreeBuilder final : public YAML::EventHandler {
     void open(Node::Kind kind, const YAML::Mark& mark, YAML::anchor_t anchor) {
         Frame frame;
         frame.node.kind = kind;
-        frame.node.place = place_of(mark);
+        frame.node.location = location_of(mark);
         frame.anchor = anchor;
         stack_.push_back(std::move(frame));
     }
@@ -158,16 +149,16 @@ class TreeBuilder final : public YAML::EventHandler {
 
     void add_entry(Frame& frame, const Node& key, Node value) {
         if (key.kind != Node::Kind::scalar) {
-            problems_.add(key.place, "a key must be text");
+            errors_.add(key.location, "a key must be text");
         } else if (key.text == "<<" && key.style == Node::Style::plain) {
             merge(frame, std::move(value));
         } else if (const auto* first = frame.node.find(key.text)) {
-            problems_.add(key.place, "duplicate key '" + key.text + "'; it was already given in line " +
-                                         std::to_string(first->place.line));
+            errors_.add(key.location, "duplicate key '{}'; it was already given in line {}", key.text,
+                        first->location.line);
         } else {
             // yaml-cpp places what is not there at the next token, which is another key's.
-            if (value.kind == Node::Kind::blank) value.place = key.place;
-            frame.node.entries.push_back({key.text, key.place, std::move(value)});
+            if (value.kind == Node::Kind::blank) value.location = key.location;
+            frame.node.entries.push_back({key.text, key.location, std::move(value)});
         }
     }
 
@@ -177,11 +168,11 @@ class TreeBuilder final : public YAML::EventHandler {
         } else if (value.kind == Node::Kind::list) {
             for (auto& item : value.items) merge(frame, std::move(item));
         } else {
-            problems_.add(value.place, "'<<' merges mappings only");
+            errors_.add(value.location, "'<<' merges mappings only");
         }
     }
 
-    Problems& problems_;
+    Diagnostics& errors_;
     Node root_;
     std::vector<Frame> stack_;
     std::map<YAML::anchor_t, Node> anchors_;
@@ -189,15 +180,14 @@ class TreeBuilder final : public YAML::EventHandler {
     bool too_large_ = false;
 };
 
-void substitute_in(Node& node, const Environment& environment, Problems& problems) {
-    for (auto& item : node.items) substitute_in(item, environment, problems);
-    for (auto& entry : node.entries) substitute_in(entry.value, environment, problems);
+void substitute_in(Node& node, const Environment& environment, Diagnostics& errors) {
+    for (auto& item : node.items) substitute_in(item, environment, errors);
+    for (auto& entry : node.entries) substitute_in(entry.value, environment, errors);
     if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
-    std::string why;
-    auto text = substitute(node.text, environment, why);
+    auto text = substitute(node.text, environment);
     if (!text) {
-        problems.add(node, why);
-        problems.mute(node.place);
+        errors.add(node, text.error().message);
+        errors.mute(node.location);
         return;
     }
     node.text = std::move(*text);
@@ -205,16 +195,17 @@ void substitute_in(Node& node, const Environment& environment, Problems& problem
     node.style = Node::Style::plain;
 }
 
-/// YAML allows no control characters, and the shield needs three of them.
-bool is_text(std::string_view yaml, Problems& problems) {
-    Place place{1, 1};
+/// YAML allows no control characters, but yaml-cpp accepts them.
+bool is_text(std::string_view yaml, Diagnostics& errors) {
+    SourceLocation location{1, 1};
     for (const char c : yaml) {
         const auto byte = static_cast<unsigned char>(c);
         if ((byte < 0x20 && c != '\t' && c != '\n' && c != '\r') || byte == 0x7f) {
-            problems.add(place, "not valid YAML: a control character");
+            errors.add(location, "not valid YAML: a control character");
             return false;
         }
-        place = c == '\n' ? Place{place.line + 1, 1} : Place{place.line, place.column + 1};
+        location =
+            c == '\n' ? SourceLocation{location.line + 1, 1} : SourceLocation{location.line, location.column + 1};
     }
     return true;
 }
@@ -226,6 +217,14 @@ std::string syntax_hint(std::string_view yaml, const YAML::ParserException& erro
     for (int number = 0; number < error.mark.line; ++number)
         line.remove_prefix(std::min(line.size(), line.find('\n') + 1));
     line = line.substr(0, line.find('\n'));
+    // The hint does not repeat the value, which can be a URL with a password.
+    const auto column = static_cast<std::size_t>(error.mark.column);
+    if (column > 0 && column < line.size() && line[column - 1] != ' ') {
+        constexpr std::string_view hint =
+            "; inside [...] or {{...}}, quote the value that contains this '{}', as in {}";
+        if (line[column] == '?') return fmt::format(hint, '?', R"([route, "header:Authorization?"])");
+        if (line[column] == '{') return fmt::format(hint, '{', R"(["http://${HOST}"] or { path: "/orders/{id}" })");
+    }
     if (line.find("]:") != std::string_view::npos && line.find_first_of("\"'") == std::string_view::npos) {
         return "; an address that begins with [ needs quotes";
     }
@@ -238,30 +237,30 @@ std::string syntax_hint(std::string_view yaml, const YAML::ParserException& erro
 
 void name_paths(Node& node, const std::string& path) {
     node.path = path;
-    for (std::size_t i = 0; i < node.items.size(); ++i) name_paths(node.items[i], path + "[" + std::to_string(i) + "]");
+    for (std::size_t i = 0; i < node.items.size(); ++i) name_paths(node.items[i], fmt::format("{}[{}]", path, i));
     for (auto& entry : node.entries) name_paths(entry.value, path.empty() ? entry.key : path + "." + entry.key);
 }
 
 }  // namespace
 
-std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Problems& problems) {
-    if (!is_text(yaml, problems)) return std::nullopt;
-    std::istringstream input(shield(yaml));
-    TreeBuilder builder(problems);
+std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors) {
+    if (!is_text(yaml, errors)) return std::nullopt;
+    std::istringstream input{std::string(yaml)};
+    TreeBuilder builder(errors);
     Node root;
     try {
         YAML::Parser parser(input);
         if (!parser.HandleNextDocument(builder)) return root;
         root = builder.take_root();
         if (parser.HandleNextDocument(builder)) {
-            problems.add(builder.take_root().place, "a second YAML document; the file may hold one only");
+            errors.add(builder.take_root().location, "a second YAML document; the file may hold one only");
         }
     } catch (const YAML::ParserException& error) {
-        problems.add(place_of(error.mark), "not valid YAML: " + error.msg + syntax_hint(yaml, error));
+        errors.add(location_of(error.mark), "not valid YAML: {}{}", error.msg, syntax_hint(yaml, error));
         return std::nullopt;
     }
     name_paths(root, "");
-    substitute_in(root, environment, problems);
+    substitute_in(root, environment, errors);
     return root;
 }
 

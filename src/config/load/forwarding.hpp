@@ -1,0 +1,22 @@
+#pragma once
+// Loads a route's `host`, `headers`, `upgrade`, `retries` and `cors` keys.
+
+#include "base/result.hpp"
+#include "config/config.hpp"
+#include "config/yaml/section.hpp"
+
+namespace oncegate::config {
+
+/// The route's match and policy must already be loaded.
+void load_forwarding(Section& section, Route& route, Diagnostics& errors);
+
+/// Fails if the configuration is not allowed to set or remove this request header.
+Result<void, Error> check_request_edit(std::string_view name);
+
+/// Returns the key source of the route's policy that reads this header, or null.
+const core::KeyLocation* find_key_header(const Route& route, std::string_view name);
+
+/// Returns true for GET, HEAD, OPTIONS and TRACE (RFC 9110, section 9.2.1).
+bool is_safe_method(std::string_view method);
+
+}  // namespace oncegate::config

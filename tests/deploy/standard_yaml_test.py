@@ -1,0 +1,35 @@
+"""Every shipped configuration and documented example must be readable by an independent YAML parser."""
+
+import glob
+import re
+import unittest
+
+from documents import ROOT, document_of, documents_in, text_of
+
+
+def files(*patterns):
+    return [path for pattern in patterns for path in glob.glob(pattern, root_dir=ROOT, recursive=True)]
+
+
+class StandardYaml(unittest.TestCase):
+    def test_configuration_files(self):
+        paths = files("config/*.yaml", "deploy/**/oncegate.yaml")
+        self.assertIn("config/oncegate.yaml", paths)
+        for path in paths:
+            with self.subTest(path):
+                self.assertIn("routes", document_of(path))
+
+    def test_default_configuration_of_the_chart(self):
+        self.assertIn("routes", documents_in(document_of("deploy/helm/oncegate/values.yaml")["config"])[0])
+
+    def test_examples_in_the_manuals(self):
+        examples = [(path, example) for path in files("README.md", "config/*.md", "deploy/**/*.md")
+                    for example in re.findall(r"```yaml\n(.*?)```", text_of(path), re.DOTALL)]
+        self.assertTrue(examples)
+        for path, example in examples:
+            with self.subTest(path, example=example):
+                documents_in(example)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
