@@ -8,7 +8,7 @@
 
 #include "cli/exit_code.hpp"
 #include "config/addresses.hpp"
-#include "config/load/admin_address.hpp"
+#include "config/load/load.hpp"
 #include "net/listener.hpp"
 
 namespace oncegate::cli {
@@ -26,7 +26,7 @@ std::string url_of(const std::string& bind) {
     return "http://" + (everywhere ? "127.0.0.1" : host == "[::]" ? "[::1]" : host) + bind.substr(colon);
 }
 
-std::optional<config::UpstreamServer> listener_of(const HealthOptions& question) {
+std::optional<base::Endpoint> listener_of(const HealthOptions& question) {
     std::string url = question.admin;
     if (!question.config_file.empty()) {
         const auto bind = config::admin_bind_of(question.config_file, config::process_environment());
@@ -36,10 +36,9 @@ std::optional<config::UpstreamServer> listener_of(const HealthOptions& question)
         }
         url = url_of(*bind);
     }
-    std::string why;
-    auto server = url.starts_with("http://") ? config::parse_server(url, why) : std::nullopt;
-    if (!server) std::cerr << "oncegate: http://HOST:PORT is expected, not '" << url << "'\n";
-    return server;
+    if (const auto server = config::parse_server(url); server && url.starts_with("http://")) return *server;
+    std::cerr << "oncegate: http://HOST:PORT is expected, not '" << url << "'\n";
+    return std::nullopt;
 }
 
 }  // namespace

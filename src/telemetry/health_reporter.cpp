@@ -4,7 +4,7 @@
 
 namespace oncegate::telemetry {
 
-std::string server_name(const config::UpstreamServer& server) {
+std::string server_name(const base::Endpoint& server) {
     return server.unix_path.empty() ? server.authority : fmt::format("unix:{}", server.unix_path);
 }
 
