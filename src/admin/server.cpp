@@ -1,139 +1,89 @@
 #include "admin/server.hpp"
 
-#include <array>
-#include <boost/asio/this_coro.hpp>
-#include <utility>
+#include <fmt/format.h>
 
-#include "admin/api/body_reader.hpp"
-#include "codec/http1/head_reader.hpp"
-#include "codec/http1/message_writer.hpp"
-#include "core/policy/problem.hpp"
-#include "http/framing.hpp"
-#include "net/lingering_close.hpp"
+#include "async/reservation.hpp"
+#include "codec/http1/server_connection.hpp"
 
 namespace oncegate::admin {
 
-using std::chrono::milliseconds;
-
 namespace {
 
-constexpr std::size_t head_bytes_max = 32U << 10;
-constexpr milliseconds idle_limit{60'000};
-constexpr milliseconds head_limit{10'000};
-constexpr milliseconds write_limit{10'000};
-constexpr net::Lingering lingering{milliseconds(1'000), milliseconds(10'000)};
+constexpr codec::Timeout io_timeout{10'000};
+constexpr std::size_t max_body_bytes = 8U << 20;
+constexpr std::size_t max_total_body_bytes = 64U << 20;
 
-std::string response_bytes(const http::RequestHead& request, const Response& answer, codec::Persistence persistence) {
-    http::ResponseHead head;
-    head.status = answer.status;
-    head.reason = std::string(http::reason_phrase(answer.status));
-    head.fields.add("Content-Type", answer.content_type);
-    head.fields.add("Cache-Control", "no-store");
-    head.fields.add("X-Content-Type-Options", "nosniff");
-    for (const auto field : answer.fields) head.fields.add(field.name, field.value);
-    const http::Framing framing{http::Framing::Kind::length, answer.body.size()};
-    auto bytes = codec::response_head_bytes(head, framing, request.version, persistence);
-    if (request.method != "HEAD") bytes.append(answer.body);
-    return bytes;
+Task<void> send_response(codec::ServerStream& stream, Response response) {
+    auto head = http::response_head(response.status, {{"Content-Type", response.content_type}, {"Cache-Control", "no-store"}, {"X-Content-Type-Options", "nosniff"}});
+    for (const auto field : response.fields) head.fields.add(field.name, field.value);
+    stream.start_response(std::move(head), response.body.size());
+    const codec::BodyPart body{response.body, true};
+    co_await stream.write(body, io_timeout);
 }
 
-/// False when the peer did not take it.
-Task<bool> send(net::BufferedStream& connection, const std::string& bytes) {
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(bytes)};
-    connection.stream().deadline(write_limit);
-    const auto written = co_await connection.stream().write(pieces);
-    co_return !written.error;
+Task<Result<std::string, Response>> read_request_body(codec::ServerStream& stream, async::Reservation& memory) {
+    std::string body;
+    while (stream.declared_length().value_or(0) <= max_body_bytes) {
+        const auto part = co_await stream.read(io_timeout, 1);
+        if (!part) co_return problem(part.error().status, part.error().detail);
+        body.append(part->data);
+        if (body.size() > max_body_bytes) break;
+        if (!memory.grow_to(body.size(), max_total_body_bytes)) co_return problem(503, "Too many large requests are in progress.", {{"Retry-After", "1"}});
+        if (part->last) co_return std::move(body);
+    }
+    co_return problem(413, "The body is longer than 8 MiB. A larger response can only be recorded through the proxy.");
 }
 
 }  // namespace
 
 Task<void> AdminServer::serve(std::unique_ptr<net::Stream> stream) {
-    net::BufferedStream connection(std::move(stream));
-    auto after = After::next_request;
-    while (after == After::next_request) {
-        connection.stream().deadline(idle_limit);
-        const auto head = co_await codec::read_request_head(connection, head_bytes_max, head_limit);
-        after = After::close;
-        if (head.has_value()) {
-            after = co_await serve_request(connection, *head);
-        } else if (head.error().kind == codec::NoHead::Kind::malformed) {
-            const auto& fault = head.error().fault;
-            const auto refusal = response_bytes({}, problem(fault.status, fault.detail), codec::Persistence::close);
-            co_await send(connection, refusal);
-            after = After::close_unread;
-        }
-    }
-    if (after == After::close_unread) co_return co_await net::lingering_close(connection, lingering);
-    connection.stream().close();
+    codec::http1::ServerConnection connection(std::move(stream), *this);
+    co_await connection.serve();
+    if (closing_) connection.drain();
+    co_await connection.close();
 }
 
-Task<AdminServer::After> AdminServer::serve_request(net::BufferedStream& connection, const http::RequestHead& head) {
-    const auto reply = co_await reply_to(connection, head);
-    const bool last = closing_ || !reply.read || !http::keeps_alive(head.version, head.fields);
-    const auto bytes =
-        response_bytes(head, reply.answer, last ? codec::Persistence::close : codec::Persistence::keep_alive);
-    const bool sent = co_await send(connection, bytes);
-    if (sent && !last) co_return After::next_request;
-    co_return reply.read ? After::close : After::close_unread;
+Task<void> AdminServer::handle(codec::ServerStream& stream) {
+    auto response = co_await read_and_respond(stream);
+    // The listener spends no time on discarding a body that it did not want.
+    const auto rest = stream.try_read(1);
+    const bool unread = !rest || rest->has_error() || !(*rest)->data.empty();
+    if (closing_ || unread) stream.close_after_response();
+    co_await send_response(stream, std::move(response));
 }
 
-Task<AdminServer::Reply> AdminServer::reply_to(net::BufferedStream& connection, const http::RequestHead& head) {
-    Reply reply;
-    const auto framing = http::request_framing(head);
-    if (framing.has_error()) {
-        reply.answer = problem(framing.error().status, framing.error().detail);
-        co_return reply;
-    }
-    reply.read = framing->kind == http::Framing::Kind::none;
-    const std::string peer = connection.stream().peer_address();
-    const auto config = services_.status.config();
-    const auto admitted = route_request(head, config->admin);
-    if (admitted.has_error()) {
-        reply.answer = admitted.error();
-        if (reply.answer.status == 401)
-            services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
-        co_return reply;
-    }
-    MemoryReservation share(body_bytes_);
-    std::string body;
-    if (!is_read(head.method)) {  // what only reads has no use for a body, and its connection ends
-        auto content = co_await read_content(connection, head, *framing, share);
-        reply.read = content.has_value();
-        if (content.has_error()) {
-            reply.answer = std::move(content).error();
-            co_return reply;
-        }
-        body = std::move(*content);
-    }
-    const Request call{services_, head, admitted->path_parameter, body, peer};
-    reply.answer = co_await ask(*admitted->endpoint, call);
-    co_return reply;
+Task<void> AdminServer::reject(codec::ServerStream& stream, codec::StreamError error) {
+    return send_response(stream, problem(error.status, error.detail));
 }
 
-Task<Response> AdminServer::ask(const Endpoint& endpoint, const Request& call) {
-    // An operator's change must not stay half done because the program is told to stop.
+Task<Response> AdminServer::read_and_respond(codec::ServerStream& stream) {
+    const auto& head = stream.request();
+    async::Reservation memory(body_bytes_);
+    Result<std::string, Response> body;
+    // An unauthorized request must not consume memory.
+    if (!is_read(head.method) && route_request(head, services_.status.config()->admin)) body = co_await read_request_body(stream, memory);
+    if (!body) co_return body.error();
+    co_return co_await respond(head, std::move(*body), std::string(stream.peer().address));
+}
+
+Task<Response> AdminServer::respond(http::RequestHead head, std::string body, std::string peer) {
+    const auto match = route_request(head, services_.status.config()->admin);
+    if (!match) {
+        if (match.error().status == 401) services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
+        co_return match.error();
+    }
+    // A shutdown must not leave an operator's change half done.
     co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-    Response answer;
-    std::string escaped;
+    const Request request{services_, head, match->path_parameter, body, peer};
+    Response response;
     try {
-        answer = co_await endpoint.handler(call);
-    } catch (const std::exception& failure) {
-        escaped = failure.what();
-    }
-    if (!escaped.empty()) {
-        services_.log.error(std::string("admin: ").append(endpoint.path).append(": ").append(escaped));
-        answer = problem(500, "This failed. The program's log says why.");
+        response = co_await match->endpoint->handler(request);
+    } catch (const std::exception& error) {
+        services_.log.error(fmt::format("admin: {}: {}", match->endpoint->path, error.what()));
+        response = problem(500, "The request failed. The error log has the details.");
     }
     co_await asio::this_coro::reset_cancellation_state();
-    co_return answer;
-}
-
-Task<Response> AdminServer::answer(http::RequestHead head, std::string body, std::string peer) {
-    const auto config = services_.status.config();
-    const auto admitted = route_request(head, config->admin);
-    if (admitted.has_error()) co_return admitted.error();
-    const Request call{services_, head, admitted->path_parameter, body, peer};
-    co_return co_await ask(*admitted->endpoint, call);
+    co_return response;
 }
 
 }  // namespace oncegate::admin

@@ -1,49 +1,33 @@
 #pragma once
-// The operator's listener (contract §5), never on the data port: connections, and requests with their bodies. What can
-// be asked for is a table (endpoints.hpp).
+// The admin listener. routes.hpp lists its endpoints.
 
-#include <cstddef>
-#include <cstdint>
-#include <memory>
-#include <string>
+#include <atomic>
 
-#include "admin/api/request.hpp"
-#include "admin/api/response.hpp"
 #include "admin/routes.hpp"
-#include "async/task.hpp"
-#include "http/message.hpp"
-#include "net/buffered_stream.hpp"
+#include "codec/server_stream.hpp"
 
 namespace oncegate::admin {
 
-/// Everything in `services` must outlive it. Not thread-safe: every call on its io_context's thread.
-class AdminServer {
+/// It belongs to one event loop. Everything in `services` must outlive it.
+class AdminServer final : private codec::RequestHandler {
  public:
     explicit AdminServer(const Services& services) : services_(services) {}
 
-    /// Serves one connection until it ends.
+    /// Serves one connection until it closes.
     Task<void> serve(std::unique_ptr<net::Stream> stream);
-
-    /// Connections end with the answer that they are at. To be said before their tasks are cancelled: what an endpoint
-    /// has begun is brought to its end all the same.
+    /// Closes each connection after its current response. The caller must call it before cancelling the connections,
+    /// because a running endpoint ignores cancellation.
     void close() { closing_ = true; }
-
-    /// The answer to one request whose body is there; for tests.
-    Task<Response> answer(http::RequestHead head, std::string body, std::string peer);
+    /// Runs the endpoint for a request whose body has been read.
+    Task<Response> respond(http::RequestHead head, std::string body, std::string peer);
 
  private:
-    struct Reply {
-        Response answer;
-        bool read = false;  ///< the whole request was
-    };
-    enum class After : std::uint8_t { next_request, close, close_unread };
-
-    Task<After> serve_request(net::BufferedStream& connection, const http::RequestHead& head);
-    Task<Reply> reply_to(net::BufferedStream& connection, const http::RequestHead& head);
-    Task<Response> ask(const Endpoint& endpoint, const Request& call);
+    Task<void> handle(codec::ServerStream& stream) override;
+    Task<void> reject(codec::ServerStream& stream, codec::StreamError error) override;
+    Task<Response> read_and_respond(codec::ServerStream& stream);
 
     Services services_;
-    std::size_t body_bytes_ = 0;  ///< of all requests that are being answered
+    std::atomic<std::uint64_t> body_bytes_ = 0;  ///< The total for all requests in progress.
     bool closing_ = false;
 };
 

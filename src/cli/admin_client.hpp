@@ -1,17 +1,16 @@
 #pragma once
-// Asks the admin listener of a running program. One request a connection; blocks until the answer is there.
+// A blocking client for the admin listener of a running instance.
 
 #include <boost/json/object.hpp>
 #include <stdexcept>
-#include <string>
 
-#include "config/config.hpp"
+#include "base/endpoint.hpp"
+#include "http/message.hpp"
 
 namespace oncegate::cli {
 
-/// Nobody answers, or what answers is no admin listener.
-class AdminUnreachable : public std::runtime_error {
- public:
+/// The request failed, or the server is not an admin listener.
+struct AdminUnreachable : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
 
@@ -20,22 +19,25 @@ struct AdminReply {
     std::string body;
 };
 
+/// Each request uses a new connection and is never retried. Failures throw AdminUnreachable.
 class AdminClient {
  public:
-    AdminClient(base::Endpoint server, std::string token) : server_(std::move(server)), token_(std::move(token)) {}
+    /// An empty `token` is not sent. `timeout` covers a whole request.
+    AdminClient(base::Endpoint server, std::string token, std::chrono::seconds timeout = std::chrono::seconds(60))
+        : server_(std::move(server)), token_(std::move(token)), timeout_(timeout) {}
 
-    /// Throws AdminUnreachable.
-    AdminReply get(const std::string& target) const;
+    AdminReply get(const std::string& target) const { return send("GET", target, {}); }
     AdminReply post(const std::string& target, const boost::json::object& body) const;
 
  private:
-    AdminReply ask(const std::string& method, const std::string& target, const std::string& body) const;
+    AdminReply send(const std::string& method, const std::string& target, const std::string& body) const;
 
     base::Endpoint server_;
-    std::string token_;  ///< empty: none is sent
+    std::string token_;
+    std::chrono::seconds timeout_;
 };
 
-/// Where the listener of this configuration is reached from the same machine.
-base::Endpoint admin_address_of(const config::Admin& admin);
+/// Returns the address under which a listener on `bind` is reachable from the same host.
+base::Endpoint local_endpoint(const std::string& bind);
 
 }  // namespace oncegate::cli

@@ -99,7 +99,7 @@ AdminClient make_client(const KeysOptions& options) {
         if (!config) throw BadInput(options.config_file + " has errors");
         admin = std::move(config->admin);
     }
-    auto server = admin_address_of(admin);
+    auto server = local_endpoint(admin.bind);
     if (!options.admin_url.empty()) {
         const bool bare = options.admin_url.find("://") == std::string::npos;
         const auto url = (bare ? "http://" : "") + options.admin_url;

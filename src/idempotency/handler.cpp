@@ -149,14 +149,14 @@ class Handler {
         if (!existing_) return input;
         // A policy change must not turn a retry into a different request, so the record's specification applies.
         const auto& stored = existing_->fingerprint;
-        if (comparable_fingerprint().recipe != stored.recipe) {
-            if (const auto rule = core::rule_of(stored.recipe)) {
+        if (comparable_fingerprint().spec != stored.spec) {
+            if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
                 auto recomputed = body_.fingerprint(*rule);
                 if (!recomputed) return recomputed.error();
                 recomputed_ = std::move(*recomputed);
             }
         }
-        input.fingerprint_matches = comparable_fingerprint().digest == stored.digest && comparable_fingerprint().recipe == stored.recipe;
+        input.fingerprint_matches = comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
         input.may_wait = existing_->state == core::State::in_flight && !shadow_ && remaining_wait() > milliseconds(0);
         return input;
     }
@@ -262,7 +262,7 @@ class Handler {
     Task<Result<void, proxy::Rejection>> reauthorize() {
         auto authorized = co_await proxy::authorize(request_);
         stored_request_.reset();  // It contains the earlier authorization fields.
-        if (!authorized || !request_.authorization || core::still_holds(policy_.scope, identity_.scope, *request_.authorization)) co_return authorized;
+        if (!authorized || !request_.authorization || core::auth_scope_matches(policy_.scope, identity_.scope, *request_.authorization)) co_return authorized;
         auto changed = proxy::rejection(ProblemKind::in_flight, "The authenticated identity changed while the request was waiting. Retry the request.");
         changed.problem.retry_after = policy_.in_flight.retry_after;
         co_return changed;

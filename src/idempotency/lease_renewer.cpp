@@ -40,7 +40,7 @@ void LeaseRenewer::forget(std::uint64_t number) {
 }
 
 /// With a tenth of the lease to spare, for the way to the upstream's socket.
-bool LeaseRenewer::stands(std::uint64_t number) const {
+bool LeaseRenewer::is_valid(std::uint64_t number) const {
     const auto at = kept_.find(number);
     if (at == kept_.end()) return false;
     const auto& kept = at->second;
@@ -48,11 +48,10 @@ bool LeaseRenewer::stands(std::uint64_t number) const {
 }
 
 void LeaseRenewer::schedule(std::uint64_t number, Clock::time_point due) {
-    const bool first = by_due_.empty() || due < by_due_.begin()->first;
     auto& kept = kept_.at(number);
     kept.due = by_due_.emplace(due, number);
     kept.waiting = true;
-    if (first) wake_.cancel();  // the loop sleeps until the earliest that was due before
+    if (due < wake_.expiry()) wake_.cancel();
 }
 
 void LeaseRenewer::start_due() {

@@ -39,11 +39,11 @@ class LeaseRenewer {
         /// Whether the lease certainly still stands, judged by this host's own clock from before the claim, or the last
         /// renewal that came through, was handed to the store. An attempt asks before its first byte: a process that
         /// was stopped, or cut off from the store, may find its key in other hands.
-        bool stands() const { return keeper_ != nullptr && keeper_->stands(number_); }
+        bool is_valid() const { return keeper_ != nullptr && keeper_->is_valid(number_); }
 
         /// Whether it has also stood at every moment since the claim: no renewal came too late. What others may take
         /// while a record has no owner at work, such as the turn of its entity, is then still ours.
-        bool never_lapsed() const { return stands() && !keeper_->kept_.at(number_).lapsed; }
+        bool never_expired() const { return is_valid() && !keeper_->kept_.at(number_).lapsed; }
 
      private:
         friend class LeaseRenewer;
@@ -76,7 +76,7 @@ class LeaseRenewer {
     void start_due();
     Task<void> renew_one(std::uint64_t number);
     void forget(std::uint64_t number);
-    bool stands(std::uint64_t number) const;
+    bool is_valid(std::uint64_t number) const;
 
     store::Store& store_;
     async::TaskSet& tasks_;

@@ -28,7 +28,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     stored->after = policy.completer->after;
     stored->acknowledged = policy.delivery == core::Delivery::async;
     if (!policy.order) return stored;
-    if (const auto key = core::read_place(*policy.order, request.route.name, identity.scope, stored->body)) {
+    if (const auto key = core::read_sequence_key(*policy.order, request.route.name, identity.scope, stored->body)) {
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {

@@ -54,7 +54,7 @@ std::optional<std::size_t> same_upstream(const config::Config& earlier, const co
 }
 
 upstream::PoolOptions pool_options(const config::Upstream& upstream, const ConfigSnapshot::Upstream& shared,
-                                   Place place, std::atomic<int>& open_connections) {
+                                   WorkerIndex place, std::atomic<int>& open_connections) {
     upstream::PoolOptions options;
     options.servers = upstream.servers;
     options.tls = shared.tls;
@@ -117,7 +117,7 @@ std::string ConfigSnapshot::read_token_keys(const config::Route& route) {
         const auto content = config::read_file(path);
         if (!content) return fmt::format("{}{}: cannot be read: {}", place, path, content.error().message);
         auto keys = base::parse_token_keys(*content);
-        if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error());
+        if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error().message);
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
     }
     rules.algorithms = route.jwt->algorithms;
@@ -221,7 +221,7 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
     return std::max<std::size_t>(1, total / workers + (index < total % workers ? 1 : 0));
 }
 
-WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, Place place,
+WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, WorkerIndex place,
                            std::atomic<int>& open_connections, const WorkerConfig* before)
     : generation_(std::move(generation)) {
     const auto& upstreams = config().upstreams;

@@ -81,7 +81,7 @@ class ConfigSnapshot {
 };
 
 /// Which of how many workers.
-struct Place {
+struct WorkerIndex {
     std::size_t index = 0;
     std::size_t workers = 1;
 };
@@ -94,7 +94,7 @@ class WorkerConfig {
  public:
     /// Connections to upstreams that are as in `before` (which may be null) are taken over from it. `open_connections`
     /// counts those to upstreams and must outlive all of them.
-    WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, Place place,
+    WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, WorkerIndex place,
                  std::atomic<int>& open_connections, const WorkerConfig* before);
 
     const ConfigSnapshot& shared() const { return *generation_; }

@@ -11,7 +11,7 @@ Downstream::Downstream(codec::ServerStream& stream, const config::Server& server
     const auto peer = stream.peer();
     peer_.address = peer.address;
     peer_.scheme = peer.encrypted ? "https" : "http";
-    if (base::is_among(peer_.address, server.trusted_proxies)) peer_.trust = http::Peer::Trust::trusted;
+    if (base::contains_address(peer_.address, server.trusted_proxies)) peer_.trust = http::Peer::Trust::trusted;
 }
 
 Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes) {

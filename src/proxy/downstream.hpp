@@ -27,7 +27,7 @@ class Downstream {
     /// Reads the next part of the request body (see codec::Stream::read) and enforces `limits.request_body`.
     Task<Result<codec::BodyPart, Rejection>> read(std::size_t min_bytes = 1);
 
-    void set_cors(std::optional<http::CorsAnswer> cors) { cors_ = std::move(cors); }
+    void set_cors(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
     /// Sends a complete response, adding Date if it is missing. `body` must stay valid until the task ends.
     Task<void> send(http::ResponseHead head, std::string_view body);
     /// Sends `rejection` in the error format of `route`, which may be null.
@@ -47,7 +47,7 @@ class Downstream {
     const http::RequestHead& request_;
     const config::Server& server_;
     http::Peer peer_;
-    std::optional<http::CorsAnswer> cors_;
+    std::optional<http::CorsHeaders> cors_;
     std::uint64_t bytes_received_ = 0;
     int status_ = 0;
 };

@@ -73,7 +73,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::Requ
         auto response = co_await stream().read_head(first_timeout);
         const bool slow = !response && response.error().kind == ErrorKind::timeout && first_timeout < timeout && !sending_;
         if (slow) response = co_await read_head_or_cancel();
-        if (response && response->status == 101 && !http::switches_as_asked(head_, *response)) {
+        if (response && response->status == 101 && !http::is_valid_upgrade_response(head_, *response)) {
             response = codec::malformed("The upstream switched to a protocol that was not requested.");
         }
         if (!response) co_return co_await fail_without_response(response.error());

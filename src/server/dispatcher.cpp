@@ -40,7 +40,7 @@ class ActiveRequest {
         if (auto admitted = admit(); !admitted) return reject(std::move(admitted).error());
         info_.outcome = telemetry::Outcome::passthrough;
         if (proxy::max_forwards_exhausted(head_)) return proxy::respond_as_final_recipient(client_);
-        if (idempotency::asks_for_policy_page(head_)) return idempotency::send_policy_page(client_, config_);
+        if (idempotency::is_policy_page_request(head_)) return idempotency::send_policy_page(client_, config_);
 
         const auto preflight = config::preflight_route(routes(), config_, head_);
         auto index = preflight ? *preflight : find_route();

@@ -57,12 +57,12 @@ Server::Server(std::string file, config::Config config)
       access_log_(config.log),
       log_(config.log),
       log_names_(random_secret()),
-      shared_{in_flight_, metrics_,   access_log_,
+      process_{metrics_,   access_log_,
               log_,       log_names_, std::string("oncegate-").append(telemetry::random_hex(4))},
       reloader_(main_context_.get_executor(), std::move(file), std::move(config), metrics_, log_),
       signals_(main_context_),
-      exporter_(main_context_.get_executor(), shared_.spans, metrics_, log_,
-                {std::string(version()), shared_.pseudonym}),
+      exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
+                {std::string(version()), process_.pseudonym}),
       exporting_(main_context_.get_executor(), [](std::exception_ptr) {}),
       admin_tasks_(main_context_.get_executor(), [](std::exception_ptr) {}),
       admin_connections_(main_context_.get_executor(),
@@ -78,7 +78,7 @@ metrics_.error_lines_dropped = &log_.dropped();
         throw StartupError(fmt::format("store: {}", status.error().message));
     make_workers();
     admin_store_ = store_->make_store(main_context_.get_executor(), 1);
-    const admin::Services services{*this, metrics_, *admin_store_, log_, log_names_, shared_.recent};
+    const admin::Services services{*this, metrics_, *admin_store_, log_, log_names_, process_.recent};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
 }
@@ -90,10 +90,10 @@ void Server::make_workers() {
     for (std::size_t i = 0; i < threads; ++i) {
         const auto each =
             config.store.connections == 0 ? 0 : proxy::per_worker_limit(config.store.connections, i, threads);
-        auto& thread = threads_.emplace_back(shared_);
-        thread.set_worker(std::make_unique<proxy::Worker>(thread.executor(), shared_, snapshot,
+        auto& thread = threads_.emplace_back(log_);
+        thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
                                                           store_->make_store(thread.executor(), each),
-                                                          proxy::Place{i, threads}));
+                                                          proxy::WorkerIndex{i, threads}));
     }
 }
 
@@ -125,7 +125,7 @@ void Server::run() {
 
 std::vector<std::string> Server::reasons_not_ready() const {
     std::vector<std::string> reasons;
-    if (shared_.draining) reasons.emplace_back("draining");
+    if (process_.draining) reasons.emplace_back("draining");
     if (const auto status = store_->status(); !status) reasons.push_back("store: " + status.error().message);
     return reasons;
 }
@@ -159,13 +159,13 @@ std::shared_ptr<const config::Config> Server::config() const {
 
 void Server::apply_config() {
     store_->apply_config(*reloader_.snapshot());
-    for (auto& thread : threads_) thread.adopt(reloader_.snapshot());
+    for (auto& thread : threads_) thread.apply_config(reloader_.snapshot());
     exporter_.send_to(config()->tracing);
 }
 
 Task<void> Server::drain() {
     log_.info("draining");
-    shared_.draining = true;
+    process_.draining = true;
     for (auto& thread : threads_) thread.drain(config()->server.timeouts.drain);
     async::BlockingThread waiting("oncegate-drain");
     auto* threads = &threads_;

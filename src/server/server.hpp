@@ -47,12 +47,12 @@ class Server final : public admin::Status {
     Task<void> handle_signals();
     Task<void> drain();
 
-    idempotency::SingleFlight in_flight_;
+    idempotency::SharedState idempotency_;
     telemetry::Metrics metrics_;
     telemetry::AccessLog access_log_;
     telemetry::Logger log_;
     core::LogIdCodec log_names_;
-    proxy::ProcessContext shared_;
+    proxy::ProcessContext process_;
     std::optional<StoreSupervisor> store_;  ///< created after the signal handlers, but must outlive the event loops
 
     boost::asio::io_context main_context_{1};

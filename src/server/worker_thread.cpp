@@ -2,88 +2,55 @@
 
 #include <boost/asio/post.hpp>
 
-#include "async/with_timeout.hpp"
-
 namespace oncegate::server {
 
-WorkerThread::WorkerThread(proxy::ProcessContext& shared)
-    : stay_(context_.get_executor()),
-      shared_(shared),
-      services_(context_.get_executor(),
-                [this](std::exception_ptr) { shared_.log.debug("a service of a thread ended"); }),
-      ending_(context_.get_executor(),
-              [this](std::exception_ptr) { shared_.log.error("the drain of a thread broke off"); }) {}
-
-WorkerThread::~WorkerThread() { join(); }
-
-std::uint16_t WorkerThread::listen(const net::BindAddress& address) {
-    return listeners_.emplace_back(context_.get_executor(), address).port();
-}
-
-void WorkerThread::accept_all() {
-    std::size_t position = 0;
-    for (auto& listener : listeners_) {
-        auto take = [this, position](std::unique_ptr<net::Stream> stream) {
-            worker_->tasks.spawn(serve(std::move(stream), position));
-        };
-        services_.spawn(listener.run(std::move(take), [this] { return proxy::Session::many_are_refused(shared_); }));
-        ++position;
-    }
-}
+WorkerThread::WorkerThread(telemetry::Logger& log)
+    : services_(executor(), [&log](const std::exception_ptr&) { log.debug("a service of a thread ended"); }),
+      drain_task_(executor(), [&log](const std::exception_ptr&) { log.error("the drain of a thread failed"); }) {}
 
 void WorkerThread::start() {
-    accept_all();
-    services_.spawn(worker_->leases.run());
-    services_.spawn(worker_->deliverer.run());
-    thread_ = std::thread([this] { context_.run(); });
+    // Rejecting a connection takes resources too. Beyond this number, new ones wait in the kernel's queue.
+    constexpr int max_excess_connections = 64;
+    for (std::size_t index = 0; auto& listener : listeners_) {
+        auto accept = [this, index](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream), index)); };
+        add_service(listener.run(accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
+        ++index;
+    }
+    add_service(worker_->engine.leases.run());
+    add_service(worker_->deliveries.run());
+    thread_ = std::thread([this, work = asio::make_work_guard(context_)] { context_.run(); });
 }
 
 Task<void> WorkerThread::serve(std::unique_ptr<net::Stream> stream, std::size_t listener) {
-    proxy::Session session(*worker_, std::move(stream), listener);
-    const auto entry = sessions_.insert(sessions_.end(), &session);
-    try {
-        co_await session.run();
-    } catch (...) {
-        sessions_.erase(entry);
-        throw;
-    }
-    sessions_.erase(entry);
+    Connection connection(*worker_, listener);
+    connections_.push_back(connection);
+    co_await connection.run(std::move(stream));
 }
 
-void WorkerThread::adopt(std::shared_ptr<const proxy::ConfigSnapshot> next) {
-    asio::post(context_, [this, next = std::move(next)]() mutable { worker_->adopt(std::move(next)); });
+void WorkerThread::apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot) {
+    asio::post(context_, [this, next = std::move(snapshot)] { worker_->apply_config(next); });
 }
 
-void WorkerThread::drain(std::chrono::milliseconds limit) {
-    asio::post(context_, [this, limit] { ending_.spawn(wind_down(limit)); });
+void WorkerThread::drain(std::chrono::milliseconds timeout) {
+    asio::post(context_, [this, timeout] { drain_task_.spawn(run_drain(timeout)); });
 }
 
-Task<void> WorkerThread::wait_for_tasks(std::chrono::milliseconds limit) {
-    const auto until = std::chrono::steady_clock::now() + limit;
-    Timer pause(context_.get_executor());
-    while (worker_->tasks.size() > 0 && std::chrono::steady_clock::now() < until) {
-        // One that was being answered when the drain began may wait for its next request by now.
-        for (auto* session : sessions_) session->close_idle();
-        pause.expires_after(std::chrono::milliseconds(10));
-        co_await pause.async_wait(as_result);
-    }
-}
-
-Task<void> WorkerThread::wind_down(std::chrono::milliseconds limit) {
+Task<void> WorkerThread::run_drain(std::chrono::milliseconds timeout) {
+    worker_->draining.set();
     for (auto& listener : listeners_) listener.close();
-    co_await wait_for_tasks(limit);
-    if (worker_->tasks.size() > 0) {
-        shared_.log.warning(
-            "the drain time is over: what is under way is cut off; keyed requests that were forwarded become unknown "
-            "when their leases pass");
-        // Every frame must be gone before the worker that it refers to.
+    for (auto& connection : connections_) connection.drain();
+
+    Timer deadline(executor(), timeout);
+    deadline.async_wait([this](const error_code& cancelled) {
+        if (cancelled || worker_->tasks.size() == 0) return;
+        worker_->process.log.warning("the drain time is over: requests in progress are aborted; forwarded keyed requests become unknown when their leases expire");
         worker_->tasks.cancel_all();
-        co_await worker_->tasks.wait_empty();
-    }
-    worker_->generation->retire(nullptr);
+    });
+    co_await worker_->tasks.wait_empty();
+    worker_->tasks.cancel_all();  // The services must not start any more tasks.
+    worker_->config->retire(nullptr);
     services_.cancel_all();
     co_await services_.wait_empty();
-    stay_.reset();
     context_.stop();
 }
 

@@ -1,69 +1,45 @@
 #pragma once
-// One core of the server: an io_context on a thread of its own with its worker, listeners and open sessions (design
-// §5). An exchange never leaves its thread.
+// One thread of the proxy with its event loop, listeners and connections. A request never leaves its thread.
 
-#include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
-#include <boost/asio/io_context.hpp>
-#include <chrono>
 #include <list>
-#include <memory>
 #include <thread>
-#include <vector>
 
-#include "async/task.hpp"
-#include "async/task_set.hpp"
 #include "net/listener.hpp"
-#include "proxy/session.hpp"
-#include "proxy/worker.hpp"
+#include "server/connection.hpp"
 
 namespace oncegate::server {
 
-/// Set up on the starting thread; afterwards every call but those marked is on its own thread.
+/// The creating thread sets it up and calls start(). After that it may call only apply_config(), drain() and join().
 class WorkerThread {
  public:
-    explicit WorkerThread(proxy::ProcessContext& shared);
-    ~WorkerThread();
-    WorkerThread(const WorkerThread&) = delete;
-    WorkerThread& operator=(const WorkerThread&) = delete;
+    explicit WorkerThread(telemetry::Logger& log);
+    ~WorkerThread() { join(); }
 
     Executor executor() { return context_.get_executor(); }
-
-    /// Before start(): the worker that the sessions use.
-    void set_worker(std::unique_ptr<proxy::Worker> worker) { worker_ = std::move(worker); }
-    proxy::Worker& worker() { return *worker_; }
-
-    /// Before start(): binds the next listener of the configuration; throws boost::system::system_error. Returns the
-    /// port.
-    std::uint16_t listen(const net::BindAddress& address);
-
-    /// Before start(): a loop that lives as long as the thread.
+    void set_worker(std::unique_ptr<Worker> worker) { worker_ = std::move(worker); }
+    Worker& worker() { return *worker_; }
+    /// Binds the next listener of the configuration and returns its port. Throws boost::system::system_error.
+    std::uint16_t listen(const net::BindAddress& address) { return listeners_.emplace_back(executor(), address).port(); }
+    /// Adds a loop that is cancelled at the end of the drain.
     void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
-
     void start();
 
-    /// From any thread: requests that begin from now on are under `next`.
-    void adopt(std::shared_ptr<const proxy::ConfigSnapshot> next);
-
-    /// From any thread: accepts no more, closes idle connections, lets exchanges finish for at most `limit`, then ends
-    /// the thread.
-    void drain(std::chrono::milliseconds limit);
+    void apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot);
+    /// Stops accepting, closes idle connections, gives requests at most `timeout` to finish, and ends the thread.
+    void drain(std::chrono::milliseconds timeout);
     void join();
 
  private:
     Task<void> serve(std::unique_ptr<net::Stream> stream, std::size_t listener);
-    Task<void> wind_down(std::chrono::milliseconds limit);
-    Task<void> wait_for_tasks(std::chrono::milliseconds limit);
-    void accept_all();
+    Task<void> run_drain(std::chrono::milliseconds timeout);
 
-    boost::asio::io_context context_{1};
-    boost::asio::executor_work_guard<boost::asio::io_context::executor_type> stay_;
-    proxy::ProcessContext& shared_;
-    std::unique_ptr<proxy::Worker> worker_;
+    asio::io_context context_{1};
+    std::unique_ptr<Worker> worker_;
     std::list<net::Listener> listeners_;
-    std::list<proxy::Session*> sessions_;
-    async::TaskSet services_;  ///< loops that live as long as the thread: accepting, lease keeping
-    async::TaskSet ending_;    ///< winding down, which ends the others
+    ConnectionList connections_;
+    async::TaskSet services_;
+    async::TaskSet drain_task_;
     std::thread thread_;
 };
 

@@ -41,7 +41,7 @@ bool Health::admit(std::size_t server, clock::time_point now) {
     return true;
 }
 
-void Health::answered(std::size_t server) {
+void Health::report_success(std::size_t server) {
     Server& one = servers_[server];
     if (one.failures.load(std::memory_order_relaxed) == 0) return;
     const std::lock_guard lock(mutex_);
@@ -53,7 +53,7 @@ void Health::answered(std::size_t server) {
         tell(one, ServerChange::returned, "it answered a request");
 }
 
-void Health::failed(std::size_t server, clock::time_point now) {
+void Health::report_failure(std::size_t server, clock::time_point now) {
     if (ejection_.failures == 0) return;
     Server& one = servers_[server];
     const std::lock_guard lock(mutex_);

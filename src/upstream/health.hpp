@@ -47,12 +47,12 @@ class Health {
     bool admit(std::size_t server, clock::time_point now);
 
     /// The server sent a response head, whatever its status.
-    void answered(std::size_t server);
+    void report_success(std::size_t server);
 
     /// A connect or handshake failed, or a connection broke or timed out before a response head. Ejects the server
     /// after so many in a row: for `Ejection::time`, and for a multiple (2, 4, 8, at most 10) when it fails right
     /// after. The only server of an upstream is never ejected.
-    void failed(std::size_t server, clock::time_point now);
+    void report_failure(std::size_t server, clock::time_point now);
 
     /// What the active checks have come to.
     void judge(std::size_t server, Verdict verdict, std::string_view reason);
@@ -63,10 +63,13 @@ class Health {
     /// The sum of all servers' falls.
     std::uint64_t falls() const { return falls_.load(std::memory_order_acquire); }
 
+/// Returns the number of requests that all threads have in progress on the server.
+std::atomic<int>& active_requests(std::size_t server) { return servers_[server].active_requests; }
     std::size_t servers() const { return servers_.size(); }
 
  private:
     struct Server {
+std::atomic<int> active_requests = 0;
         std::atomic<bool> down = false;
         std::atomic<clock::rep> out_until = 0;  ///< 0: not ejected; later than now: left out
         std::atomic<unsigned> failures = 0;     ///< in a row

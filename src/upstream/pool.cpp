@@ -14,10 +14,9 @@ namespace oncegate::upstream {
 namespace {
 
 using clock = std::chrono::steady_clock;
-using Taken = Result<PooledConnection, AcquireError>;
 
 /// A connection is left before the server leaves it: its last answer and our next request must not cross.
-constexpr std::chrono::seconds a_second_less{1};
+constexpr std::chrono::seconds idle_margin{1};
 constexpr std::chrono::seconds longest_hint{std::chrono::hours(24)};
 
 AcquireError::Kind kind_of(ConnectError::Kind fault) {
@@ -44,30 +43,14 @@ struct Pool::State {
         const net::Resolver::Known* name = nullptr;  ///< null for what needs no look-up
         std::uint64_t names_seen = 0;                ///< version of the answer that idle connections agree with
         std::uint64_t falls_seen = 0;
-        std::size_t in_use = 0;
     };
-    /// First those that are well. Everyone else only when nobody was.
-    enum class Whom : std::uint8_t { admitted, everyone };
-    static constexpr std::array<Whom, 2> whom_to_try{Whom::admitted, Whom::everyone};
-
-    /// Counts a server as in use while a connection to it is being made.
-    class Making {
-     public:
-        explicit Making(Server& server) : server_(server) { ++server_.in_use; }
-        ~Making() { --server_.in_use; }
-        Making(const Making&) = delete;
-        Making& operator=(const Making&) = delete;
-
-     private:
-        Server& server_;
-    };
-
     State(Executor on, PoolOptions with)
         : executor(std::move(on)),
           options(std::move(with)),
           connector(executor, connector_options()),
           idle(executor, options.servers.size()),
           slots(executor, options.max_connections) {
+if (!options.health) options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0});
         for (const auto& address : options.servers) {
             Server server;
             server.address = address;
@@ -84,22 +67,15 @@ struct Pool::State {
         return result;
     }
 
-    bool usable(std::size_t server, clock::time_point now) const {
-        return !options.health || options.health->usable(server, now);
-    }
-    bool admit(std::size_t server, clock::time_point now) {
-        return !options.health || options.health->admit(server, now);
-    }
-
+int load(std::size_t server) const { return options.health->active_requests(server); }
     /// Servers in the order in which they are to be tried.
     std::size_t in_turn(std::size_t offset) const { return (next_server + offset) % servers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
     std::vector<std::size_t> by_preference() const;
-    void had_its_turn(std::size_t server) { next_server = server + 1; }
 
     void close_fallen();
     void follow_name(std::size_t server, clock::time_point now);
-    Task<std::unique_ptr<net::BufferedStream>> make(std::size_t server, AcquireError& why);
+    Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> connect(std::size_t server);
 
     Executor executor;
     PoolOptions options;
@@ -117,9 +93,9 @@ std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
     std::optional<std::size_t> best;
     for (std::size_t offset = 0; offset < servers.size(); ++offset) {
         const std::size_t server = in_turn(offset);
-        if (!usable(server, now)) continue;
+        if (!options.health->usable(server, now)) continue;
         if (options.balance == base::Balance::round_robin) return server;
-        if (!best || servers[server].in_use < servers[*best].in_use) best = server;
+        if (!best || load(server) < load(*best)) best = server;
     }
     return best;
 }
@@ -128,16 +104,17 @@ std::vector<std::size_t> Pool::State::by_preference() const {
     std::vector<std::size_t> order(servers.size());
     for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = in_turn(offset);
     if (options.balance == base::Balance::least_requests) {
-        std::stable_sort(order.begin(), order.end(), [&](std::size_t one, std::size_t other) {
-            return servers[one].in_use < servers[other].in_use;
-        });
+        // Other threads change the counts, so the sort needs a copy.
+std::vector<int> loads;
+for (std::size_t server = 0; server < servers.size(); ++server) loads.push_back(load(server));
+std::ranges::stable_sort(order, {}, [&](std::size_t server) { return loads[server]; });
     }
     return order;
 }
 
 /// Closes the idle connections of servers that went down or were ejected since the last look.
 void Pool::State::close_fallen() {
-    if (!options.health || options.health->falls() == falls_seen) return;
+    if (options.health->falls() == falls_seen) return;
     falls_seen = options.health->falls();
     for (std::size_t server = 0; server < servers.size(); ++server) {
         const auto falls = options.health->falls(server);
@@ -158,19 +135,14 @@ void Pool::State::follow_name(std::size_t index, clock::time_point now) {
     });
 }
 
-Task<std::unique_ptr<net::BufferedStream>> Pool::State::make(std::size_t index, AcquireError& why) {
+Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> Pool::State::connect(std::size_t index) {
     Server& server = servers[index];
-    while (slots.in_use() + idle.size() > slots.max()) idle.close_oldest();
-    const Making making(server);
+    while (slots.in_use() + idle.size() > slots.capacity()) idle.close_oldest();
     auto stream = co_await connector.connect(server.address, options.connect);
     if (stream) co_return std::make_unique<net::BufferedStream>(std::move(*stream), async::CounterGuard(options.open));
     const auto fault = stream.error();
-    if (options.health && !fault.is_local()) options.health->failed(index, clock::now());
-    why.kind = kind_of(fault.kind);
-    why.cause = fault.cause;
-    why.text = name_of(server.address);
-    why.text.append(": ").append(fault.text());
-    co_return nullptr;
+    if (!fault.is_local()) options.health->report_failure(index, clock::now());
+    co_return AcquireError{kind_of(fault.kind), fault.cause, name_of(server.address) + ": " + fault.text()};
 }
 
 Pool::Pool(Executor executor, PoolOptions options)
@@ -178,145 +150,99 @@ Pool::Pool(Executor executor, PoolOptions options)
 
 Pool::~Pool() = default;
 
-PooledConnection Pool::handed_out(std::size_t index, std::unique_ptr<net::BufferedStream> connection,
-                                  std::uint64_t names) {
-    State::Server& server = state_->servers[index];
-    ++server.in_use;
-    PooledConnection taken;
-    taken.pool_ = this;
-    taken.connection_ = std::move(connection);
-    taken.server_ = &server.address;
-    taken.index_ = index;
-    taken.names_ = names;
-    taken.written_before_ = taken.connection_->stream().bytes_written();
-    return taken;
+PooledConnection Pool::check_out(std::size_t server, clock::time_point now) {
+    state_->follow_name(server, now);
+    PooledConnection acquired;
+    acquired.pool_ = this;
+    acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
+    acquired.connection_.reset(state_->idle.take(server, now).release());
+    acquired.server_ = &state_->servers[server].address;
+    acquired.index_ = server;
+    acquired.dns_version_ = state_->servers[server].names_seen;
+    acquired.reused_ = acquired.connection_ != nullptr;
+    return acquired;
 }
 
-std::optional<PooledConnection> Pool::try_take() {
+std::optional<PooledConnection> Pool::try_acquire() {
     State& state = *state_;
-    if (state.idle.size() == 0 || state.slots.in_use() >= state.slots.max()) return std::nullopt;
+    if (state.idle.size() == 0 || in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
     state.close_fallen();
     const std::size_t server = state.preferred(now).value_or(state.in_turn(0));
-    state.follow_name(server, now);
-    auto connection = state.idle.take(server, now);
-    if (!connection) return std::nullopt;
-    state.admit(server, now);
-    state.had_its_turn(server);
-    state.slots.try_get();
-    std::optional<PooledConnection> taken(handed_out(server, std::move(connection), state.servers[server].names_seen));
-    taken->reused_ = true;
-    return taken;
+    auto acquired = check_out(server, now);
+    if (!acquired.reused_) return std::nullopt;
+    state.options.health->admit(server, now);
+    state.next_server = server + 1;
+    acquired.permit_ = state.slots.try_acquire();
+    return acquired;
 }
 
-/// From the server, for a slot that is held: an idle connection or a new one.
-Task<std::optional<PooledConnection>> Pool::take_from(std::size_t server, AcquireError& why) {
+Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
+    if (auto reused = try_acquire()) co_return std::move(*reused);
     State& state = *state_;
-    const auto now = clock::now();
-    state.follow_name(server, now);
-    // A name that changes while the connection is being made is noticed when it is given back.
-    const auto names = state.servers[server].names_seen;
-    auto connection = state.idle.take(server, now);
-    const bool reused = connection != nullptr;
-    if (!reused) connection = co_await state.make(server, why);
-    if (!connection) co_return std::nullopt;
-    std::optional<PooledConnection> taken(handed_out(server, std::move(connection), names));
-    taken->reused_ = reused;
-    co_return taken;
-}
-
-Task<Taken> Pool::take() {
-    if (auto idle = try_take()) co_return std::move(*idle);
-    State& state = *state_;
-    const bool granted = co_await state.slots.get_within(state.options.connect);
-    if (!granted) co_return exhausted();
-    async::HeldSlot slot(state.slots);
+    auto permit = co_await state.slots.acquire(state.options.connect);
+    if (!permit) co_return exhausted();
     state.close_fallen();
 
-    AcquireError why;
+    AcquireError error;
     const auto order = state.by_preference();
     std::size_t tried = 0;
-    for (const State::Whom whom : State::whom_to_try) {
+    // The second pass ignores health. It runs only if no server is healthy.
+    for (int pass = 0; pass < 2 && tried == 0; ++pass) {
         for (const std::size_t server : order) {
-            if (whom == State::Whom::admitted && !state.admit(server, clock::now())) continue;
-            if (tried++ == 0) state.had_its_turn(server);
-            auto taken = co_await take_from(server, why);
-            if (!taken) continue;
-            slot.keep();
-            co_return std::move(*taken);
+            if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
+            if (tried++ == 0) state.next_server = server + 1;
+            auto acquired = check_out(server, clock::now());
+            if (!acquired.reused_) {
+                auto stream = co_await state.connect(server);
+                if (!stream) {
+                    error = stream.error();
+                    continue;
+                }
+                acquired.connection_.reset(stream->release());
+            }
+            acquired.permit_ = std::move(permit);
+            co_return std::move(acquired);
         }
-        if (tried != 0) break;
     }
-    co_return why;
+    co_return error;
 }
 
 std::size_t Pool::idle() const { return state_->idle.size(); }
-
 std::size_t Pool::in_use() const { return state_->slots.in_use(); }
+std::size_t Pool::capacity() const { return state_->slots.capacity(); }
 
 void Pool::shut_down() {
     state_->shut = true;
     state_->idle.close_all();
 }
 
-void Pool::end_use(PooledConnection& used) {
-    used.connection_->stream().close();
-    used.connection_.reset();
-    --state_->servers[used.index_].in_use;
-    state_->slots.free();
+void PooledConnection::Close::operator()(net::BufferedStream* connection) const {
+    std::unique_ptr<net::BufferedStream>(connection)->stream().close();
 }
 
-void Pool::take_back(PooledConnection& used, std::optional<std::chrono::seconds> server_idle) {
-    State& state = *state_;
-    State::Server& server = state.servers[used.index_];
-    std::chrono::milliseconds keep = state.options.idle;
-    if (server_idle)
-        keep = std::min<std::chrono::milliseconds>(
-            keep, std::clamp(*server_idle, a_second_less, longest_hint) - a_second_less);
-    net::BufferedStream& connection = *used.connection_;
-    const bool moved_away = server.name != nullptr && server.name->version() != used.names_ &&
-                            !server.name->covers(connection.stream().peer_address());
-    // Bytes behind the final response belong to nothing that was asked for (R130).
-    if (state.shut || keep <= std::chrono::milliseconds::zero() || moved_away || !connection.buffered().empty()) {
-        end_use(used);
-        return;
-    }
-    connection.stream().no_deadline();
-    connection.trim();
+void PooledConnection::report_success() { pool_->state_->options.health->report_success(index_); }
+void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(index_, clock::now()); }
+
+void PooledConnection::finish() && {
+    if (request_ && request_->is_reusable()) std::move(*this).release(request_->keep_alive_timeout());
+}
+
+void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) && {
+    auto used = std::move(*this);
+    auto& state = *used.pool_->state_;
+    auto keep = state.options.idle;
+    if (server_idle) keep = std::min<std::chrono::milliseconds>(keep, std::clamp(*server_idle, idle_margin, longest_hint) - idle_margin);
+
+    auto& idle = *used.connection_;
+    const auto* name = state.servers[used.index_].name;
+    const bool address_removed = name != nullptr && name->version() != used.dns_version_ && !name->covers(idle.stream().peer_address());
+    // Bytes after the final response would be read as the response to another client's request.
+    if (state.shut || keep.count() <= 0 || address_removed || !idle.buffered().empty()) return;
+    idle.stream().no_deadline();
+    idle.trim();
     const auto now = async::coarse_now();
-    state.idle.put(used.index_, std::move(used.connection_), now, now + keep);
-    --server.in_use;
-    state.slots.free();
-}
-
-PooledConnection::~PooledConnection() {
-    if (connection_) pool_->end_use(*this);
-}
-
-PooledConnection& PooledConnection::operator=(PooledConnection&& other) noexcept {
-    // What was held here ends with `other`.
-    std::swap(pool_, other.pool_);
-    std::swap(connection_, other.connection_);
-    std::swap(server_, other.server_);
-    std::swap(index_, other.index_);
-    std::swap(names_, other.names_);
-    std::swap(written_before_, other.written_before_);
-    std::swap(reused_, other.reused_);
-    return *this;
-}
-
-std::uint64_t PooledConnection::bytes_sent() const { return connection_->stream().bytes_written() - written_before_; }
-
-void PooledConnection::answered() {
-    if (const auto& health = pool_->state_->options.health) health->answered(index_);
-}
-
-void PooledConnection::failed() {
-    if (const auto& health = pool_->state_->options.health) health->failed(index_, clock::now());
-}
-
-void PooledConnection::give_back(std::optional<std::chrono::seconds> server_idle) && {
-    pool_->take_back(*this, server_idle);
+    state.idle.put(used.index_, std::unique_ptr<net::BufferedStream>(used.connection_.release()), now, now + keep);
 }
 
 }  // namespace oncegate::upstream

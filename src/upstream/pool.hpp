@@ -10,7 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "async/task.hpp"
+#include "async/semaphore.hpp"
+#include "codec/http1/client_connection.hpp"
 #include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "net/buffered_stream.hpp"
@@ -44,40 +45,46 @@ struct AcquireError {
 
 class Pool;
 
-/// A connection in use. Goes back to the pool with give_back(); closes otherwise.
+/// A connection in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
-    PooledConnection(PooledConnection&&) noexcept = default;
-    PooledConnection& operator=(PooledConnection&& other) noexcept;
-    ~PooledConnection();
-
+    /// Returns the stream for the one request that this acquisition may send.
+    codec::ClientStream& request() {
+        if (!request_) request_ = codec::http1::open_request(*connection_);
+        return *request_;
+    }
     net::BufferedStream& connection() { return *connection_; }
-    net::Stream& stream() { return connection_->stream(); }
-    /// Bytes handed to the system for the present request: counted from when the connection was taken.
-    std::uint64_t bytes_sent() const;
     const base::Endpoint& server() const { return *server_; }
     bool reused() const { return reused_; }
 
-    /// A response head came, whatever its status: the server lives.
-    void answered();
-    /// The connection broke or timed out before a response head. Not for a reused connection that broke: that one may
-    /// just have reached the end of its idle time at the server.
-    void failed();
+    /// Reports to passive health checking that a response head arrived, whatever its status.
+    void report_success();
+    /// Reports that the connection failed or timed out before a response head.
+    void report_failure();
+    /// Stops counting this request for `least_requests`. Releasing or closing the connection does the same.
+    void end_active_request() { active_ = {}; }
 
-    /// After a complete exchange on a connection that stays open. `server_idle`: for how long the server says that it
-    /// keeps it (`Keep-Alive: timeout=N`); it is kept a second less than that, not at all when that is nothing, and
-    /// never longer than the pool's own idle time.
-    void give_back(std::optional<std::chrono::seconds> server_idle = std::nullopt) &&;
+    /// Releases the connection if request() left it reusable.
+    void finish() &&;
+    /// Returns an idle connection to the pool. It expires one second before `server_idle`, the server's announced
+    /// timeout, or after the pool's own idle timeout.
+    void release(std::optional<std::chrono::seconds> server_idle = std::nullopt) &&;
 
  private:
     friend class Pool;
+    struct Close {
+        void operator()(net::BufferedStream* connection) const;
+    };
     PooledConnection() = default;
+
     Pool* pool_ = nullptr;
-    std::unique_ptr<net::BufferedStream> connection_;
+    async::Semaphore::Permit permit_;
+    async::CounterGuard active_;
+    std::unique_ptr<net::BufferedStream, Close> connection_;
+    std::unique_ptr<codec::http1::ClientRequest> request_;
     const base::Endpoint* server_ = nullptr;
-    std::size_t index_ = 0;    ///< of the server
-    std::uint64_t names_ = 0;  ///< version of the answer that its address was among
-    std::uint64_t written_before_ = 0;
+    std::size_t index_ = 0;
+    std::uint64_t dns_version_ = 0;  ///< The version of the DNS result that supplied the address.
     bool reused_ = false;
 };
 
@@ -93,15 +100,16 @@ class Pool {
     Pool& operator=(const Pool&) = delete;
 
     /// An idle connection of the server whose turn it is, if there is one that is still quiet. Cheap: to be asked
-    /// before take().
-    std::optional<PooledConnection> try_take();
+    /// before acquire().
+    std::optional<PooledConnection> try_acquire();
 
     /// An idle connection that is still quiet, else a new one; each server is tried once, for `connect` each. With
     /// every connection in use it waits its turn for `connect`, then `exhausted`.
-    Task<Result<PooledConnection, AcquireError>> take();
+    Task<Result<PooledConnection, AcquireError>> acquire();
 
     std::size_t idle() const;
     std::size_t in_use() const;
+std::size_t capacity() const;
 
     /// Closes idle connections; those in use close when they come back.
     void shut_down();
@@ -109,11 +117,8 @@ class Pool {
  private:
     friend class PooledConnection;
     struct State;
-    PooledConnection handed_out(std::size_t server, std::unique_ptr<net::BufferedStream> connection,
-                                std::uint64_t names);
-    Task<std::optional<PooledConnection>> take_from(std::size_t server, AcquireError& why);
-    void end_use(PooledConnection& used);
-    void take_back(PooledConnection& used, std::optional<std::chrono::seconds> server_idle);
+/// Returns a handle for `server` that has an idle connection, or none if the caller must connect.
+PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now);
     std::unique_ptr<State> state_;
 };
 

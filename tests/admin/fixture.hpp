@@ -80,7 +80,7 @@ class Desk {
     Desk() : here_(database) {}
 
     admin::Response ask(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
-        return run(here_.io, server_.answer(request(std::move(method), std::move(target), std::move(fields)),
+        return run(here_.io, server_.respond(request(std::move(method), std::move(target), std::move(fields)),
                                             std::move(body), "192.0.2.1"));
     }
     boost::json::value get(std::string target) { return boost::json::parse(ask("GET", std::move(target)).body); }
@@ -92,7 +92,7 @@ class Desk {
         database.hold();
         boost::asio::co_spawn(
             here_.io,
-            keep_result(server_.answer(request("POST", std::move(target), {}), std::move(body), "192.0.2.1"), answer),
+            keep_result(server_.respond(request("POST", std::move(target), {}), std::move(body), "192.0.2.1"), answer),
             [](const std::exception_ptr&) {});
         here_.io.restart();
         here_.io.poll();  // it waits for the store

@@ -127,9 +127,9 @@ std::optional<Policy> wrong_preset(std::string_view name) {
 namespace idempotency {
 
 bool right_stands(const LeaseRenewer* keeper,
-                  std::uint64_t number) __asm__("__real__ZNK8oncegate11idempotency12LeaseRenewer6standsEm");
+                  std::uint64_t number) __asm__("__real__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
 bool wrong_stands(const LeaseRenewer* keeper,
-                  std::uint64_t number) __asm__("__wrap__ZNK8oncegate11idempotency12LeaseRenewer6standsEm");
+                  std::uint64_t number) __asm__("__wrap__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
 
 bool wrong_stands(const LeaseRenewer* keeper, std::uint64_t number) {
     return chosen == "woken-owner-sends" || right_stands(keeper, number);

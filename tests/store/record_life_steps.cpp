@@ -72,10 +72,10 @@ const Ending& unreached() {
 const std::array<Ending, 8>& endings() {
     using core::UpstreamResponse;
     const core::Failure broken{core::Failure::Cause::broken, 100};
-    const auto answered = [](int status, UpstreamResponse::Keeping keeping = UpstreamResponse::Keeping::replayable) {
+    const auto answered = [](int status, Storability keeping = Storability::replayable) {
         UpstreamResponse answer;
         answer.status = status;
-        answer.keeping = keeping;
+        answer.storability = keeping;
         return answer;
     };
     static const std::array<Ending, 8> all{{
@@ -83,7 +83,7 @@ const std::array<Ending, 8>& endings() {
         {"is lost on its way to the upstream", broken, false},
         {"is executed, and the upstream breaks off", broken, true},
         {"is executed, and answered 201", answered(201), true},
-        {"is executed, and answered with more than is kept", answered(201, UpstreamResponse::Keeping::too_large), true},
+        {"is executed, and answered with more than is kept", answered(201, Storability::too_large), true},
         {"is answered 503: nothing was done", answered(503), false},
         {"is answered 502 by a gateway that did not pass it on", answered(502), false},
         {"is executed behind a gateway that answers 502", answered(502), true},
@@ -221,7 +221,7 @@ void Steps::ask(const World& world, std::uint8_t index, const Visit& visit) cons
     for (const int status : {world.executed != 0 ? 200 : 404, 500}) {
         World next = world;
         Client& client = next.clients[index];
-        switch (core::read_reply(policy_.ask, status, policy_.ask.not_done_after)) {
+        switch (core::classify_probe(policy_.ask, status, policy_.ask.not_done_after)) {
             case core::ProbeResult::done:
                 if (settle(next, client.hold, Disposition::complete)) tell(next, client.hold);
                 leave(client);

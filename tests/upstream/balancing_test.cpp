@@ -51,11 +51,11 @@ Endpoint at_path(const std::string& path) {
 
 /// Takes, uses and gives back; the port that served.
 std::uint16_t port_of_next(asio::io_context& io, Pool& pool) {
-    auto taken = run(io, pool.take());
+    auto taken = run(io, pool.acquire());
     if (!taken.has_value()) return 0;
     if (run(io, ping(*taken)) != "pong") return 0;
     const auto port = taken->server().port;
-    std::move(*taken).give_back();
+    std::move(*taken).release();
     return port;
 }
 
@@ -85,20 +85,20 @@ TEST_CASE("least_requests turns to the server with the fewest requests under way
     auto options = loopback_upstream({a.port(), b.port()});
     options.balance = base::Balance::least_requests;
     Pool pool(io.get_executor(), options);
-    auto first = run(io, pool.take());
+    auto first = run(io, pool.acquire());
     REQUIRE(first.has_value());
     CHECK(first->server().port == a.port());
     // As long as the first is under way everything goes to the other.
     for (int i = 0; i < 3; ++i) CHECK(port_of_next(io, pool) == b.port());
-    auto at_once = pool.try_take();
+    auto at_once = pool.try_acquire();
     REQUIRE(at_once.has_value());
     CHECK(at_once->server().port == b.port());
-    auto more = run(io, pool.take());
+    auto more = run(io, pool.acquire());
     REQUIRE(more.has_value());
-    auto still_more = run(io, pool.take());
+    auto still_more = run(io, pool.acquire());
     REQUIRE(still_more.has_value());
     CHECK(more->server().port != still_more->server().port);
-    std::move(*at_once).give_back();
+    std::move(*at_once).release();
     CHECK(port_of_next(io, pool) == b.port());
 }
 
@@ -121,9 +121,9 @@ TEST_CASE("an idle connection does not let its server jump the queue") {
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({a.port(), b.port()}));
     CHECK(port_of_next(io, pool) == a.port());
-    CHECK_FALSE(pool.try_take().has_value());  // it is b's turn, and b has none
+    CHECK_FALSE(pool.try_acquire().has_value());  // it is b's turn, and b has none
     CHECK(port_of_next(io, pool) == b.port());
-    const auto taken = pool.try_take();
+    const auto taken = pool.try_acquire();
     REQUIRE(taken.has_value());
     CHECK(taken->server().port == a.port());
 }
@@ -191,16 +191,16 @@ TEST_CASE("a server whose connects fail is ejected, and tried again after the ti
     // The ejection ends after a minute. The pool uses the real clock, so a backdated failure replaces the wait.
     const auto now = Health::clock::now();
     REQUIRE(options.health->admit(0, now + 1min));
-    options.health->failed(0, now - 3min);
+    options.health->report_failure(0, now - 3min);
 
     // One try; the others go where it is well.
-    auto on_trial = run(io, pool.take());
+    auto on_trial = run(io, pool.acquire());
     REQUIRE(on_trial.has_value());
     CHECK(on_trial->server().unix_path == socket.path());
     for (int i = 0; i < 3; ++i) CHECK(port_of_next(io, pool) == well.port());
-    on_trial->answered();
-    std::move(*on_trial).give_back();
-    const auto next = pool.try_take();
+    on_trial->report_success();
+    std::move(*on_trial).release();
+    const auto next = pool.try_acquire();
     REQUIRE(next.has_value());
     CHECK(next->server().unix_path == socket.path());
 }
@@ -213,17 +213,17 @@ TEST_CASE("requests that fail eject a server as failed connects do") {
     options.health = health_of(2, {2, 1h});
     Pool pool(io.get_executor(), options);
     const auto fail_at_a = [&] {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         REQUIRE(taken->server().port == a.port());
-        taken->failed();
+        taken->report_failure();
         CHECK(port_of_next(io, pool) == b.port());
     };
     fail_at_a();
     {
-        auto between = run(io, pool.take());
+        auto between = run(io, pool.acquire());
         REQUIRE(between.has_value());
-        between->answered();
+        between->report_success();
     }
     CHECK(port_of_next(io, pool) == b.port());
     fail_at_a();
@@ -240,7 +240,7 @@ TEST_CASE("the only server of an upstream is tried whatever happened") {
     options.health = health_of(1, {1, 1h});
     Pool pool(io.get_executor(), options);
     for (int i = 0; i < 3; ++i) {
-        const auto none = run(io, pool.take());
+        const auto none = run(io, pool.acquire());
         REQUIRE(none.has_error());
         CHECK(none.error().kind == AcquireError::Kind::refused);
         CHECK(none.error().text ==
@@ -255,21 +255,21 @@ TEST_CASE("a request goes over a unix socket and its connection is kept") {
     upstream::PoolOptions options;
     options.servers.push_back(at_path(socket.path()));
     Pool pool(io.get_executor(), options);
-    auto taken = run(io, pool.take());
+    auto taken = run(io, pool.acquire());
     REQUIRE(taken.has_value());
     auto peer = socket.accept();
     peer.send("pong");
     CHECK(run(io, ping(*taken)) == "pong");
     peer.expect("ping");
-    std::move(*taken).give_back();
-    const auto again = pool.try_take();
+    std::move(*taken).release();
+    const auto again = pool.try_acquire();
     REQUIRE(again.has_value());
     CHECK(again->reused());
 
     upstream::PoolOptions missing;
     missing.servers.push_back(at_path("/nonexistent/app.sock"));
     Pool nowhere(io.get_executor(), missing);
-    const auto none = run(io, nowhere.take());
+    const auto none = run(io, nowhere.acquire());
     REQUIRE(none.has_error());
     CHECK(none.error().kind == AcquireError::Kind::refused);
     CHECK(none.error().text == "unix:/nonexistent/app.sock: the connect failed: No such file or directory");
@@ -292,13 +292,13 @@ TEST_CASE("https connections are kept, and a handshake that fails moves on to th
     options.health = health_of(2, {2, 1h});
     Pool pool(io.get_executor(), options);
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         CHECK(taken->server().port == well.port());
         CHECK(taken->bytes_sent() == 0);
         CHECK(run(io, ping(*taken)) == "pong");
         CHECK(taken->bytes_sent() != 0);
-        std::move(*taken).give_back();
+        std::move(*taken).release();
     }
     CHECK(well.handshakes() == 1);
     CHECK(options.health->falls(0) == 1);
@@ -306,7 +306,7 @@ TEST_CASE("https connections are kept, and a handshake that fails moves on to th
     options.servers.pop_back();
     options.health = nullptr;
     Pool alone(io.get_executor(), options);
-    const auto none = run(io, alone.take());
+    const auto none = run(io, alone.acquire());
     REQUIRE(none.has_error());
     CHECK(none.error().kind == AcquireError::Kind::tls_failed);
     CHECK(none.error().text.find(": the TLS handshake failed: ") != std::string::npos);
@@ -316,23 +316,23 @@ TEST_CASE("when a name moves, idle connections to its old addresses are closed")
     asio::io_context io;
     TwoAddresses app(io);
     Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.take());
+    auto first = run(io, pool.acquire());
     CHECK(address_of(first) == "127.0.0.2");
-    std::move(*first).give_back();
+    std::move(*first).release();
 
     app.names.answer({"127.0.0.3"});
     {
-        auto before = pool.try_take();  // starts a look-up and does not wait for it
+        auto before = pool.try_acquire();  // starts a look-up and does not wait for it
         REQUIRE(before.has_value());
         CHECK(before->stream().peer_address() == "127.0.0.2");
-        std::move(*before).give_back();
+        std::move(*before).release();
     }
     CHECK(pool.idle() == 1);
     io.restart();
     io.poll();
-    CHECK_FALSE(pool.try_take().has_value());
+    CHECK_FALSE(pool.try_acquire().has_value());
     CHECK(pool.idle() == 0);
-    auto after = run(io, pool.take());
+    auto after = run(io, pool.acquire());
     CHECK(address_of(after) == "127.0.0.3");
     CHECK_FALSE(after->reused());
 }
@@ -342,24 +342,24 @@ TEST_CASE("a connection in use when its name moves is closed when it comes back"
     TwoAddresses app(io);
     app.options.max_connections = 2;
     Pool pool(io.get_executor(), app.options);
-    auto old = run(io, pool.take());
+    auto old = run(io, pool.acquire());
     CHECK(address_of(old) == "127.0.0.2");
     app.names.answer({"127.0.0.3", "127.0.0.2"});
     {
-        auto other = run(io, pool.take());
+        auto other = run(io, pool.acquire());
         CHECK(other.has_value());
-        std::move(*other).give_back();
+        std::move(*other).release();
     }
     io.restart();
     io.poll();
     app.names.answer({"127.0.0.3"});
     {
-        auto other = pool.try_take();  // starts the look-up
+        auto other = pool.try_acquire();  // starts the look-up
         REQUIRE(other.has_value());
     }
     io.restart();
     io.poll();
-    std::move(*old).give_back();
+    std::move(*old).release();
     CHECK(pool.idle() == 0);
     CHECK(pool.in_use() == 0);
 }
@@ -368,13 +368,13 @@ TEST_CASE("a look-up that fails or stays away changes nothing for idle connectio
     asio::io_context io;
     TwoAddresses app(io);
     Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.take());
+    auto first = run(io, pool.acquire());
     REQUIRE(first.has_value());
-    std::move(*first).give_back();
+    std::move(*first).release();
     const auto again = [&] {
-        auto taken = pool.try_take();
+        auto taken = pool.try_acquire();
         REQUIRE(taken.has_value());
-        std::move(*taken).give_back();
+        std::move(*taken).release();
         io.restart();
         io.poll();
     };
@@ -393,10 +393,10 @@ TEST_CASE("a name is not looked up again before it is time") {
     TwoAddresses app(io);
     app.options.look_up_every = 1h;
     Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.take());
+    auto first = run(io, pool.acquire());
     REQUIRE(first.has_value());
-    std::move(*first).give_back();
-    CHECK(pool.try_take().has_value());
+    std::move(*first).release();
+    CHECK(pool.try_acquire().has_value());
     CHECK(app.names.asked() == 1);
 }
 

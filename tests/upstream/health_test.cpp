@@ -25,7 +25,7 @@ namespace {
 const auto start = Health::clock::time_point(1h);
 
 void fail(Health& health, std::size_t server, int times, Health::clock::time_point now) {
-    for (int i = 0; i < times; ++i) health.failed(server, now);
+    for (int i = 0; i < times; ++i) health.report_failure(server, now);
 }
 
 }  // namespace
@@ -60,7 +60,7 @@ TEST_CASE("a server that fails so often in a row is left out for a time") {
 TEST_CASE("an answer between failures begins the count anew") {
     Health health(2, Ejection{3, 10s});
     fail(health, 0, 2, start);
-    health.answered(0);
+    health.report_success(0);
     fail(health, 0, 2, start);
     CHECK(health.usable(0, start));
 }
@@ -75,7 +75,7 @@ TEST_CASE("after its time an ejected server gets one try at a time") {
     CHECK_FALSE(health.usable(0, later));
 
     SECTION("an answer brings it back") {
-        health.answered(0);
+        health.report_success(0);
         CHECK(health.admit(0, later));
         CHECK(health.admit(0, later));
         REQUIRE(heard.size() == 2);
@@ -104,7 +104,7 @@ TEST_CASE("a server that fails at every try is left out for at most ten times th
         REQUIRE(health.admit(0, now));
         fail(health, 0, 1, now);
     }
-    health.answered(0);
+    health.report_success(0);
     fail(health, 0, 1, now);
     CHECK(health.usable(0, now + 1s));
 }
@@ -119,7 +119,7 @@ TEST_CASE("what fails while a server is left out does not prolong it") {
 TEST_CASE("an answer while a server is left out brings it back") {
     Health health(2, Ejection{2, 10s});
     fail(health, 0, 2, start);
-    health.answered(0);
+    health.report_success(0);
     CHECK(health.usable(0, start));
 }
 
@@ -143,7 +143,7 @@ TEST_CASE("a server that active checks found down is not usable until they find 
     CHECK_FALSE(health.admit(0, start + 1h));
     CHECK(health.verdict(0) == Verdict::down);
     CHECK(health.falls(0) == 1);
-    health.answered(0);
+    health.report_success(0);
     CHECK_FALSE(health.usable(0, start));
     health.judge(0, Verdict::up, "health checks succeed");
     CHECK(health.usable(0, start));
@@ -158,7 +158,7 @@ TEST_CASE("a server that comes up is back altogether, ejection included") {
     Health health(2, Ejection{1, 10s}, std::make_unique<HealthNotes>(heard));
     health.judge(0, Verdict::down, "status 503");
     fail(health, 0, 1, start);
-    health.answered(0);
+    health.report_success(0);
     fail(health, 0, 1, start);
     health.judge(0, Verdict::up, "well");
     CHECK(health.usable(0, start));

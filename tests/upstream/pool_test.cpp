@@ -49,7 +49,7 @@ struct Taking {
     }
     Task<void> take(Pool& pool) {
         begun = true;
-        taken.emplace(co_await pool.take());
+        taken.emplace(co_await pool.acquire());
     }
 
     /// Cancels as the pool's users do: from within the loop.
@@ -76,18 +76,18 @@ TEST_CASE("a connection given back is used again and counts its bytes anew") {
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     {
-        auto first = run(io, pool.take());
+        auto first = run(io, pool.acquire());
         REQUIRE(first.has_value());
         CHECK_FALSE(first->reused());
         CHECK(first->bytes_sent() == 0);
         CHECK(run(io, ping(*first)) == "pong");
         CHECK(first->bytes_sent() == 4);
         CHECK(pool.in_use() == 1);
-        std::move(*first).give_back();
+        std::move(*first).release();
     }
     CHECK(pool.in_use() == 0);
     CHECK(pool.idle() == 1);
-    auto second = run(io, pool.take());
+    auto second = run(io, pool.acquire());
     REQUIRE(second.has_value());
     CHECK(second->reused());
     CHECK(second->bytes_sent() == 0);
@@ -104,7 +104,7 @@ TEST_CASE("a connection that is not given back is closed", "[R62]") {
     });
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    REQUIRE(run(io, pool.take()).has_value());
+    REQUIRE(run(io, pool.acquire()).has_value());
     gone.wait();
     CHECK(end == RawSocket::End::closed);
     CHECK(pool.in_use() == 0);
@@ -130,14 +130,14 @@ TEST_CASE("an idle connection that the upstream closed, reset or wrote to is nev
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     {
-        auto first = run(io, pool.take());
+        auto first = run(io, pool.acquire());
         REQUIRE(first.has_value());
         run(io, ping(*first));
-        std::move(*first).give_back();
+        std::move(*first).release();
     }
     idle.open();
     spoiled.wait();
-    auto second = run(io, pool.take());
+    auto second = run(io, pool.acquire());
     REQUIRE(second.has_value());
     CHECK_FALSE(second->reused());
     CHECK(run(io, ping(*second)) == "pong");
@@ -152,14 +152,14 @@ TEST_CASE("bytes read beyond the response keep a connection out of the pool", "[
     });
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    auto taken = run(io, pool.take());
+    auto taken = run(io, pool.acquire());
     REQUIRE(taken.has_value());
     const std::string text = "ping";
     const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
     run(io, taken->stream().write(pieces));
     while (taken->connection().buffered().size() < 13) run(io, taken->connection().fill(100));
     taken->connection().consume(4);
-    std::move(*taken).give_back();
+    std::move(*taken).release();
     CHECK(pool.idle() == 0);
     CHECK(pool.in_use() == 0);
 }
@@ -168,15 +168,15 @@ TEST_CASE("the youngest idle connection is used first") {
     ScriptedPeer peer(answer_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    auto first = run(io, pool.take());
-    auto second = run(io, pool.take());
+    auto first = run(io, pool.acquire());
+    auto second = run(io, pool.acquire());
     REQUIRE(first.has_value());
     REQUIRE(second.has_value());
     const net::Stream* youngest = &second->stream();
-    std::move(*first).give_back();
-    std::move(*second).give_back();
+    std::move(*first).release();
+    std::move(*second).release();
     CHECK(pool.idle() == 2);
-    const auto third = run(io, pool.take());
+    const auto third = run(io, pool.acquire());
     REQUIRE(third.has_value());
     CHECK(&const_cast<PooledConnection&>(*third).stream() == youngest);
 }
@@ -187,16 +187,16 @@ TEST_CASE("an idle connection is had at once, without a coroutine") {
     upstream::PoolOptions narrow = loopback_upstream({peer.port()});
     narrow.max_connections = 2;
     Pool pool(io.get_executor(), narrow);
-    CHECK_FALSE(pool.try_take().has_value());
-    auto first = run(io, pool.take());
-    auto second = run(io, pool.take());
+    CHECK_FALSE(pool.try_acquire().has_value());
+    auto first = run(io, pool.acquire());
+    auto second = run(io, pool.acquire());
     REQUIRE(first.has_value());
     REQUIRE(second.has_value());
-    CHECK_FALSE(pool.try_take().has_value());
+    CHECK_FALSE(pool.try_acquire().has_value());
     run(io, ping(*first));
-    std::move(*first).give_back();
+    std::move(*first).release();
     {
-        auto again = pool.try_take();
+        auto again = pool.try_acquire();
         REQUIRE(again.has_value());
         CHECK(again->reused());
         CHECK(again->bytes_sent() == 0);
@@ -206,7 +206,7 @@ TEST_CASE("an idle connection is had at once, without a coroutine") {
         CHECK(again->bytes_sent() == 4);
     }
     CHECK(pool.in_use() == 1);
-    CHECK_FALSE(pool.try_take().has_value());
+    CHECK_FALSE(pool.try_acquire().has_value());
 }
 
 TEST_CASE("what a server says of its idle time bounds how long a connection is kept") {
@@ -214,9 +214,9 @@ TEST_CASE("what a server says of its idle time bounds how long a connection is k
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     const auto take_and_give_back = [&](std::optional<std::chrono::seconds> hint) {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
-        std::move(*taken).give_back(hint);
+        std::move(*taken).release(hint);
     };
     for (const auto hint : {1s, 0s, -5s, std::chrono::seconds::min()}) {
         take_and_give_back(hint);
@@ -239,11 +239,11 @@ TEST_CASE("servers take turns") {
     Pool pool(io.get_executor(), loopback_upstream({a.port(), b.port()}));
     std::vector<std::uint16_t> served;
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         served.push_back(taken->server().port);
         CHECK(run(io, ping(*taken)) == "pong");
-        std::move(*taken).give_back();
+        std::move(*taken).release();
     }
     CHECK(served == std::vector<std::uint16_t>{a.port(), b.port(), a.port(), b.port()});
     CHECK(a.connections() == 1);
@@ -256,10 +256,10 @@ TEST_CASE("a server that refuses is passed over for the next", "[R61]") {
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({refusing.port(), peer.port()}));
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         CHECK(taken->server().port == peer.port());
-        std::move(*taken).give_back();
+        std::move(*taken).release();
     }
 }
 
@@ -268,7 +268,7 @@ TEST_CASE("no server at all is told by its reason and holds nothing", "[R61]") {
     const RefusingPort one;
     const RefusingPort other;
     Pool refusing(io.get_executor(), loopback_upstream({one.port(), other.port()}));
-    const auto refused = run(io, refusing.take());
+    const auto refused = run(io, refusing.acquire());
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().kind == AcquireError::Kind::refused);
     CHECK(refusing.in_use() == 0);
@@ -278,7 +278,7 @@ TEST_CASE("no server at all is told by its reason and holds nothing", "[R61]") {
     nameless.servers.push_back({"app.test", 80, "app.test", {}, {}});
     nameless.look_up = nobody.look_up();
     Pool unresolved(io.get_executor(), nameless);
-    const auto unknown = run(io, unresolved.take());
+    const auto unknown = run(io, unresolved.acquire());
     REQUIRE_FALSE(unknown.has_value());
     CHECK(unknown.error().kind == AcquireError::Kind::unresolved);
     CHECK(unknown.error().text.find("app.test: the name could not be resolved: ") == 0);
@@ -291,7 +291,7 @@ TEST_CASE("a connect that gets no answer ends at its deadline, and the next serv
     upstream::PoolOptions alone = loopback_upstream({silent.port()});
     alone.connect = 50ms;
     Pool pool(io.get_executor(), alone);
-    const auto late = run(io, pool.take());
+    const auto late = run(io, pool.acquire());
     REQUIRE_FALSE(late.has_value());
     CHECK(late.error().kind == AcquireError::Kind::timed_out);
     CHECK(pool.in_use() == 0);
@@ -300,7 +300,7 @@ TEST_CASE("a connect that gets no answer ends at its deadline, and the next serv
     upstream::PoolOptions both = loopback_upstream({silent.port(), peer.port()});
     both.connect = 50ms;
     Pool second(io.get_executor(), both);
-    const auto taken = run(io, second.take());
+    const auto taken = run(io, second.acquire());
     REQUIRE(taken.has_value());
     CHECK(taken->server().port == peer.port());
 }
@@ -311,14 +311,14 @@ TEST_CASE("with every connection in use a take waits its turn, in order of askin
     upstream::PoolOptions narrow = loopback_upstream({peer.port()});
     narrow.max_connections = 1;
     Pool pool(io.get_executor(), narrow);
-    std::optional<Taken> held(run(io, pool.take()));
+    std::optional<Taken> held(run(io, pool.acquire()));
     REQUIRE(held->has_value());
 
     Taking first(io, pool);
     Taking second(io, pool);
     io.poll();
     CHECK_FALSE(first.ended);
-    std::move(**held).give_back();
+    std::move(**held).release();
     test::run_until(io, [&] { return first.ended; });
     io.poll();
     CHECK_FALSE(second.ended);
@@ -342,9 +342,9 @@ TEST_CASE("a take that waits in vain is exhausted", "[R61]") {
     narrow.max_connections = 1;
     narrow.connect = 20ms;
     Pool pool(io.get_executor(), narrow);
-    const auto held = run(io, pool.take());
+    const auto held = run(io, pool.acquire());
     REQUIRE(held.has_value());
-    const auto none = run(io, pool.take());
+    const auto none = run(io, pool.acquire());
     REQUIRE_FALSE(none.has_value());
     CHECK(none.error().kind == AcquireError::Kind::exhausted);
     CHECK(pool.in_use() == 1);
@@ -358,10 +358,10 @@ TEST_CASE("an idle connection of another server makes room within the limit") {
     narrow.max_connections = 1;
     Pool pool(io.get_executor(), narrow);
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         CHECK(run(io, ping(*taken)) == "pong");
-        std::move(*taken).give_back();
+        std::move(*taken).release();
         CHECK(pool.idle() == 1);
     }
     CHECK(a.connections() == 2);
@@ -387,7 +387,7 @@ TEST_CASE("cancelling a take at any moment leaves the pool whole") {
 
     // While waiting for its turn; also when the turn has just come.
     for (const bool granted : {false, true}) {
-        std::optional<Taken> held(run(io, pool.take()));
+        std::optional<Taken> held(run(io, pool.acquire()));
         REQUIRE(held->has_value());
         Taking waiting(io, pool);
         Taking next(io, pool);
@@ -417,9 +417,9 @@ TEST_CASE("an idle connection is closed after its time without anyone asking") {
     brief.idle = 20ms;
     Pool pool(io.get_executor(), brief);
     {
-        auto taken = run(io, pool.take());
+        auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
-        std::move(*taken).give_back();
+        std::move(*taken).release();
     }
     CHECK(pool.idle() == 1);
     test::run_until(io, [&] { return pool.idle() == 0; });
@@ -432,16 +432,16 @@ TEST_CASE("shutting down closes what is idle now and what comes back later") {
     ScriptedPeer peer(answer_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    auto idle = run(io, pool.take());
-    auto busy = run(io, pool.take());
+    auto idle = run(io, pool.acquire());
+    auto busy = run(io, pool.acquire());
     REQUIRE(idle.has_value());
     REQUIRE(busy.has_value());
-    std::move(*idle).give_back();
+    std::move(*idle).release();
     CHECK(pool.idle() == 1);
     pool.shut_down();
     CHECK(pool.idle() == 0);
     CHECK(run(io, ping(*busy)) == "pong");
-    std::move(*busy).give_back();
+    std::move(*busy).release();
     CHECK(pool.idle() == 0);
     CHECK(pool.in_use() == 0);
     // Nothing is left that would keep the loop running.
@@ -453,9 +453,9 @@ TEST_CASE("a connection assigned over another ends the other") {
     ScriptedPeer peer(answer_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    auto first = run(io, pool.take());
+    auto first = run(io, pool.acquire());
     {
-        auto second = run(io, pool.take());
+        auto second = run(io, pool.acquire());
         REQUIRE(first.has_value());
         REQUIRE(second.has_value());
         CHECK(pool.in_use() == 2);

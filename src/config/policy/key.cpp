@@ -128,10 +128,9 @@ std::string show_required(const Policy& policy) {
 void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
     const auto written = text(node, errors);
     if (!written) return;
-    std::string reason;
-    auto compiled = written->empty() ? nullptr : core::KeyPattern::compile(*written, reason);
-    if (!written->empty() && compiled == nullptr) {
-        errors.add(node, "not a regular expression (RE2): {}", reason);
+auto compiled = core::KeyPattern::compile(*written);
+if (!compiled) {
+errors.add(node, "not a regular expression (RE2): {}", compiled.error().message);
         return;
     }
     policy.key.pattern_text = *written;

@@ -14,47 +14,47 @@ namespace {
 /// "Nothing was done" is only the whole truth when no earlier attempt may have acted.
 Disposition nothing_done(std::uint32_t attempt) { return attempt == 1 ? Disposition::release : Disposition::unknown; }
 
-Disposition kept(UpstreamResponse::Keeping keeping) {
-    return keeping == UpstreamResponse::Keeping::replayable ? Disposition::complete
+Disposition kept(Storability storability) {
+    return storability == Storability::replayable ? Disposition::complete
                                                             : Disposition::complete_unreplayable;
 }
 
-Disposition nobody_knows(const Policy& policy, UpstreamResponse::Keeping keeping) {
-    return policy.unknown_outcome == UnknownOutcome::fail ? kept(keeping) : Disposition::unknown;
+Disposition nobody_knows(const Policy& policy, Storability storability) {
+    return policy.unknown_outcome == UnknownOutcome::fail ? kept(storability) : Disposition::unknown;
 }
 
 Disposition of_failure(const Policy& policy, const Failure& failure, std::uint32_t attempt) {
-    if (failure.bytes_sent == 0) return nothing_done(attempt);
+    if (failure.state != http::SendState::maybe_processed) return nothing_done(attempt);
     return policy.unknown_outcome == UnknownOutcome::fail ? Disposition::complete_failure : Disposition::unknown;
 }
 
 Disposition of_answer(const Policy& policy, const UpstreamResponse& answer, std::uint32_t attempt) {
     if (policy.record.upstream_decides) {
         const auto word = base::trim_ows(answer.outcome_field);
-        if (word == "record") return kept(answer.keeping);
+        if (word == "record") return kept(answer.storability);
         if (word == "free") return nothing_done(attempt);
-        if (word == "unknown") return nobody_knows(policy, answer.keeping);
+        if (word == "unknown") return nobody_knows(policy, answer.storability);
     }
     if (policy.record.free_statuses.contains(answer.status)) return nothing_done(attempt);
-    if (policy.record.unknown_statuses.contains(answer.status)) return nobody_knows(policy, answer.keeping);
-    return kept(answer.keeping);
+    if (policy.record.unknown_statuses.contains(answer.status)) return nobody_knows(policy, answer.storability);
+    return kept(answer.storability);
 }
 
 Disposition of_message(const Policy& policy, const UpstreamResponse& answer) {
     if (policy.record.upstream_decides) {
         const auto word = base::trim_ows(answer.outcome_field);
-        if (word == "record") return kept(answer.keeping);
-        if (word == "free") return Disposition::not_taken;
+        if (word == "record") return kept(answer.storability);
+        if (word == "free") return Disposition::retryable;
         if (word == "unknown") return Disposition::unknown;
     }
-    if (policy.record.free_statuses.contains(answer.status)) return Disposition::not_taken;
+    if (policy.record.free_statuses.contains(answer.status)) return Disposition::retryable;
     if (policy.record.unknown_statuses.contains(answer.status) || answer.status >= 500) return Disposition::unknown;
-    return answer.status < 300 ? kept(answer.keeping) : Disposition::turned_down;
+    return answer.status < 300 ? kept(answer.storability) : Disposition::permanent_failure;
 }
 
 Disposition of_message(const Policy& policy, const UpstreamOutcome& outcome) {
     if (const auto* answer = std::get_if<UpstreamResponse>(&outcome)) return of_message(policy, *answer);
-    return std::get<Failure>(outcome).bytes_sent == 0 ? Disposition::not_taken : Disposition::unknown;
+    return std::get<Failure>(outcome).state != http::SendState::maybe_processed ? Disposition::retryable : Disposition::unknown;
 }
 
 /// Whether every server takes `key` for a part of one segment: some decode a path before they split it, or twice.
@@ -87,7 +87,7 @@ bool may_have_begun(const Policy& policy, const UpstreamOutcome& outcome, Dispos
     return verdict == Disposition::release && policy.expose_token && std::holds_alternative<UpstreamResponse>(outcome);
 }
 
-ProbeResult read_reply(const AskRule& rule, std::optional<int> status, milliseconds age) {
+ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age) {
     if (!status) return ProbeResult::unclear;
     if (rule.done.contains(*status)) return ProbeResult::done;
     if (!rule.not_done.contains(*status)) return ProbeResult::unclear;

@@ -8,6 +8,7 @@
 #include <variant>
 
 #include "core/policy/policy.hpp"
+#include "http/message.hpp"
 
 namespace oncegate::core {
 
@@ -19,16 +20,18 @@ struct Failure {
         timeout,      ///< a deadline passed
     };
     Cause cause = Cause::broken;
-    std::uint64_t bytes_sent = 0;  ///< of this request, handed to the upstream's socket
+    http::SendState state = http::SendState::maybe_processed;
 };
+
+enum class Storability : std::uint8_t { replayable, too_large, no_store };
 
 /// A complete, well-framed final response.
 struct UpstreamResponse {
     int status = 0;
-    enum class Keeping : std::uint8_t { replayable, too_large, no_store };
-    Keeping keeping = Keeping::replayable;
+    Storability storability = Storability::replayable;
     /// `Idempotency-Outcome` of the upstream, when the policy lets it decide; empty: it said nothing.
     std::string_view outcome_field;
+std::chrono::seconds retry_after{0};
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
@@ -39,8 +42,8 @@ enum class Disposition : std::uint8_t {
     complete_failure,  ///< `unknown_outcome: fail`: record the proxy's own 502/504 (or the upstream's) as the result
     release,           ///< nothing was done: the key is free
     unknown,           ///< it may have been done
-    not_taken,         ///< with Delivery::async: nothing was done, and the message is sent again
-    turned_down,       ///< with Delivery::async: the upstream will not have it, however often it is sent
+    retryable,         ///< with Delivery::async: nothing was done, and the message is sent again
+    permanent_failure,       ///< with Delivery::async: the upstream will not have it, however often it is sent
 };
 
 /// `attempt`: 1 for the first forward. From the second on a release becomes unknown: an earlier attempt may have acted.
@@ -63,7 +66,7 @@ enum class ProbeResult : std::uint8_t {
 };
 
 /// `status`: of the answer; nothing when there was none. `age`: since the key was accepted.
-ProbeResult read_reply(const AskRule& rule, std::optional<int> status, milliseconds age);
+ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age);
 
 /// The target of the question about `key`, percent-encoded in its place (RFC 3986 §2.1). Nothing when that could be
 /// read as another path: where the key makes a dot segment of its place, however it is written (§5.2.4), and where a

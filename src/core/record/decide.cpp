@@ -4,11 +4,11 @@ namespace oncegate::core {
 
 namespace {
 
-Action while_running(const InFlightRule& rule, Patience patience) {
+Action while_running(const InFlightRule& rule, bool may_wait) {
     switch (rule.action) {
         case InFlightRule::Action::reject: return Reject{ProblemKind::in_flight};
         case InFlightRule::Action::wait:
-            if (patience == Patience::fresh) return Wait{};
+            if (may_wait) return Wait{};
             return Reject{ProblemKind::in_flight};
     }
     std::abort();
@@ -26,17 +26,17 @@ Action when_unknown(UnknownOutcome rule) {
 
 }  // namespace
 
-Action decide(const Policy& policy, const Record* standing, const DecisionInput& facts) {
-    if (standing == nullptr) return Forward{};
-    if (standing->state == State::tombstone) {
+Action decide(const Policy& policy, const Record* existing, const DecisionInput& input) {
+    if (existing == nullptr) return Forward{};
+    if (existing->state == State::tombstone) {
         // A record can expire between the claim that met it and the look at it: the key is free, where it may be.
         if (policy.after_ttl == AfterTtl::execute) return Forward{};
         return Reject{ProblemKind::key_expired};
     }
-    if (facts.fingerprint == Sameness::differs && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
+    if (!input.fingerprint_matches && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
     if (policy.delivery == Delivery::async) return Accept{};  // whatever became of it: the sender is done
-    switch (standing->state) {
-        case State::in_flight: return while_running(policy.in_flight, facts.patience);
+    switch (existing->state) {
+        case State::in_flight: return while_running(policy.in_flight, input.may_wait);
         case State::unknown: return when_unknown(policy.unknown_outcome);
         case State::completed: return Replay{};
         case State::not_replayable: return Reject{ProblemKind::not_replayable};

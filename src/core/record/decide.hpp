@@ -12,15 +12,9 @@
 
 namespace oncegate::core {
 
-/// How the request compares with the record that stands.
-enum class Sameness : std::uint8_t { same, differs };
-
-/// Whether a request that meets a running one may still wait for it.
-enum class Patience : std::uint8_t { fresh, exhausted };
-
 struct DecisionInput {
-    Sameness fingerprint = Sameness::same;
-    Patience patience = Patience::fresh;
+bool fingerprint_matches = true;
+bool may_wait = true;  ///< The request has time left to wait for one that is in flight.
 };
 
 struct Forward {};        ///< nothing stands in the way: with a claim of ours reach the upstream, else claim anew
@@ -37,7 +31,7 @@ struct Reject {
 
 using Action = std::variant<Forward, Replay, Wait, Probe, TakeOver, Accept, RecordFailure, Reject>;
 
-/// `standing`: the record that kept us from claiming; null when the claim succeeded.
-Action decide(const Policy& policy, const Record* standing, const DecisionInput& facts);
+/// `existing`: the record that kept us from claiming; null when the claim succeeded.
+Action decide(const Policy& policy, const Record* existing, const DecisionInput& input);
 
 }  // namespace oncegate::core

@@ -57,8 +57,8 @@ RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint
         case Disposition::complete_unreplayable:
         case Disposition::complete_failure:
         case Disposition::release: return {RetryDecision::Step::done, {}};
-        case Disposition::turned_down: return {RetryDecision::Step::give_up, {}};
-        case Disposition::not_taken: return another_try(*policy.completer, attempts, asked);
+        case Disposition::permanent_failure: return {RetryDecision::Step::give_up, {}};
+        case Disposition::retryable: return another_try(*policy.completer, attempts, asked);
         case Disposition::unknown:
             if (sends_once(policy)) return {RetryDecision::Step::give_up, {}};
             return another_try(*policy.completer, attempts, asked);

@@ -69,7 +69,7 @@ bool prefers_json(std::string_view accept) {
     return json.beats(html);
 }
 
-bool asks_for_policy_page(const http::RequestHead& head) {
+bool is_policy_page_request(const http::RequestHead& head) {
     return (head.method == "GET" || head.method == "HEAD") && http::split_target(head.target).path == page_path;
 }
 

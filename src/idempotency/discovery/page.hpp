@@ -12,7 +12,7 @@
 
 namespace oncegate::idempotency {
 
-bool asks_for_policy_page(const http::RequestHead& head);
+bool is_policy_page_request(const http::RequestHead& head);
 
 Task<void> send_policy_page(proxy::Downstream& client, const config::Config& config);
 

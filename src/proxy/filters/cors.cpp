@@ -49,7 +49,7 @@ std::string allowed_headers(const config::Route& route) {
 
 }  // namespace
 
-std::optional<http::CorsHeaders> cors_answer(const config::Route& route, const http::RequestHead& head) {
+std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head) {
     if (!route.cors) return std::nullopt;
     http::CorsHeaders answer;
     answer.credentials = credentials_of(*route.cors);
@@ -61,9 +61,9 @@ std::optional<http::CorsHeaders> cors_answer(const config::Route& route, const h
     return answer;
 }
 
-Task<void> answer_preflight(Downstream& client, const config::Route& route) {
+Task<void> respond_to_preflight(Downstream& client, const config::Route& route) {
     http::PreflightResponse answer;
-    answer.about = *cors_answer(route, client.request());
+    answer.about = *cors_fields(route, client.request());
     answer.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
     answer.headers = allowed_headers(route);
     answer.max_age_s = std::chrono::floor<std::chrono::seconds>(route.cors->max_age).count();

@@ -13,8 +13,8 @@
 namespace oncegate::proxy {
 
 /// What the answers of `route` say about the origin of this request; nothing when the route has no `cors` block.
-std::optional<http::CorsHeaders> cors_answer(const config::Route& route, const http::RequestHead& head);
+std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head);
 
-Task<void> answer_preflight(Downstream& client, const config::Route& route);
+Task<void> respond_to_preflight(Downstream& client, const config::Route& route);
 
 }  // namespace oncegate::proxy

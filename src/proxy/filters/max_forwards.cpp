@@ -32,7 +32,7 @@ bool max_forwards_exhausted(const http::RequestHead& head) {
     return is_zero(head.fields.find("Max-Forwards").value_or(""));
 }
 
-Task<void> answer_as_recipient(Downstream& client) {
+Task<void> respond_as_final_recipient(Downstream& client) {
     http::ResponseHead head;
     head.status = 200;
     head.reason = "OK";

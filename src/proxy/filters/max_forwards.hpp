@@ -11,6 +11,6 @@ namespace oncegate::proxy {
 bool max_forwards_exhausted(const http::RequestHead& head);
 
 /// OPTIONS: an empty 200. TRACE: the request as received, without the fields that may hold secrets (RFC 9110 §9.3.8).
-Task<void> answer_as_recipient(Downstream& client);
+Task<void> respond_as_final_recipient(Downstream& client);
 
 }  // namespace oncegate::proxy

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "http/retry_after.hpp"
-#include "proxy/config_snapshot.hpp"
 
 namespace oncegate::telemetry {
 
@@ -21,7 +20,7 @@ constexpr milliseconds export_backoff_min{1'000};
 constexpr milliseconds export_backoff_max{15'000};
 constexpr std::chrono::seconds export_retry_timeout{60};  ///< with one batch
 constexpr milliseconds connect_limit{5'000};
-constexpr proxy::SideLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
+constexpr codec::FetchLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
 
 /// Not all instances at the same moment.
 milliseconds scattered(milliseconds pause) {
@@ -117,38 +116,26 @@ Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& co
 Task<SpanExporter::Sent> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
                                             const std::string& body) {
     asked_to_wait_ = std::chrono::seconds(0);
-    auto connection = co_await pool.take();  // only to hear why there is none
-    if (connection.has_error()) {
-        note(connection.error().text);
-        co_return Sent::try_again;
-    }
-    std::move(*connection).give_back();
     http::RequestHead head;
     head.method = "POST";
     head.target = collector.target;
     head.fields.add("Content-Type", "application/json");
     head.fields.add("User-Agent", std::string("oncegate/").append(source_.version));
-    Timings untold;
-    const auto answer = co_await proxy::side_request(pool, std::move(head), limits, untold, body);
-    auto sent = Sent::try_again;
-    std::string complaint(answer.has_error() ? proxy::text_of(answer.error()) : std::string_view());
-    if (answer.has_value()) sent = judge(*answer, complaint);
-    if (!complaint.empty()) complaint.insert(0, std::string(collector.server.authority).append(": "));
-    note(complaint);
-    co_return sent;
+const auto response = co_await upstream::fetch(pool, std::move(head), body, limits);
+if (!response) {
+note(response.error().message);
+co_return Sent::try_again;
 }
-
-/// Which statuses are worth another try is OTLP's own list.
-SpanExporter::Sent SpanExporter::judge(const proxy::SideAnswer& answer, std::string& complaint) {
-    const auto status = answer.head.status;
-    if (status >= 200 && status < 300) {
-        if (rejects_some(answer.body)) complaint = "it rejects some spans";
-        return Sent::yes;
-    }
-    complaint = std::string("status ").append(std::to_string(status));
-    const bool passes = status == 429 || status == 502 || status == 503 || status == 504;
-    if (passes) asked_to_wait_ = http::retry_after(answer.head.fields);
-    return passes ? Sent::try_again : Sent::no;
+const auto status = response->head.status;
+if (status < 300) {
+note(rejects_some(response->body) ? collector.server.authority + ": it rejects some spans" : "");
+co_return Sent::yes;
+}
+note(fmt::format("{}: status {}", collector.server.authority, status));
+// The OTLP/HTTP specification lists the retryable statuses.
+if (status != 429 && status != 502 && status != 503 && status != 504) co_return Sent::no;
+asked_to_wait_ = http::retry_after(response->head.fields);
+co_return Sent::try_again;
 }
 
 void SpanExporter::note(const std::string& complaint) {

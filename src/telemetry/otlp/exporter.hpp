@@ -8,12 +8,11 @@
 
 #include "async/task.hpp"
 #include "config/config.hpp"
-#include "proxy/subrequest.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
 #include "telemetry/otlp/encoder.hpp"
 #include "telemetry/otlp/span_buffer.hpp"
-#include "upstream/pool.hpp"
+#include "upstream/fetch.hpp"
 
 namespace oncegate::telemetry {
 
@@ -39,7 +38,6 @@ class SpanExporter {
     Task<void> serve(config::Tracing collector);
     Task<void> deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch);
     Task<Sent> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
-    Sent judge(const proxy::SideAnswer& answer, std::string& complaint);
     /// Tells the operator of a change alone. `complaint` begins with the collector's name; empty: there is none.
     void note(const std::string& complaint);
     Task<void> pause(std::chrono::milliseconds time);

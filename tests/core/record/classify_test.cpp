@@ -90,9 +90,9 @@ TEST_CASE("only an attempt that has told its name and would free its key may hav
 TEST_CASE("what cannot be kept completes without a response", "[R86][R83]") {
     UpstreamResponse answer;
     answer.status = 200;
-    answer.keeping = UpstreamResponse::Keeping::too_large;
+    answer.storability = Storability::too_large;
     CHECK(first(Policy(), answer) == Disposition::complete_unreplayable);
-    answer.keeping = UpstreamResponse::Keeping::no_store;
+    answer.storability = Storability::no_store;
     CHECK(first(Policy(), answer) == Disposition::complete_unreplayable);
     answer.status = 503;
     CHECK(first(Policy(), answer) == Disposition::release);
@@ -128,12 +128,12 @@ TEST_CASE("an upstream that is asked can say done, not done, or nothing of use",
     AskRule rule;
     rule.done = {200, 204};
     rule.not_done = {404};
-    CHECK(read_reply(rule, 204, 0ms) == ProbeResult::done);
+    CHECK(classify_probe(rule, 204, 0ms) == ProbeResult::done);
     rule.not_done_after = 30s;
-    CHECK(read_reply(rule, 404, 30s) == ProbeResult::not_done);
-    CHECK(read_reply(rule, 404, 29s) == ProbeResult::not_yet);  // it may still be at it
-    CHECK(read_reply(rule, 500, 2h) == ProbeResult::unclear);
-    CHECK(read_reply(rule, std::nullopt, 2h) == ProbeResult::unclear);
+    CHECK(classify_probe(rule, 404, 30s) == ProbeResult::not_done);
+    CHECK(classify_probe(rule, 404, 29s) == ProbeResult::not_yet);  // it may still be at it
+    CHECK(classify_probe(rule, 500, 2h) == ProbeResult::unclear);
+    CHECK(classify_probe(rule, std::nullopt, 2h) == ProbeResult::unclear);
 }
 
 TEST_CASE("an unknown record says for people why it is unknown", "[R62]") {

@@ -62,18 +62,18 @@ TEST_CASE("duplicates of a message get the accepted answer whatever became of it
 TEST_CASE("only success completes a message, and nothing frees its key") {
     CHECK(after_status(200) == Disposition::complete);
     CHECK(after_status(204) == Disposition::complete);
-    CHECK(after_status(302) == Disposition::turned_down);
-    CHECK(after_status(400) == Disposition::turned_down);
-    CHECK(after_status(410) == Disposition::turned_down);
-    CHECK(after_status(429) == Disposition::not_taken);
-    CHECK(after_status(503) == Disposition::not_taken);
+    CHECK(after_status(302) == Disposition::permanent_failure);
+    CHECK(after_status(400) == Disposition::permanent_failure);
+    CHECK(after_status(410) == Disposition::permanent_failure);
+    CHECK(after_status(429) == Disposition::retryable);
+    CHECK(after_status(503) == Disposition::retryable);
     CHECK(after_status(500) == Disposition::unknown);
     CHECK(after_status(502) == Disposition::unknown);
     CHECK(after_status(400, "record") == Disposition::complete);
-    CHECK(after_status(200, "free") == Disposition::not_taken);
+    CHECK(after_status(200, "free") == Disposition::retryable);
     CHECK(after_status(200, "unknown") == Disposition::unknown);
     const auto policy = inbox(UnknownOutcome::retry);
-    CHECK(classify(policy, Failure{Failure::Cause::unreachable, 0}, 1) == Disposition::not_taken);
+    CHECK(classify(policy, Failure{Failure::Cause::unreachable, 0}, 1) == Disposition::retryable);
     CHECK(classify(policy, Failure{Failure::Cause::timeout, 1}, 1) == Disposition::unknown);
 }
 
@@ -105,8 +105,8 @@ TEST_CASE("what the upstream did not take is sent again, and what it may have do
     for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::retry}) {
         CHECK(step_after(rule, Disposition::complete) == RetryDecision::Step::done);
         CHECK(step_after(rule, Disposition::complete_unreplayable) == RetryDecision::Step::done);
-        CHECK(step_after(rule, Disposition::not_taken) == RetryDecision::Step::again);
-        CHECK(step_after(rule, Disposition::turned_down) == RetryDecision::Step::give_up);
+        CHECK(step_after(rule, Disposition::retryable) == RetryDecision::Step::again);
+        CHECK(step_after(rule, Disposition::permanent_failure) == RetryDecision::Step::give_up);
     }
     CHECK(step_after(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Step::again);
     CHECK(step_after(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Step::give_up);
@@ -116,8 +116,8 @@ TEST_CASE("what the upstream did not take is sent again, and what it may have do
 
 TEST_CASE("the reason of what was given up says whether it may have been executed", "[R62]") {
     CHECK(is_perhaps_executed(reason_to_give_up(Disposition::unknown, "the upstream answered 502")));
-    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::turned_down, "the upstream answered 404")));
-    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::not_taken, "the upstream could not be reached")));
+    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::permanent_failure, "the upstream answered 404")));
+    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::retryable, "the upstream could not be reached")));
 }
 
 TEST_CASE("looks for a route that is gone are counted in a row", "[R63]") {
@@ -134,7 +134,7 @@ TEST_CASE("an upstream that asks for more time gets it, up to the longest pause"
     auto policy = inbox(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](milliseconds asked) {
-        return after_attempt(policy, Disposition::not_taken, 2, asked).pause.count();
+        return after_attempt(policy, Disposition::retryable, 2, asked).pause.count();
     };
     CHECK(pause(milliseconds(3'000)) == 10'000);
     CHECK(pause(milliseconds(12'000)) == 12'000);
@@ -155,7 +155,7 @@ TEST_CASE("pauses double up to the longest, and after the last attempt a request
     CHECK(pause(4) == 30'000);
     CHECK(pause(5) == 30'000);
     CHECK(after_attempt(policy, Disposition::unknown, 6, {}).step == RetryDecision::Step::give_up);
-    CHECK(after_attempt(policy, Disposition::not_taken, 7, {}).step == RetryDecision::Step::give_up);
+    CHECK(after_attempt(policy, Disposition::retryable, 7, {}).step == RetryDecision::Step::give_up);
     policy.completer->attempts = 1000;
     CHECK(pause(999) == 30'000);  // no overflow on the way
 }
