@@ -9,7 +9,8 @@ CREATE TABLE schema_migrations (
     name       text        NOT NULL,
     applied_at timestamptz NOT NULL DEFAULT now()
 );
-INSERT INTO schema_migrations (version, name) VALUES (1, 'records'), (2, 'generations'), (3, 'requests'), (4, 'traces');
+INSERT INTO schema_migrations (version, name)
+VALUES (1, 'records'), (2, 'generations'), (3, 'requests'), (4, 'traces'), (5, 'state_columns');
 
 CREATE TABLE generations (
     slot      smallint    NOT NULL PRIMARY KEY,
@@ -35,7 +36,8 @@ CREATE TABLE records_0 (
     fingerprint      bytea       NOT NULL,
     route            text        NOT NULL,
     reason           text        NOT NULL DEFAULT '',
-    trace_id         text        NOT NULL DEFAULT ''
+    trace_id         text        NOT NULL DEFAULT '',
+    committed_owner  bytea       NOT NULL DEFAULT ''
 );
 CREATE INDEX records_0_due ON records_0 (due_at ASC);
 
@@ -80,7 +82,9 @@ CREATE TABLE requests (
     sequence   bytea       NOT NULL,
     head       bytea       NOT NULL,
     body       bytea       NOT NULL,
-    acknowledged boolean   NOT NULL DEFAULT false
+    acknowledged        boolean NOT NULL DEFAULT false,
+    maybe_executed      boolean NOT NULL DEFAULT false,
+    missing_route_count integer NOT NULL DEFAULT 0
 );
 CREATE INDEX requests_due ON requests (due_at ASC);
 

@@ -60,6 +60,10 @@ struct Reschedule {
     /// From those who only found somebody else at it: stale when that one has given it up, or is about to send what
     /// must not be sent twice.
     bool unless_given_up = false;
+    /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
+    bool maybe_executed = false;
+    /// The number of consecutive times that the request was due while its route was missing.
+    std::uint32_t missing_route_count = 0;
     using Answer = WriteResult;
 };
 
@@ -79,6 +83,8 @@ struct DeliveryStatus {
     bool given_up = false;
     std::int64_t due_ms = 0;  ///< when it is looked at next; given up: when it expires
     std::string reason;
+    bool maybe_executed = false;            ///< set by the last Reschedule
+    std::uint32_t missing_route_count = 0;  ///< set by the last Reschedule
 };
 
 struct FindRequest {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <limits>
 
+#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -19,7 +20,7 @@ bool carries(const StoredRecord& row, const FencingToken& hold) {
 
 /// Completed by the upstream itself, not by the proxy that forwarded the request.
 bool is_committed(const StoredRecord& row) {
-    return row.state == State::completed && row.reason == core::committed_by_upstream;
+    return row.state == State::completed && (row.upstream_committed || row.reason == legacy_committed_reason);
 }
 
 bool is_running(const StoredRecord& row, std::int64_t now_ms) {
@@ -181,6 +182,7 @@ std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, Sta
     record.expires_ms = is_open(row.state) ? row.expires_ms : expiry(row);
     record.completed_ms = row.completed_ms;
     record.reason = row.reason;
+    record.upstream_committed = is_committed(row);
     record.trace = row.trace;
     if (state == State::unknown && row.state == State::in_flight)
         record.reason = "lease passed: the owner gave no sign of life";
@@ -195,11 +197,6 @@ WriteResult change_of(Step step) {
         case Step::committed: return WriteResult::committed;
     }
     return WriteResult::stale;
-}
-
-std::string reason_of(const Complete& operation) {
-    if (operation.by == Complete::By::upstream) return std::string(core::committed_by_upstream);
-    return operation.reason;
 }
 
 }  // namespace oncegate::store

@@ -27,7 +27,8 @@ struct StoredRecord {
     std::optional<std::int64_t> completed_ms;
     std::string reason;
     http::SpanContext trace;
-    bool awaits_delivery = false;  ///< open, with a request of which its sender was told that it will be delivered
+    bool awaits_delivery = false;     ///< open, with a request of which its sender was told that it will be delivered
+    bool upstream_committed = false;  ///< the committed_owner column equals `owner`
 };
 
 /// The state at `now_ms`, or nothing when the key is as free as if there were no row.
@@ -80,9 +81,6 @@ Step step_of(const Delete& operation, const StoredRecord* row, std::int64_t now_
 
 /// What the owner is told of a step that needs no writing, or is written.
 WriteResult change_of(Step step);
-
-/// What a record says for people once it is completed.
-std::string reason_of(const Complete& operation);
 
 /// The time of a note, given that of an earlier note of the same id: two are never equal.
 std::int64_t note_time(std::optional<std::int64_t> earlier_ms, std::int64_t now_ms);

@@ -13,7 +13,8 @@ TEST_CASE("both schemas have the same number of steps counted from one") {
         for (const auto& step : steps) {
             CHECK(step.version == expected++);
             CHECK_FALSE(step.name.empty());
-            CHECK(step.sql.find("CREATE TABLE") != std::string_view::npos);
+            CHECK((step.sql.find("CREATE TABLE") != std::string_view::npos ||
+                   step.sql.find("ALTER TABLE") != std::string_view::npos));
         }
     }
 }

@@ -82,7 +82,7 @@ std::string attempt_json(const Record& record, State state, const std::optional<
 
 /// Whether the attempt itself has recorded this very response. A Date that was only added here says nothing.
 Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& record, const Stated& stated) {
-    if (record.state != State::completed || record.reason != core::committed_by_upstream) co_return false;
+    if (record.state != State::completed || !record.upstream_committed) co_return false;
     auto recorded = record.response->fields;
     auto wanted = stated.response->fields;
     if (!stated.dated) {

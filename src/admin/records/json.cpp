@@ -103,7 +103,7 @@ std::string_view state_of(const Record& record, const Beside& beside) {
 }
 
 bool is_perhaps_executed(const Beside& beside) {
-    return beside.request && beside.request->given_up && core::is_perhaps_executed(beside.request->reason);
+    return beside.request && beside.request->given_up && beside.request->maybe_executed;
 }
 
 std::vector<State> states_called(std::string_view name) {

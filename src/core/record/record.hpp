@@ -56,9 +56,6 @@ struct StoredResponse {
     std::string sealed_head;
 };
 
-/// What a completed record says as its reason when the upstream recorded the answer itself.
-inline constexpr std::string_view committed_by_upstream = "committed by the upstream";
-
 struct Record {
     RecordId id{};
     std::string route;
@@ -74,6 +71,7 @@ struct Record {
     std::string reason;                              ///< why it is unknown or not replayable, or who completed it
     http::SpanContext trace;                         ///< of the request that was forwarded last, without its span
     std::shared_ptr<const StoredResponse> response;  ///< present exactly when completed
+    bool upstream_committed = false;                 ///< the upstream, not the proxy, stored the response
 };
 
 }  // namespace oncegate::core

@@ -6,8 +6,7 @@ namespace oncegate::core {
 
 std::string_view recorded_reason(const Record& record) {
     const std::string_view reason = record.response->reason;
-    return reason.empty() && record.reason == committed_by_upstream ? http::reason_phrase(record.response->status)
-                                                                    : reason;
+    return reason.empty() && record.upstream_committed ? http::reason_phrase(record.response->status) : reason;
 }
 
 http::Fields for_replay(const http::Fields& stored, const ReplayRule& rule, std::string_view http_date) {

@@ -1,7 +1,6 @@
 #include "core/record/retry_schedule.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <cstdlib>
 
 namespace oncegate::core {
@@ -10,11 +9,6 @@ namespace {
 
 /// A record in flight is looked at again when its lease would have passed, and in between: it may have become unknown.
 constexpr milliseconds longest_look{60'000};
-
-constexpr std::string_view perhaps_executed = "perhaps executed: ";
-
-constexpr std::string_view no_route_prefix = "no route '";
-constexpr std::string_view looked_for = "' keeps requests any more; times looked: ";
 
 /// Twice as long each time, or what the upstream asks for, up to the longest.
 milliseconds pause_after(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
@@ -64,27 +58,6 @@ RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint
             return another_try(*policy.completer, attempts, asked);
     }
     std::abort();
-}
-
-std::string reason_to_give_up(Disposition verdict, std::string_view reason) {
-    std::string text(verdict == Disposition::unknown ? perhaps_executed : "");
-    return text.append(reason);
-}
-
-bool is_perhaps_executed(std::string_view reason_to_give_up) { return reason_to_give_up.starts_with(perhaps_executed); }
-
-std::string reason_without_route(std::string_view route, std::uint32_t looks) {
-    std::string text(no_route_prefix);
-    return text.append(route).append(looked_for).append(std::to_string(looks));
-}
-
-std::uint32_t looks_without_route(std::string_view reason) {
-    const auto at = reason.rfind(looked_for);
-    if (!reason.starts_with(no_route_prefix) || at == std::string_view::npos) return 0;
-    const auto count = reason.substr(at + looked_for.size());
-    std::uint32_t looks = 0;
-    std::from_chars(count.data(), count.data() + count.size(), looks);
-    return looks;
 }
 
 }  // namespace oncegate::core

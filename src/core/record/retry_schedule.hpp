@@ -4,8 +4,6 @@
 
 #include <chrono>
 #include <cstdint>
-#include <string>
-#include <string_view>
 
 #include "core/policy/policy.hpp"
 #include "core/record/classify.hpp"
@@ -47,20 +45,6 @@ struct RetryDecision {
 /// `attempts`: of the proxy itself, this one included. `asked`: how long the upstream wants to be left alone, which
 /// lengthens the pause up to the policy's longest. The policy keeps requests.
 RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint32_t attempts, milliseconds asked);
-
-/// Why a request was given up, for people; the store keeps this text and nothing else. `verdict`: of its last attempt.
-std::string reason_to_give_up(Disposition verdict, std::string_view reason);
-
-/// Whether the last attempt of a request that was given up for this reason may have been executed: to send it again is
-/// then to repeat it.
-bool is_perhaps_executed(std::string_view reason_to_give_up);
-
-/// Why a request waits that came up `looks` times in a row where no route keeps it: the store counts how often it was
-/// taken, whoever had the route then.
-std::string reason_without_route(std::string_view route, std::uint32_t looks);
-
-/// How often that was, by the reason that it waits for; 0: something else came in between.
-std::uint32_t looks_without_route(std::string_view reason);
 
 /// Whether a request that may have been executed must not be sent again, not even after a crash: it is then given up
 /// before it is sent, and taken up again when it turns out that nothing was done.

@@ -9,6 +9,8 @@
 #include "proxy/request_log.hpp"
 #include "telemetry/trace_context.hpp"
 
+#include <fmt/format.h>
+
 namespace oncegate::idempotency {
 
 using std::chrono::milliseconds;
@@ -116,8 +118,8 @@ Task<void> Delivery::send() {
 /// And while it is on its way nobody need look at it.
 Task<bool> Delivery::announce() {
     if (core::sends_once(policy())) {
-        auto reason = core::reason_to_give_up(core::Disposition::unknown, "it was being sent");
-        auto given_up = postponement(std::nullopt, std::move(reason));
+        auto given_up = postponement(std::nullopt, "it was being sent");
+        given_up.maybe_executed = true;
         const auto marked = co_await tell(std::move(given_up));
         co_return marked.has_value() && *marked == store::WriteResult::applied;
     }
@@ -138,13 +140,16 @@ Task<void> Delivery::follow(AttemptResult ending) {
     switch (sequel.step) {
         case core::RetryDecision::Step::done: co_return write_report(telemetry::Metrics::Delivery::delivered);
         case core::RetryDecision::Step::again:
-            co_await postpone(sequel.pause, std::move(ending.reason));
+            co_await postpone(postponement(sequel.pause, std::move(ending.reason)));
             co_return write_report(telemetry::Metrics::Delivery::postponed);
         case core::RetryDecision::Step::give_up: {
-            auto reason = core::reason_to_give_up(ending.verdict, ending.reason);
-            const auto text = "a request was given up: " + reason + "; key_hash " + report_.key_hash;
+            auto dead_letter = postponement(std::nullopt, ending.reason);
+            dead_letter.maybe_executed = ending.verdict == core::Disposition::unknown;
+            const auto text =
+                fmt::format("a request was given up: {}{}; key_hash {}",
+                            dead_letter.maybe_executed ? "perhaps executed: " : "", ending.reason, report_.key_hash);
             worker_.shared.log.limited("deliveries of " + request_.route.name, text);
-            co_await postpone(std::nullopt, std::move(reason));
+            co_await postpone(std::move(dead_letter));
             co_return write_report(telemetry::Metrics::Delivery::undelivered);
         }
     }
@@ -176,8 +181,7 @@ Task<store::StoreResult<store::WriteResult>> Delivery::tell(store::Reschedule po
     co_return heard;
 }
 
-Task<void> Delivery::postpone(std::optional<milliseconds> after, std::string reason) {
-    auto errand = postponement(after, std::move(reason));
+Task<void> Delivery::postpone(store::Reschedule errand) {
     const auto heard = co_await tell(errand);
     if (heard.has_error()) worker_.settler.later(std::move(errand));
 }

@@ -52,7 +52,7 @@ class Delivery {
     store::Reschedule postponement(std::optional<std::chrono::milliseconds> after, std::string reason) const;
     Task<store::StoreResult<store::WriteResult>> tell(store::Reschedule postponement);
     /// Says what becomes of the request, for as long as it takes the store to hear it.
-    Task<void> postpone(std::optional<std::chrono::milliseconds> after, std::string reason);
+    Task<void> postpone(store::Reschedule errand);
     void write_report(telemetry::Metrics::Delivery result);
     const core::Policy& policy() const { return *request_.route.policy; }
 

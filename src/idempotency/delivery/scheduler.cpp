@@ -6,6 +6,8 @@
 #include "idempotency/claim.hpp"
 #include "idempotency/delivery/job.hpp"
 
+#include <fmt/format.h>
+
 namespace oncegate::idempotency {
 
 using std::chrono::milliseconds;
@@ -257,13 +259,14 @@ Task<void> DeliveryScheduler::without_route(const store::DueRequest& due) {
     const store::FindRequest question{due.id};
     const auto known = co_await worker_.store->ask(question);
     if (known.has_error() || !*known) co_return;  // it comes up again, or is gone
-    const auto looks = core::looks_without_route((*known)->reason) + 1;
+    const auto looks = (*known)->missing_route_count + 1;
     const bool given_up = looks >= looks_without_route_max;
     store::Reschedule errand;
     errand.id = due.id;
     errand.created_ms = due.created_ms;
     if (!given_up) errand.after = pause_without_route;
-    errand.reason = core::reason_without_route(due.route, looks);
+    errand.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, looks);
+    errand.missing_route_count = looks;
     worker_.shared.log.limited("deliveries of " + due.route, errand.reason);
     const auto heard = co_await worker_.store->ask(std::move(errand));
     if (heard.has_error()) co_return;

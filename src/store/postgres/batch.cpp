@@ -270,6 +270,7 @@ void PgBatch::take_verified(const Job& job, const PgResult& rows) {
         stored.attempt = static_cast<std::uint32_t>(read_pg_number(rows, row, verify_column::attempt));
         stored.state = static_cast<core::State>(read_pg_number(rows, row, verify_column::state));
         stored.reason = pg_bytes(rows, row, verify_column::reason);
+        stored.upstream_committed = read_pg_bool(rows, row, verify_column::upstream_committed);
         const auto step = std::visit(StepOfChange{&stored}, (*batch_)[*place]);
         if (step == Step::write) {
             // It lies in another generation than the one that was tried, or came there just now.

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "store/legacy_reasons.hpp"
 #include "store/postgres/listing.hpp"
 #include "store/postgres/sql/rows.hpp"
 
@@ -45,6 +46,10 @@ DeliveryStatus read_status(const PgReply& reply, int row) {
     status.given_up = read_pg_bool(reply.rows, row, kept_column::given_up);
     status.due_ms = read_pg_ms(reply.rows, row, kept_column::due_at);
     status.reason = blob(reply, row, kept_column::reason);
+    status.maybe_executed = read_pg_bool(reply.rows, row, kept_column::maybe_executed) ||
+                            status.reason.starts_with(legacy_maybe_executed_prefix);
+    status.missing_route_count =
+        static_cast<std::uint32_t>(read_pg_number(reply.rows, row, kept_column::missing_route_count));
     return status;
 }
 
@@ -83,8 +88,10 @@ class PgErrand {
         const std::int64_t after_ms = errand.after ? errand.after->count() : -1;
         const std::int64_t anew = errand.tries == Reschedule::Tries::begin_anew ? 1 : 0;
         const std::int64_t unless_given_up = errand.unless_given_up ? 1 : 0;
-        auto query = query_of(sql().postpone, {errand.id, errand.created_ms, after_ms, PgValue::text(errand.reason),
-                                               anew, std::int64_t{errand.attempt}, unless_given_up});
+        auto query =
+            query_of(sql().postpone, {errand.id, errand.created_ms, after_ms, PgValue::text(stored_reason(errand)),
+                                      anew, std::int64_t{errand.attempt}, unless_given_up,
+                                      std::int64_t{errand.maybe_executed}, std::int64_t{errand.missing_route_count}});
         const auto reply = co_await database_.ask(std::move(query));
         co_return change_of(reply);
     }

@@ -5,6 +5,7 @@
 #include <string_view>
 #include <vector>
 
+#include "store/legacy_reasons.hpp"
 #include "store/sqlite/rows.hpp"
 
 namespace oncegate::store {
@@ -36,6 +37,9 @@ DeliveryStatus read_status(const SqliteStatement& row) {
     status.given_up = row.integer(status_column::given_up) != 0;
     status.due_ms = row.integer(status_column::due_at);
     status.reason = row.bytes(status_column::reason);
+    status.maybe_executed =
+        row.integer(status_column::maybe_executed) != 0 || status.reason.starts_with(legacy_maybe_executed_prefix);
+    status.missing_route_count = static_cast<std::uint32_t>(row.integer(status_column::missing_route_count));
     return status;
 }
 
@@ -96,16 +100,19 @@ SqliteErrands::Answer SqliteErrands::run(const FindScanBound& errand, std::int64
 }
 
 SqliteErrands::Answer SqliteErrands::run(const Reschedule& errand, std::int64_t now_ms) {
+    const auto reason = stored_reason(errand);
     const StatementUse use(sql_.postpone);
     sql_.postpone.bind(1, now_ms);
     sql_.postpone.bind_blob(2, errand.id);
     sql_.postpone.bind(3, errand.created_ms);
     sql_.postpone.bind(4, now_ms + errand.after.value_or(milliseconds(0)).count());
     sql_.postpone.bind(5, errand.after ? 0 : 1);
-    sql_.postpone.bind_text(6, errand.reason);
+    sql_.postpone.bind_text(6, reason);
     sql_.postpone.bind(7, errand.tries == Reschedule::Tries::begin_anew ? 1 : 0);
     sql_.postpone.bind(8, errand.attempt);
     sql_.postpone.bind(9, errand.unless_given_up ? 1 : 0);
+    sql_.postpone.bind(10, errand.maybe_executed ? 1 : 0);
+    sql_.postpone.bind(11, errand.missing_route_count);
     return change(sql_.postpone);
 }
 
@@ -246,7 +253,7 @@ constexpr std::string_view mark_taken_sql = "UPDATE requests SET tries = tries +
 std::string postpone_sql() {
     return join(
         {"UPDATE requests SET due_at = ?4, given_up = ?5, reason = ?6, tries = CASE ?7 WHEN 1 THEN 0 ELSE tries"
-         " END WHERE id = (SELECT q.id",
+         " END, maybe_executed = ?10, missing_route_count = ?11 WHERE id = (SELECT q.id",
          kept, " WHERE q.id = ?2 AND ?3 IN (0, q.created_at) AND ?8 IN (0, r.attempt) AND NOT (?9 AND q.given_up) AND ",
          still_count(), ")"});
 }
@@ -255,7 +262,8 @@ constexpr std::string_view drop_request_sql = "DELETE FROM requests WHERE id = ?
 
 std::string status_sql(std::string_view wanted) {
     return join({"SELECT q.id, q.created_at, r.route, q.tries, q.given_up, CASE q.given_up WHEN 0 THEN q.due_at ELSE ",
-                 expiry, " END, q.reason", kept, " WHERE ", still_count(), " AND ", wanted});
+                 expiry, " END, q.reason, q.maybe_executed, q.missing_route_count", kept, " WHERE ", still_count(),
+                 " AND ", wanted});
 }
 
 std::string turn_of_sql() {

@@ -79,7 +79,7 @@ enum : int { id, created_at, route, tries, entity, sequence, head, body };
 
 /// The columns of `find_request` and `list_given_up`, in their order.
 namespace status_column {
-enum : int { id, created_at, route, tries, given_up, due_at, reason };
+enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
 }
 
 }  // namespace oncegate::store

@@ -3,6 +3,7 @@
 #include <utility>
 #include <vector>
 
+#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -113,8 +114,9 @@ OperationResult SqliteRecords::run(const Complete& operation, std::int64_t now_m
     sql_.complete.bind(1, (*found)->rowid);
     sql_.complete.bind(2, static_cast<std::int64_t>(operation.state));
     sql_.complete.bind(3, now_ms);
-    const auto reason = reason_of(operation);
+    const auto reason = stored_reason(operation);
     sql_.complete.bind_text(4, reason);
+    sql_.complete.bind(9, operation.by == Complete::By::upstream ? 1 : 0);
     std::string head;
     if (replayable) {
         const auto& response = *operation.response;

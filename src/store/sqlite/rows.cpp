@@ -22,6 +22,7 @@ enum : int {
     due_at,
     completed_at,
     reason,
+    upstream_committed,
     chunks,
     body_bytes,
     trace_id,
@@ -35,7 +36,7 @@ static_assert(row_column::count == row_columns_count);
 
 const std::string_view row_columns =
     "rowid, id, route, state, attempt, owner, fingerprint, created_at, lease_until, expires_at, remembered_until,"
-    " due_at, completed_at, reason, chunks, body_bytes, trace_id, CASE WHEN state < 2 THEN"
+    " due_at, completed_at, reason, committed_owner = owner, chunks, body_bytes, trace_id, CASE WHEN state < 2 THEN"
     " EXISTS (SELECT 1 FROM requests q WHERE q.id = records.id AND q.created_at = records.created_at AND"
     " q.acknowledged = 1 AND q.given_up = 0) ELSE 0 END AS awaits_delivery";
 
@@ -56,6 +57,7 @@ SqliteRow read_row(const SqliteStatement& statement) {
     record.due_ms = statement.integer(row_column::due_at);
     if (!statement.is_null(row_column::completed_at)) record.completed_ms = statement.integer(row_column::completed_at);
     record.reason = statement.bytes(row_column::reason);
+    record.upstream_committed = statement.integer(row_column::upstream_committed) != 0;
     record.trace = read_trace(statement.bytes(row_column::trace_id));
     record.awaits_delivery = statement.integer(row_column::awaits_delivery) != 0;
     row.chunks = static_cast<std::uint32_t>(statement.integer(row_column::chunks));

@@ -15,7 +15,7 @@ namespace oncegate::store {
 
 /// The columns to select from `records`; behind them a statement may have more of its own.
 extern const std::string_view row_columns;
-inline constexpr int row_columns_count = 18;
+inline constexpr int row_columns_count = 19;
 
 struct SqliteRow {
     std::int64_t rowid = 0;

@@ -44,8 +44,8 @@ constexpr std::string_view replace_sql =
     " chunks = 0, body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?11";
 
 constexpr std::string_view complete_sql =
-    "UPDATE records SET state = ?2, completed_at = ?3, reason = ?4, chunks = ?5, body_bytes = ?6, head = ?7, body = ?8"
-    " WHERE rowid = ?1";
+    "UPDATE records SET state = ?2, completed_at = ?3, reason = ?4, chunks = ?5, body_bytes = ?6, head = ?7, body = ?8,"
+    " committed_owner = CASE WHEN ?9 THEN owner ELSE x'' END WHERE rowid = ?1";
 
 constexpr std::string_view mark_unknown_sql =
     "UPDATE records SET state = 1, reason = ?2, lease_until = ?3, owner = ?4, attempt = ?5 WHERE rowid = ?1";

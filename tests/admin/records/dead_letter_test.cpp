@@ -26,9 +26,11 @@ std::vector<std::string> listed(Desk& desk, const std::string& query) {
     return states;
 }
 
-void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "refused five times") {
+void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "refused five times",
+             bool maybe_executed = false) {
     desk.proxy.lose(hold);
     store::Reschedule end{hold.id, hold.created_ms, std::nullopt, std::move(reason), store::Reschedule::Tries::go_on};
+    end.maybe_executed = maybe_executed;
     const auto ended = test::run(desk.proxy.io, desk.proxy.store->ask(std::move(end)));
     REQUIRE(*ended == store::WriteResult::applied);
 }
@@ -90,8 +92,7 @@ TEST_CASE("what may have been executed is sent again where the policy repeats it
     auto& route = desk.config.routes.emplace_back();
     route.name = "pay";
     route.policy.emplace().unknown_outcome = rule;
-    give_up(desk, desk.proxy.claim_with_request(1),
-            core::reason_to_give_up(core::Disposition::unknown, "it broke off"));
+    give_up(desk, desk.proxy.claim_with_request(1), "it broke off", true);
     CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("perhaps_executed").as_bool());
     const auto redeliver = "/v1/records/" + id_of(1) + "/redeliver";
     CHECK(desk.ask("POST", redeliver, R"({"reason":"r"})").status == (is_repeated ? 200 : 409));

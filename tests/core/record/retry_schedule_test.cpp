@@ -114,22 +114,6 @@ TEST_CASE("what the upstream did not take is sent again, and what it may have do
     CHECK_FALSE(sends_once(inbox(UnknownOutcome::retry)));
 }
 
-TEST_CASE("the reason of what was given up says whether it may have been executed", "[R62]") {
-    CHECK(is_perhaps_executed(reason_to_give_up(Disposition::unknown, "the upstream answered 502")));
-    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::turned_down, "the upstream answered 404")));
-    CHECK_FALSE(is_perhaps_executed(reason_to_give_up(Disposition::not_taken, "the upstream could not be reached")));
-}
-
-TEST_CASE("looks for a route that is gone are counted in a row", "[R63]") {
-    CHECK(looks_without_route("the upstream answered 503") == 0);
-    CHECK(looks_without_route("") == 0);
-    for (const std::uint32_t looks : {1U, 9U, 10U}) {
-        CHECK(looks_without_route(reason_without_route("hooks", looks)) == looks);
-        CHECK(looks_without_route(reason_without_route(reason_without_route("it's", 7), looks)) == looks);
-    }
-    CHECK_FALSE(is_perhaps_executed(reason_without_route("hooks", 10)));
-}
-
 TEST_CASE("an upstream that asks for more time gets it, up to the longest pause") {
     auto policy = inbox(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};

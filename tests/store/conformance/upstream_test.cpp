@@ -146,7 +146,8 @@ TEST_CASE("an answer that the upstream recorded itself stands", "[R68]") {
 
     const auto record = standing(client.claim(claim_of(id_of(1))));
     CHECK(record.state == State::completed);
-    CHECK(record.reason == core::committed_by_upstream);
+    CHECK(record.reason == "committed by the upstream");
+    CHECK(record.upstream_committed);
     CHECK(record.response->body == "committed");
 }
 

@@ -5,6 +5,7 @@
 
 #include "async/one_shot.hpp"
 #include "async/task.hpp"
+#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::test {
@@ -228,7 +229,8 @@ OperationResult MemoryDatabase::run(const store::Complete& operation) {
     if (step != Step::write) return store::change_of(step);
     row->record.state = operation.state;
     row->record.completed_ms = now_ms_;
-    row->record.reason = store::reason_of(operation);
+    row->record.reason = store::stored_reason(operation);
+    row->record.upstream_committed = operation.by == store::Complete::By::upstream;
     row->record.awaits_delivery = false;
     row->response = operation.response;
     row->kept.reset();

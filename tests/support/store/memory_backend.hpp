@@ -73,6 +73,8 @@ class MemoryDatabase final : public store::Database {
         std::uint32_t tries = 0;
         bool given_up = false;
         std::string reason;
+        bool maybe_executed = false;
+        std::uint32_t missing_route_count = 0;
     };
     struct Row {
         store::StoredRecord record;

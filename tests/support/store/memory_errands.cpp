@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "store/legacy_reasons.hpp"
 #include "support/store/memory_backend.hpp"
 
 namespace oncegate::test {
@@ -51,6 +52,8 @@ store::DeliveryStatus MemoryDatabase::status_of(const store::RecordId& id, const
     status.given_up = row.kept->given_up;
     status.due_ms = row.kept->given_up ? store::expiry(row.record) : row.kept->due_ms;
     status.reason = row.kept->reason;
+    status.maybe_executed = row.kept->maybe_executed;
+    status.missing_route_count = row.kept->missing_route_count;
     return status;
 }
 
@@ -98,7 +101,9 @@ CommandResult MemoryDatabase::run(const store::Reschedule& errand) {
     row->record.awaits_delivery = errand.after && row->kept->request->acknowledged;
     if (errand.after) row->kept->due_ms = now_ms_ + errand.after->count();
     if (errand.tries == store::Reschedule::Tries::begin_anew) row->kept->tries = 0;
-    row->kept->reason = errand.reason;
+    row->kept->reason = store::stored_reason(errand);
+    row->kept->maybe_executed = errand.maybe_executed;
+    row->kept->missing_route_count = errand.missing_route_count;
     return WriteResult::applied;
 }
 

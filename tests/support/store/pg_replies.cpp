@@ -52,6 +52,7 @@ PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PgSlot slot, c
                  time_of(stored.remembered_ms),
                  time_of(stored.completed_ms.value_or(stored.created_ms)),
                  stored.reason,
+                 std::string(1, stored.upstream_committed ? '\1' : '\0'),
                  std::string(stored.trace.trace()),
                  std::string(1, stored.awaits_delivery ? '\1' : '\0'),
                  int4(0),

@@ -39,7 +39,7 @@ std::string with_requests(const PgSql& sql, const std::string& before, const std
            " ON n.id = o.id WHERE o.attempt = 1 ORDER BY o.id ON CONFLICT (id) DO UPDATE SET"
            " created_at = excluded.created_at, due_at = excluded.due_at, tries = 0, given_up = false, reason = '',"
            " entity = excluded.entity, sequence = excluded.sequence, head = excluded.head, body = excluded.body,"
-           " acknowledged = excluded.acknowledged"
+           " acknowledged = excluded.acknowledged, maybe_executed = false, missing_route_count = 0"
            " RETURNING q.id)"
            " SELECT id, attempt, created_at FROM ours";
 }

@@ -12,7 +12,7 @@ constexpr const char* clock_now = "(SELECT now FROM clock)";
 std::string listed_columns(const PgSql& sql, PgSlot slot) {
     return "0::int8, c.now, " + std::to_string(slot) +
            "::int2, r.id, r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_at, r.lease_until,"
-           " r.expires_at, r.remembered_until, r.completed_at, r.reason, r.trace_id, " +
+           " r.expires_at, r.remembered_until, r.completed_at, r.reason, r.committed_owner = r.owner, r.trace_id, " +
            awaits_delivery(sql, "r") + ", r.chunks, r.body_bytes, (SELECT p.head FROM " + sql.responses(slot) +
            " p WHERE r.state = 2 AND p.owner = r.owner AND p.id = r.id), NULL::bytea";
 }
@@ -28,7 +28,7 @@ std::string moment_of(const std::string& milliseconds) { return "timestamptz 'ep
 std::string statuses(const PgSql& sql, const std::string& wanted) {
     return sql.reading_clock() +
            " SELECT q.id, q.created_at, r.route, q.tries, q.given_up, CASE WHEN q.given_up THEN r.expires ELSE q.due_at"
-           " END, q.reason FROM " +
+           " END, q.reason, q.maybe_executed, q.missing_route_count FROM " +
            kept(sql, clock_now) + " WHERE " + wanted;
 }
 
@@ -65,7 +65,8 @@ std::string postpone_sql(const PgSql& sql) {
            " WHERE q.id = $1::bytea AND ($2::int8 = 0 OR q.created_at = " + moment_of("$2::int8") +
            ") AND $6::int8 IN (0, r.attempt)) UPDATE " + sql.table("requests") + " q SET due_at = " + now +
            " + CASE WHEN $3::int8 < 0 THEN m.life ELSE " + interval_of("$3::int8") +
-           " END, given_up = $3::int8 < 0, reason = $4::text, tries = CASE WHEN $5::int8 = 1 THEN 0 ELSE q.tries END"
+           " END, given_up = $3::int8 < 0, reason = $4::text, tries = CASE WHEN $5::int8 = 1 THEN 0 ELSE q.tries END,"
+           " maybe_executed = $8::int8 = 1, missing_route_count = $9::int8"
            " FROM met m WHERE q.id = m.id AND NOT ($7::int8 = 1 AND q.given_up) RETURNING q.id";
 }
 

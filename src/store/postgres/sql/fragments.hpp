@@ -77,7 +77,8 @@ std::string takes(const std::string& row, const std::string& expired, const std:
 /// more than walking to an element does.
 std::string batch_rows(std::initializer_list<std::pair<const char*, const char*>> columns);
 
-/// The columns of a table of records, in its order, with `prefix` before each.
+/// The columns of a table of records, in its order, with `prefix` before each. The list omits committed_owner, which
+/// only completed records need.
 std::string record_columns(const std::string& prefix = {});
 
 /// The record of the life that `row` (id, created_at) belongs to, whichever slot it lies in, when it still counts at

@@ -65,7 +65,7 @@ std::string carried_row() {
     return "g.created_at, g.lease_until, g.expires_at, " + kept("remembered_until", forgotten) + ", " +
            kept("due_at", forgotten) + ", " + kept("completed_at", "NULL") + ", " + kept("body_bytes", "0") +
            ", g.attempt, " + kept("chunks", "0") + ", " + kept("state", "4") +
-           ", g.id, g.owner, g.fingerprint, g.route, " + kept("reason", "''") + ", g.trace_id";
+           ", g.id, g.owner, g.fingerprint, g.route, " + kept("reason", "''") + ", g.trace_id, g.committed_owner";
 }
 
 }  // namespace
@@ -107,7 +107,7 @@ std::string carry_sql(const PgSql& sql, PgSlot slot) {
            " r USING met m WHERE r.id = m.id RETURNING r.*), answers AS (INSERT INTO " + sql.responses(current) +
            " SELECT p.* FROM gone g JOIN met m ON m.id = g.id AND m.alive JOIN " + sql.responses(slot) +
            " p ON p.owner = g.owner AND p.id = g.id WHERE g.state = 2), carried AS (INSERT INTO " +
-           sql.records(current) + " (" + record_columns() + ") SELECT " + carried_row() +
+           sql.records(current) + " (" + record_columns() + ", committed_owner) SELECT " + carried_row() +
            " FROM gone g JOIN met m ON m.id = g.id) SELECT c.open, (SELECT count(*) FROM " + sql.records(slot) +
            " r WHERE " + in_these_pages + " AND r.state <> 4 AND NOT " + alive +
            "), (SELECT count(*) FROM met m WHERE m.alive) FROM clock c";

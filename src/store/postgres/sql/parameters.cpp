@@ -3,6 +3,7 @@
 #include <array>
 #include <utility>
 
+#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 #include "store/transitions.hpp"
 
@@ -130,10 +131,12 @@ PgQuery complete_query(const std::string& sql, const std::vector<const Complete*
     PgArray sizes(PgType::int8_array, count, count * 8);
     PgArray heads(PgType::bytea_array, count, count * 256);
     PgArray bodies(PgType::bytea_array, count, body_bytes);
+    PgArray by_upstream(PgType::int2_array, count, count * 2);
     for (const auto* operation : operations) {
+        by_upstream.add(static_cast<std::int16_t>(operation->by == Complete::By::upstream));
         const bool replayable = operation->state == core::State::completed && operation->response;
         states.add(static_cast<std::int16_t>(operation->state));
-        reasons.add(pg_text(reason_of(*operation)));
+        reasons.add(pg_text(stored_reason(*operation)));
         chunks.add(replayable ? static_cast<std::int32_t>(operation->response->chunks) : 0);
         sizes.add(replayable ? static_cast<std::int64_t>(operation->response->body_bytes) : std::int64_t{0});
         if (replayable) {
@@ -153,6 +156,7 @@ PgQuery complete_query(const std::string& sql, const std::vector<const Complete*
     parameters.add(std::move(heads));
     parameters.add(std::move(bodies));
     parameters.add(number);
+    parameters.add(std::move(by_upstream));
     return parameters.take();
 }
 

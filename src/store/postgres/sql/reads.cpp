@@ -21,7 +21,7 @@ std::string lookup_sql(const PgSql& sql) {
     const auto select_of = [&](PgSlot slot) {
         return "SELECT " + slot_column(slot) +
                ", r.id, r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_at, r.lease_until, r.expires_at,"
-               " r.remembered_until, r.completed_at, r.reason, r.trace_id, " +
+               " r.remembered_until, r.completed_at, r.reason, r.committed_owner = r.owner, r.trace_id, " +
                awaits_delivery(sql, "r") + " AS awaits_delivery, r.chunks, r.body_bytes, p.head, p.body FROM " +
                sql.records(slot) + " r LEFT JOIN " + sql.responses(slot) +
                " p ON r.state = 2 AND p.owner = r.owner AND p.id = r.id WHERE r.id = ANY ($1::bytea[])";
@@ -46,8 +46,8 @@ std::string get_chunk_sql(const PgSql& sql) {
 
 std::string verify_sql(const PgSql& sql) {
     const auto select_of = [&](PgSlot slot) {
-        return "SELECT " + slot_column(slot) + ", id, owner, attempt, state, reason FROM " + sql.records(slot) +
-               " WHERE id = ANY ($1::bytea[])";
+        return "SELECT " + slot_column(slot) + ", id, owner, attempt, state, reason, committed_owner = owner FROM " +
+               sql.records(slot) + " WHERE id = ANY ($1::bytea[])";
     };
     return "SELECT c.number, f.* FROM " + sql.number() + " AS c(number) LEFT JOIN (" + over_all(sql, select_of) +
            ") f ON true";

@@ -62,6 +62,7 @@ PgRecordRow read_record_row(const PgResult& result, int row) {
     if (!pg_is_null(result, row, record_column::completed_at))
         stored.completed_ms = read_pg_ms(result, row, record_column::completed_at);
     stored.reason = pg_bytes(result, row, record_column::reason);
+    stored.upstream_committed = read_pg_bool(result, row, record_column::upstream_committed);
     stored.trace = read_trace(pg_bytes(result, row, record_column::trace_id));
     stored.awaits_delivery = read_pg_bool(result, row, record_column::awaits_delivery);
     read.slot = static_cast<PgSlot>(read_pg_number(result, row, record_column::slot));

@@ -112,6 +112,7 @@ enum : int {
     remembered_until,
     completed_at,
     reason,
+    upstream_committed,
     trace_id,
     awaits_delivery,
     chunks,
@@ -124,7 +125,7 @@ enum : int {
 
 /// What `verify` returns: at least one row, likewise.
 namespace verify_column {
-enum : int { number, slot, id, owner, attempt, state, reason };
+enum : int { number, slot, id, owner, attempt, state, reason, upstream_committed };
 }
 
 /// What `get_chunk` returns: at least one row, likewise.
@@ -139,7 +140,7 @@ enum : int { id, created_at, route, tries, entity, sequence, head, body };
 
 /// What is said of a kept request.
 namespace kept_column {
-enum : int { id, created_at, route, tries, given_up, due_at, reason };
+enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
 }
 
 namespace withdrawn_column {

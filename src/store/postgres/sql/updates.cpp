@@ -62,20 +62,23 @@ std::string complete_sql(const PgSql& sql, PgSlot slot, Beside beside) {
     const auto current = sql.generations().current;
     constexpr const char* outcome =
         ", ($4::int2[])[n.place] AS state, ($5::text[])[n.place] AS reason, ($6::int4[])[n.place] AS chunks,"
-        " ($7::int8[])[n.place] AS body_bytes";
+        " ($7::int8[])[n.place] AS body_bytes,"
+        " CASE ($11::int2[])[n.place] WHEN 1 THEN r.owner ELSE ''::bytea END AS committed_owner";
     auto text = sql.gated_clock("$10") +
                 held(sql, slot, "0, 1", slot == current ? "NO KEY UPDATE" : "UPDATE", "c.open", outcome);
     if (slot == current) {
         text += ", done AS (UPDATE " + sql.records(slot) +
                 " r SET state = h.state, completed_at = h.now, reason = h.reason, chunks = h.chunks,"
-                " body_bytes = h.body_bytes FROM held h" +
+                " body_bytes = h.body_bytes, committed_owner = h.committed_owner FROM held h" +
                 still_held(sql, "0, 1") + " RETURNING r.id, r.owner, h.place)";
     } else {
         text +=
             ", gone AS (DELETE FROM " + sql.records(slot) + " r USING held h" + still_held(sql, "0, 1") +
             " RETURNING r.*), moved AS (INSERT INTO " + sql.records(current) + " (" + record_columns() +
-            ") SELECT g.created_at, g.lease_until, g.expires_at, g.remembered_until, g.due_at, h.now, h.body_bytes,"
-            " g.attempt, h.chunks, h.state, g.id, g.owner, g.fingerprint, g.route, h.reason, g.trace_id"
+            ", committed_owner)"
+            " SELECT g.created_at, g.lease_until, g.expires_at, g.remembered_until, g.due_at, h.now, h.body_bytes,"
+            " g.attempt, h.chunks, h.state, g.id, g.owner, g.fingerprint, g.route, h.reason, g.trace_id,"
+            " h.committed_owner"
             " FROM gone g JOIN held h ON h.id = g.id), done AS (SELECT g.id, g.owner, h.place FROM gone g JOIN held h"
             " ON h.id = g.id)";
     }

@@ -1,0 +1,128 @@
+// Schema version 5: state is stored in columns, and version 4 rows and instances remain compatible.
+#include <fmt/format.h>
+
+#include "store/sqlite/connection.hpp"
+#include "support/catch.hpp"
+#include "support/store/postgres_server.hpp"
+#include "support/store/stores.hpp"
+
+namespace oncegate::test::state_columns_test {
+namespace {
+
+using store::Reschedule;
+using store::WriteResult;
+using namespace std::chrono_literals;
+
+/// A store that the test can also change with SQL.
+struct Fixture {
+    explicit Fixture(Kind kind) : is_sqlite(kind == Kind::sqlite), sut(make_store(kind)), client(sut->database()) {}
+
+    void sql(const std::string& text) const {
+        if (is_sqlite) {
+            auto connection = store::SqliteConnection::open(sut->url().substr(std::string("sqlite:").size()), 2s);
+            REQUIRE(connection->run(text.c_str()) == SQLITE_OK);
+        } else {
+            PostgresServer::shared().query(fmt::format("SET search_path TO {}; {}", sut->schema(), text));
+        }
+    }
+
+    void update_records(std::string_view assignments) const {
+        sql(fmt::format("UPDATE {} SET {}", is_sqlite ? "records" : "records_0", assignments));
+    }
+
+    void downgrade_to_version_4() const {
+        sql("DELETE FROM schema_migrations WHERE version = 5; ALTER TABLE requests DROP COLUMN maybe_executed;"
+            "ALTER TABLE requests DROP COLUMN missing_route_count");
+        if (is_sqlite) return sql("ALTER TABLE records DROP COLUMN committed_owner");
+        for (int slot = 0; slot < 8; ++slot)
+            sql(fmt::format("ALTER TABLE records_{} DROP COLUMN committed_owner CASCADE", slot));
+    }
+
+    void add_dead_letter(std::uint32_t number, std::string reason) {
+        claimed(client.claim(keeping(claim_of(id_of(number)))));
+        REQUIRE(client.ask(Reschedule{id_of(number), 0, std::nullopt, std::move(reason)}) == WriteResult::applied);
+    }
+
+    store::FencingToken add_committed(std::uint32_t number) {
+        const auto claim = claim_of(id_of(number));
+        claimed(client.claim(claim));
+        auto completion = completion_of(hold_of(claim), "paid");
+        completion.by = store::Complete::By::upstream;
+        REQUIRE(changed(client.complete(completion)) == WriteResult::applied);
+        return hold_of(claim);
+    }
+
+    store::DeliveryStatus status(std::uint32_t number) { return client.ask(store::FindRequest{id_of(number)}).value(); }
+
+    bool is_sqlite;
+    std::unique_ptr<StoreUnderTest> sut;
+    Client client;
+};
+
+TEST_CASE("each reschedule replaces the delivery state", "[R62][R63]") {
+    Fixture db(GENERATE(values(every_store)));
+    db.add_dead_letter(1, "404");
+    Reschedule command{id_of(1), 0, std::nullopt, "502"};
+    command.maybe_executed = true;
+    command.missing_route_count = 9;
+    db.client.ask(command);
+    CHECK(db.status(1).maybe_executed);
+    CHECK(db.status(1).missing_route_count == 9);
+    CHECK(db.status(1).reason == "perhaps executed: 502");  // Version 4 instances depend on the prefix.
+
+    db.client.ask(Reschedule{id_of(1), 0, std::nullopt, "404"});
+    CHECK_FALSE(db.status(1).maybe_executed);
+    CHECK(db.status(1).missing_route_count == 0);
+}
+
+TEST_CASE("state does not depend on the wording of the reason") {
+    Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
+    const auto token = db.add_committed(1);
+    db.add_dead_letter(2, "404");
+    Reschedule command{id_of(2), 0, std::nullopt, "502"};
+    command.maybe_executed = true;
+    db.client.ask(command);
+    db.update_records("reason = 'reworded'");
+    db.sql("UPDATE requests SET reason = 'reworded'");
+    CHECK(found(db.client.lookup(id_of(1))).upstream_committed);
+    CHECK(changed(db.client.release(token)) == WriteResult::committed);
+    CHECK(db.status(2).maybe_executed);
+}
+
+TEST_CASE("an upgrade from version 4 preserves the state in reasons") {
+    Fixture db(GENERATE(Kind::sqlite, Kind::postgres));
+    db.add_dead_letter(1, "perhaps executed: it was being sent");
+    db.add_dead_letter(2, "no route 'it's 7' keeps requests any more; times looked: 10");
+    db.add_dead_letter(3, "the upstream answered 404");
+    const auto token = db.add_committed(4);
+    db.downgrade_to_version_4();
+    REQUIRE(db.sut->open()->migrate().empty());
+
+    db.sql("UPDATE requests SET reason = 'reworded'");
+    for (const auto number : {1U, 2U, 3U}) {
+        CHECK(db.status(number).maybe_executed == (number == 1));
+        CHECK(db.status(number).missing_route_count == (number == 2 ? 10U : 0U));
+    }
+    CHECK(changed(db.client.complete(completion_of(token, "other"))) == WriteResult::committed);
+    const auto record = found(db.client.lookup(id_of(4)));
+    CHECK(record.upstream_committed);
+    CHECK(record.response->body == "paid");
+}
+
+TEST_CASE("writes of a version 4 instance after the upgrade are read correctly") {
+    Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
+    SECTION("it dead-letters a request that may have been executed") {
+        db.add_dead_letter(1, "404");
+        db.sql("UPDATE requests SET reason = 'perhaps executed: it was being sent'");
+        CHECK(db.status(1).maybe_executed);
+    }
+    SECTION("it reuses the row of a committed record for another claim") {
+        auto token = db.add_committed(1);
+        db.update_records("reason = '', owner = substr(id, 1, 16)");
+        std::copy_n(token.id.begin(), token.owner.size(), token.owner.begin());
+        CHECK(changed(db.client.complete(completion_of(token, "paid"))) == WriteResult::applied);
+    }
+}
+
+}  // namespace
+}  // namespace oncegate::test::state_columns_test
