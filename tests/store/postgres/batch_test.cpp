@@ -128,7 +128,7 @@ TEST_CASE("claims and completions share one commit, and part when one of the two
     CHECK_FALSE((queries[2].joins || queries[3].joins));
 
     // Nothing is left of the completion, and nothing was wrong with it.
-    run.take(known(failed_with("XX000"), PgReply{}, rows(19, {nothing_found()}), rows(1, {{id_bytes(4)}})));
+    run.take(known(failed_with("XX000"), PgReply{}, rows(20, {nothing_found()}), rows(1, {{id_bytes(4)}})));
     queries = run.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &here().complete);
@@ -166,7 +166,7 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
     CHECK(retries.next_round()[0].sql == &statements().claim);
     retries.take(known(rows(3, {claimed_row(4)})));
     retries.next_round();
-    retries.take(known(rows(19, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 1)})));
+    retries.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 1)})));
     REQUIRE_FALSE(retries.has_work());
     REQUIRE(next_order(retries.results(), PgClaimOrder::try_first) == PgClaimOrder::look_first);
 
@@ -174,7 +174,7 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
     auto queries = mixed.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().lookup);
-    mixed.take(known(rows(19, {unknown_row(1, 2), unknown_row(3, 1)})));
+    mixed.take(known(rows(20, {unknown_row(1, 2), unknown_row(3, 1)})));
     queries = mixed.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().claim);
@@ -197,7 +197,7 @@ TEST_CASE("a few retries neither begin a storm nor end it") {
         run.take(known(rows(3, {})));
     }
     run.next_round();
-    run.take(known(rows(19, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 2)})));
+    run.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 2)})));
     REQUIRE_FALSE(run.has_work());
     CHECK(next_order(run.results(), before) == before);
 }
@@ -210,7 +210,7 @@ TEST_CASE("a claim whose record comes and goes is given up in the end") {
         REQUIRE(++rounds < 100);
         const auto queries = run.next_round();
         const bool claims = queries[0].sql == &statements().claim;
-        run.take(known(claims ? rows(3, {}) : rows(19, {nothing_found()})));
+        run.take(known(claims ? rows(3, {}) : rows(20, {nothing_found()})));
     }
     const auto results = run.results();
     CHECK(fault_in(results, 0).kind == StoreError::Kind::overloaded);
@@ -224,7 +224,7 @@ TEST_CASE("a claim that took over clears away what the earlier attempt wrote and
     run.next_round();
     run.take(known(rows(3, {})));
     run.next_round();
-    run.take(known(rows(19, {unknown_row(1, 1)})));
+    run.take(known(rows(20, {unknown_row(1, 1)})));
     auto queries = run.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().slots.at(1).take);
@@ -283,7 +283,7 @@ TEST_CASE("what was not found in generations of before is looked for in those of
     const Batch batch = {claim_of(1), Renew{fencing_token(2)}, Lookup{id_of(3)}};
     PgBatch run(batch, view());
     REQUIRE(run.next_round().size() == 3);
-    run.take(known(rows(3, {}), rows(1, {}), rows(19, {nothing_found(8)})));
+    run.take(known(rows(3, {}), rows(1, {}), rows(20, {nothing_found(8)})));
     CHECK(run.wants_view());
     PgGenerations later;
     later.number = 8;
@@ -295,8 +295,8 @@ TEST_CASE("what was not found in generations of before is looked for in those of
     CHECK_FALSE(run.wants_view());
     // What was only to be read goes on with what is there now.
     run.next_round();
-    run.take(known(rows(19, {nothing_found(8)}), rows(6, {verify_row(2, 2, State::in_flight, 2, 8)}),
-                   rows(19, {nothing_found(8)})));
+    run.take(known(rows(20, {nothing_found(8)}), rows(6, {verify_row(2, 2, State::in_flight, 2, 8)}),
+                   rows(20, {nothing_found(8)})));
     const auto queries = run.next_round();
     REQUIRE(queries.size() == 2);
     CHECK(queries[0].sql == &fresh->statements->claim);
@@ -313,7 +313,7 @@ TEST_CASE("generations that never stand still end in a fault that changed nothin
         REQUIRE(++rounds < 100);
         if (run.wants_view()) run.use(view());
         run.next_round();
-        run.take(known(rows(19, {nothing_found(99)})));
+        run.take(known(rows(20, {nothing_found(99)})));
     }
     CHECK(fault_in(run.results(), 0).certainty == StoreError::Certainty::not_applied);
 }

@@ -96,7 +96,8 @@ void add_errands(std::vector<DataPathStatement>& list, const store::PgErrandStat
     const auto text = PgValue::text("{}");
     list.push_back({"take_due", store::query_of(take_due, {number, number, text, number, number})});
     list.push_back({"look_ahead", store::query_of(look_ahead, {number, number})});
-    list.push_back({"postpone", store::query_of(postpone, {id, number, number, text, number, number, number})});
+    list.push_back(
+        {"postpone", store::query_of(postpone, {id, number, number, text, number, number, number, number, number})});
     list.push_back({"drop_request", store::query_of(drop_request, {id, number})});
     list.push_back({"find_request", store::query_of(find_request, {id})});
     list.push_back({"list_given_up", store::query_of(list_given_up, {id, number})});
