@@ -69,9 +69,8 @@ int run_migrate(const std::string& file, Migration migration) {
                   << database->migration_sql();
         return exit_ok;
     }
-    const auto failure = database->migrate();
-    if (!failure.empty()) {
-        std::cerr << "oncegate: " << failure << '\n';
+    if (const auto migrated = database->migrate(); !migrated) {
+        std::cerr << "oncegate: " << migrated.error().message << '\n';
         return exit_could_not_run;
     }
     if (const auto begun = database->begun(); !begun.empty())

@@ -43,7 +43,7 @@ Task<bool> add_recovery_point(const proxy::RequestContext& request, const Active
     store::GetCheckpoint wanted;
     wanted.id = held.hold.id;
     wanted.created_ms = held.created_ms;
-    const auto point = co_await request.worker.store->ask(wanted);
+    const auto point = co_await request.worker.store->execute(wanted);
     if (point.has_error()) {
         request.worker.shared.log.limited("store", point.error().detail);
         co_return false;

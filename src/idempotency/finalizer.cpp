@@ -47,7 +47,7 @@ std::string_view name_of(const FinalWrite& settlement) {
 
 Task<Settling> settle(store::Store& store, FinalWrite settlement, std::optional<store::AdvanceSequence> delivered) {
     if (delivered) {
-        const auto noted = co_await store.ask(std::move(*delivered));
+        const auto noted = co_await store.execute(std::move(*delivered));
         if (noted.has_error()) co_return noted.error();
     }
     if (auto* complete = std::get_if<store::Complete>(&settlement)) co_return co_await store.complete(*complete);
@@ -143,7 +143,7 @@ Task<void> Finalizer::postpone_later(store::Reschedule postponement) {
     auto next_pause = write_backoff_min;
     while (std::chrono::steady_clock::now() < until) {
         if (!co_await paused(next_pause)) co_return;
-        const auto heard = co_await store_.ask(postponement);
+        const auto heard = co_await store_.execute(postponement);
         if (heard.has_value()) co_return;
         next_pause = std::min(next_pause * 2, write_backoff_max);
     }

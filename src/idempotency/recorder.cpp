@@ -384,7 +384,7 @@ Task<bool> Recorder::may_have_checkpoint() const {
     store::GetCheckpoint wanted;
     wanted.id = held_.hold.id;
     wanted.created_ms = held_.created_ms;
-    const auto point = co_await request_.worker.store->ask(wanted);
+    const auto point = co_await request_.worker.store->execute(wanted);
     if (point.has_error()) request_.worker.shared.log.limited("store", point.error().detail);
     co_return point.has_error() || point->has_value();
 }

@@ -114,8 +114,8 @@ void Server::open_store() {
 
 /// Blocking; any thread.
 std::string Server::reach_schema() {
-    auto trouble = migrates_ ? database_->migrate() : database_->check();
-    if (!trouble.empty()) return trouble;
+    const auto schema = migrates_ ? database_->migrate() : database_->check();
+    if (!schema) return schema.error().message;
     if (const auto begun = database_->begun(); !begun.empty())
         log_.info("a new database was begun: " + begun +
                   " (keys that were accepted with another one are unknown here)");
@@ -226,7 +226,10 @@ Task<void> Server::look_after_store() {
     do {
         std::string trouble;
         if (!schema_ready_) trouble = co_await prepare_schema();
-        if (trouble.empty()) trouble = co_await worker.store->probe();
+        if (trouble.empty()) {
+            const auto probed = co_await worker.store->probe();
+            if (!probed) trouble = probed.error().message;
+        }
         note_store(std::move(trouble));
     } while (co_await paused(timer, store_watch));
 }
@@ -240,8 +243,8 @@ Task<void> Server::reap_expired(proxy::Worker& worker) {
             const auto step = co_await worker.store->reap(reap_step);
             more = step.has_value() && step->more;
             if (step.has_value() && step->records > 0) metrics_.reaped(step->records);
-            if (step.has_value() && step->census) {
-                metrics_.records(step->census);
+            if (step.has_value() && step->counts) {
+                metrics_.records(step->counts);
                 counted_at = std::chrono::steady_clock::now();
             }
         }
@@ -312,7 +315,7 @@ void Server::put_in_force(config::Config next, std::string_view what) {
         return metrics_.reloaded(telemetry::Metrics::Reload::refused);
     }
     sealing_keys_.replace(generation_->sealing_keys());
-    database_->reach_by(generation_->config().store.url);
+    database_->set_url(generation_->config().store.url);
     for (auto& thread : threads_) thread.adopt(generation_);
     exporter_.send_to(generation_->config().tracing);
     files_ = std::move(files);

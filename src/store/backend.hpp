@@ -43,21 +43,20 @@ class Backend {
 
     virtual BackendWork work() const { return {}; }
 
-    /// Does one errand, durably, in a transaction of its own; the answer is of the errand's type.
-    virtual Task<StoreResult<CommandResult>> run(Command errand) = 0;
+    /// Does one command, durably, in a transaction of its own; the answer is of the command's type.
+    virtual Task<StoreResult<CommandResult>> run(Command command) = 0;
 
-    /// Connects when it must; an empty string, or what keeps it from being used.
-    virtual Task<std::string> probe() = 0;
+    /// Checks that the database is usable, connecting first if necessary.
+    virtual Task<StoreResult<void>> probe() = 0;
 
     /// Removes at most `limit` records that are past their expiry (completed ones become tombstones first where a
     /// tombstone time is set, and count as gone), within the bounds above: a record goes only when its pieces have
-    /// gone, in this step or in earlier ones. Never touches a record in flight, nor an unknown one within its ttl
-    /// (R107).
+    /// gone, in this step or in earlier ones. Never touches a record in flight, nor an unknown one within its ttl.
     virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
 
-    /// Every note of a withdrawal within the last withdrawal_window that was committed before the question was put, and
-    /// the version of the schema. Notes older than the window go with a step of reap().
-    virtual Task<StoreResult<Invalidations>> withdrawn() = 0;
+    /// Every note of a withdrawal within the last invalidation_window that was committed before the question was put,
+    /// and the version of the schema. Notes older than the window go with a step of reap().
+    virtual Task<StoreResult<Invalidations>> invalidations() = 0;
 };
 
 /// Makes backends of one database and looks after its schema. Thread-safe.
@@ -70,27 +69,27 @@ class Database {
 
     /// Connects by this URL from now on, which differs from the one before in its password alone (same_database);
     /// connections that stand go on. Nothing to do for a store without passwords.
-    virtual void reach_by(const std::string& /*url*/) {}
+    virtual void set_url(const std::string& /*url*/) {}
 
     /// How many backends one io_context should use when the configuration leaves it to the program.
     virtual std::size_t connections_per_thread() const = 0;
 
     /// Brings the schema up to date (blocking; start-up and the migrate command only). Safe when several processes do
-    /// it at once. An empty string, or what went wrong.
-    virtual std::string migrate() = 0;
+    /// it at once.
+    virtual Result<void, Error> migrate() = 0;
 
     /// The SQL that migrate() would run on an empty database.
     virtual std::string migration_sql() const = 0;
 
-    /// Blocking check at start-up: reachable, and the schema is the one this program knows. Empty, or what is wrong.
-    virtual std::string check() = 0;
+    /// Blocking check at start-up: reachable, and the schema is the one this program knows.
+    virtual Result<void, Error> check() = 0;
 
     /// Where migrate() has begun an empty database, in full; empty when it has found one. Keys that were accepted
     /// elsewhere are executed again with it.
     virtual std::string begun() const { return {}; }
 
-    /// By what logs name records, on every instance and after every start alike (core/log_names); made with the schema.
-    /// Blocking. Empty when it cannot be read.
+    /// By what logs name records, on every instance and after every start alike (core/record/log_id); made with the
+    /// schema. Blocking. Empty when it cannot be read.
     virtual std::string log_secret() = 0;
 };
 

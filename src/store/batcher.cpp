@@ -3,10 +3,11 @@
 #include <boost/asio/co_spawn.hpp>
 #include <deque>
 #include <exception>
+#include <functional>
+#include <stdexcept>
 #include <utility>
 
 #include "async/one_shot.hpp"
-#include "store/backend_call.hpp"
 #include "store/batch_plan.hpp"
 
 namespace oncegate::store {
@@ -16,12 +17,11 @@ using Clock = std::chrono::steady_clock;
 
 /// A queued operation. Shared by the queue and the coroutine that waits, so that either may go first.
 struct Pending {
-    Pending(const Executor& executor, Operation what)
+    Pending(const Executor& executor, Operation&& what)
         : operation(std::move(what)),
           id(id_of(operation)),
           name(name_of(operation)),
           bytes(bytes_of(operation)),
-          queued_at(Clock::now()),
           done(executor) {}
 
     Operation operation;  ///< moved into its batch when its turn comes
@@ -32,19 +32,42 @@ struct Pending {
     async::OneShot<OperationResult> done;
 };
 
-StoreError fault_of(StoreError::Kind kind, StoreError::Certainty certainty, std::string detail) {
-    return StoreError{kind, certainty, std::move(detail)};
-}
+StoreError shutdown_error() { return not_applied(StoreError::Kind::unreachable, "the store is shut down"); }
+
+/// A backend call that runs between two batches: a command, an expiry step, an invalidation poll or a probe.
+struct BackendCall {
+    virtual ~BackendCall() = default;
+    /// Delivers the result to the caller and returns whether the call succeeded.
+    virtual Task<bool> run(Backend& backend) = 0;
+    virtual void fail(StoreError error) = 0;
+};
+
+template <class T>
+struct TypedCall final : BackendCall {
+    using Function = std::function<Task<StoreResult<T>>(Backend&)>;
+    TypedCall(const Executor& executor, Function call) : function(std::move(call)), done(executor) {}
+
+    Task<bool> run(Backend& backend) override {
+        auto result = co_await function(backend);
+        const bool succeeded = result.has_value();
+        done.set(std::move(result));
+        co_return succeeded;
+    }
+    void fail(StoreError error) override { done.set(std::move(error)); }
+
+    Function function;
+    async::OneShot<StoreResult<T>> done;
+};
 
 /// Queue and backends. Owned by the batcher and by each pump under way, so that a batch that has begun can end in
 /// peace.
 struct Core {
-    Core(Executor runs_on, std::vector<std::unique_ptr<Backend>> made, BatcherLimits bounds, StoreObserver& hears)
+    Core(Executor runs_on, std::vector<std::unique_ptr<Backend>> made, BatcherLimits bounds, StoreObserver& metrics)
         : executor(std::move(runs_on)),
           backends(std::move(made)),
           reported(backends.size()),
           limits(bounds),
-          observer(&hears),
+          observer(&metrics),
           next_expiry(executor) {
         for (std::size_t index = 0; index < backends.size(); ++index) idle.push_back(index);
     }
@@ -58,7 +81,7 @@ struct Core {
     std::deque<std::shared_ptr<Pending>> queue;
     /// Queued or in a batch, the oldest first; some of them are done, never the first.
     std::deque<std::shared_ptr<Pending>> open;
-    std::deque<std::shared_ptr<Question>> questions;
+    std::deque<std::shared_ptr<BackendCall>> calls;
     std::size_t queued_bytes = 0;
     RecordIdSet busy;            ///< ids in a batch under way
     bool pump_starting = false;  ///< one that will look at the queue at the loop's next turn
@@ -68,7 +91,7 @@ struct Core {
 };
 
 /// A connection that failed says so for the whole batch: one such result tells the state of the store.
-bool says_unreachable(const StoreError& fault) {
+bool is_connection_error(const StoreError& fault) {
     return fault.kind == StoreError::Kind::unreachable || fault.kind == StoreError::Kind::timeout;
 }
 
@@ -82,7 +105,7 @@ void finish(Core& core, Pending& item, OperationResult result) {
 }
 
 /// The oldest operation that is not done comes first; when there is none, nothing keeps the io_context running.
-void forget_done(Core& core) {
+void pop_finished(Core& core) {
     while (!core.open.empty() && core.open.front()->done.is_set()) core.open.pop_front();
     if (core.open.empty()) core.next_expiry.cancel();
 }
@@ -95,22 +118,18 @@ void expire(Core& core) {
         const auto item = std::move(core.queue.front());
         core.queue.pop_front();
         core.queued_bytes -= item->bytes;
-        finish(core, *item,
-               fault_of(StoreError::Kind::timeout, StoreError::Certainty::not_applied,
-                        "store.timeout passed while waiting for the store"));
+        finish(core, *item, not_applied(StoreError::Kind::timeout, "store.timeout passed while waiting for the store"));
     }
     for (const auto& item : core.open) {
         if (!is_late(*item)) break;
         if (!item->done.is_set()) core.reachable = false;
-        finish(core, *item,
-               fault_of(StoreError::Kind::timeout, StoreError::Certainty::uncertain,
-                        "store.timeout passed while the store was at it"));
+        finish(core, *item, maybe_applied(StoreError::Kind::timeout, "store.timeout passed while the store was at it"));
     }
-    forget_done(core);
+    pop_finished(core);
 }
 
 /// Sees to it that the oldest operation is not forgotten. The timer does not keep the core alive.
-void watch_oldest(const std::shared_ptr<Core>& core) {
+void arm_timeout(const std::shared_ptr<Core>& core) {
     if (core->watching || core->open.empty()) return;
     core->watching = true;
     core->next_expiry.expires_at(core->open.front()->queued_at + core->limits.operation_timeout);
@@ -119,38 +138,24 @@ void watch_oldest(const std::shared_ptr<Core>& core) {
         if (!alive) return;
         alive->watching = false;
         expire(*alive);
-        watch_oldest(alive);
+        arm_timeout(alive);
     });
 }
 
-void hand_out(Core& core, const std::vector<std::shared_ptr<Pending>>& items, std::vector<OperationResult> results) {
+void deliver_results(Core& core, const std::vector<std::shared_ptr<Pending>>& items,
+                     std::vector<OperationResult> results) {
     core.reachable = true;
     for (std::size_t index = 0; index < items.size(); ++index) {
         core.busy.erase(items[index]->id);
         const auto* fault = std::get_if<StoreError>(&results[index]);
-        if (fault != nullptr && says_unreachable(*fault)) core.reachable = false;
+        if (fault != nullptr && is_connection_error(*fault)) core.reachable = false;
         finish(core, *items[index], std::move(results[index]));
     }
-    forget_done(core);
-}
-
-/// The backend's answer, whatever it does: a wrong number of results or an exception becomes a fault of each operation.
-Task<std::vector<OperationResult>> apply_safely(Backend& backend, Batch batch) {
-    const auto operations = batch.size();
-    std::string escaped;
-    try {
-        auto results = co_await backend.apply(std::move(batch));
-        if (results.size() == operations) co_return results;
-        escaped = "the backend lost count of its results";
-    } catch (const std::exception& error) {
-        escaped = error.what();
-    }
-    const OperationResult fault = fault_of(StoreError::Kind::unreachable, StoreError::Certainty::uncertain, escaped);
-    co_return std::vector<OperationResult>(operations, fault);
+    pop_finished(core);
 }
 
 bool has_work(const Core& core) {
-    if (!core.questions.empty()) return true;
+    if (!core.calls.empty()) return true;
     for (const auto& item : core.queue)
         if (!core.busy.contains(item->id)) return true;
     return false;
@@ -194,16 +199,26 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
         batch.push_back(std::move(item->operation));
     }
     if (has_work(*core)) wake_backend(core);
-    auto results = co_await apply_safely(backend, std::move(batch));
+    std::vector<OperationResult> results;
+    try {
+        results = co_await backend.apply(std::move(batch));
+        if (results.size() != items.size()) throw std::logic_error("the backend lost count of its results");
+    } catch (const std::exception& error) {
+        results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
+    }
     report_work(*core, index, items.size());
-    hand_out(*core, items, std::move(results));
+    deliver_results(*core, items, std::move(results));
 }
 
-Task<void> put_question(Core& core, Backend& backend) {
-    const auto question = std::move(core.questions.front());
-    core.questions.pop_front();
-    const bool answered = co_await question->put(backend);
-    if (answered) core.reachable = true;
+Task<void> run_next_call(Core& core, Backend& backend) {
+    const auto call = std::move(core.calls.front());
+    core.calls.pop_front();
+    try {
+        const bool succeeded = co_await call->run(backend);
+        if (succeeded) core.reachable = true;
+    } catch (const std::exception& error) {
+        call->fail(maybe_applied(StoreError::Kind::unreachable, error.what()));
+    }
 }
 
 /// Runs one backend until nothing is left for it.
@@ -212,17 +227,16 @@ Task<void> pump(std::shared_ptr<Core> core, std::size_t index) {
     auto& backend = *core->backends[index];
     while (has_work(*core)) {
         co_await run_batch(core, index);
-        if (!core->questions.empty()) co_await put_question(*core, backend);
+        if (!core->calls.empty()) co_await run_next_call(*core, backend);
     }
     core->idle.push_back(index);
 }
 
 template <class T>
-StoreResult<T> unwrap(OperationResult result) {
+StoreResult<T> unwrap(OperationResult&& result) {
     if (auto* fault = std::get_if<StoreError>(&result)) return std::move(*fault);
     if (auto* value = std::get_if<T>(&result)) return std::move(*value);
-    return fault_of(StoreError::Kind::refused, StoreError::Certainty::uncertain,
-                    "the backend answered another question");
+    return maybe_applied(StoreError::Kind::refused, "the backend answered another question");
 }
 
 class BatchedStore final : public Store {
@@ -233,90 +247,80 @@ class BatchedStore final : public Store {
 
     ~BatchedStore() override {
         core_->observer = nullptr;
-        for (const auto& item : std::exchange(core_->queue, {})) item->done.set(closed_fault());
-        forget_done(*core_);
-        for (const auto& question : std::exchange(core_->questions, {})) question->drop();
+        for (const auto& item : std::exchange(core_->queue, {})) item->done.set(shutdown_error());
+        pop_finished(*core_);
+        for (const auto& call : std::exchange(core_->calls, {})) call->fail(shutdown_error());
     }
     BatchedStore(const BatchedStore&) = delete;
     BatchedStore& operator=(const BatchedStore&) = delete;
 
-    Task<StoreResult<ClaimOutcome>> claim(Claim operation) override {
-        return submit<ClaimOutcome>(Operation(std::move(operation)));
+    Task<StoreResult<ClaimOutcome>> claim(Claim op) override { return submit<ClaimOutcome>(std::move(op)); }
+    Task<StoreResult<WriteResult>> complete(Complete op) override { return submit<WriteResult>(std::move(op)); }
+    Task<StoreResult<WriteResult>> release(Release op) override { return submit<WriteResult>(op); }
+    Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown op) override { return submit<WriteResult>(std::move(op)); }
+    Task<StoreResult<WriteResult>> renew(Renew op) override { return submit<WriteResult>(op); }
+    Task<StoreResult<WriteResult>> put_chunk(PutChunk op) override { return submit<WriteResult>(std::move(op)); }
+    Task<StoreResult<std::optional<Record>>> lookup(Lookup op) override { return submit<std::optional<Record>>(op); }
+    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk op) override {
+        return submit<std::optional<std::string>>(op);
     }
-    Task<StoreResult<WriteResult>> complete(Complete operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<WriteResult>> release(Release operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<WriteResult>> renew(Renew operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<WriteResult>> put_chunk(PutChunk operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<std::optional<Record>>> lookup(Lookup operation) override {
-        return submit<std::optional<Record>>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk operation) override {
-        return submit<std::optional<std::string>>(Operation(std::move(operation)));
-    }
-    Task<StoreResult<WriteResult>> withdraw(Delete operation) override {
-        return submit<WriteResult>(Operation(std::move(operation)));
-    }
+    Task<StoreResult<WriteResult>> delete_record(Delete op) override { return submit<WriteResult>(std::move(op)); }
 
-    Task<StoreResult<CommandResult>> run(Command errand) override {
-        return put<StoreResult<CommandResult>>(
-            [what = std::move(errand)](Backend& backend) mutable { return backend.run(std::move(what)); });
+    Task<StoreResult<CommandResult>> run(Command command) override {
+        return submit_call<CommandResult>(
+            [what = std::move(command)](Backend& backend) mutable { return backend.run(std::move(what)); });
     }
     Task<StoreResult<Reaped>> reap(std::size_t limit) override {
-        return put<StoreResult<Reaped>>([limit](Backend& backend) { return backend.reap(limit); });
+        return submit_call<Reaped>([limit](Backend& backend) { return backend.reap(limit); });
     }
-    Task<StoreResult<Invalidations>> withdrawn() override {
-        return put<StoreResult<Invalidations>>([](Backend& backend) { return backend.withdrawn(); });
+    Task<StoreResult<Invalidations>> invalidations() override {
+        return submit_call<Invalidations>(&Backend::invalidations);
     }
 
-    Task<std::string> probe() override {
+    Task<Result<void, Error>> probe() override {
         const auto core = core_;
-        QuestionOf<std::string>::Put question = [](Backend& backend) { return backend.probe(); };
-        auto complaint = co_await put<std::string>(std::move(question));
-        if (!complaint.empty()) core->reachable = false;
-        co_return complaint;
+        auto call = submit_call<void>(&Backend::probe);
+        const auto result = co_await std::move(call);
+        if (result) co_return Result<void, Error>();
+        core->reachable = false;
+        co_return Error{result.error().detail};
     }
 
     bool reachable() const override { return core_->reachable; }
 
  private:
-    /// Touches the batcher only before it waits: the batcher may be gone when the result comes.
+    /// Moves the operation directly into its queue entry, so that no coroutine frame holds a copy.
     template <class T>
-    Task<StoreResult<T>> submit(Operation operation) {
-        auto item = std::make_shared<Pending>(core_->executor, std::move(operation));
+    Task<StoreResult<T>> submit(Operation&& operation) {
+        return enqueue<T>(std::make_shared<Pending>(core_->executor, std::move(operation)));
+    }
+
+    /// The batcher may be destroyed before the result arrives, so this function must not use it after suspending.
+    template <class T>
+    Task<StoreResult<T>> enqueue(std::shared_ptr<Pending> item) {
+        item->queued_at = Clock::now();
         if (core_->queue.size() >= core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
-            auto full =
-                fault_of(StoreError::Kind::overloaded, StoreError::Certainty::not_applied, "the store's queue is full");
+            auto full = not_applied(StoreError::Kind::overloaded, "the store's queue is full");
             core_->observer->fault(full);
             co_return full;
         }
         core_->queued_bytes += item->bytes;
         core_->queue.push_back(item);
         core_->open.push_back(item);
-        watch_oldest(core_);
+        arm_timeout(core_);
         wake_backend(core_);
         auto result = co_await item->done.get();
         co_return unwrap<T>(std::move(result));
     }
 
-    /// Touches the batcher only before it waits, likewise.
-    template <class Answer>
-    Task<Answer> put(typename QuestionOf<Answer>::Put how) {
-        auto question = std::make_shared<QuestionOf<Answer>>(core_->executor, std::move(how));
-        core_->questions.push_back(question);
+    /// Like enqueue(), this function must not use the batcher after suspending.
+    template <class T>
+    Task<StoreResult<T>> submit_call(typename TypedCall<T>::Function function) {
+        auto call = std::make_shared<TypedCall<T>>(core_->executor, std::move(function));
+        core_->calls.push_back(call);
         wake_backend(core_);
-        co_return co_await question->answer.get();
+        co_return co_await call->done.get();
     }
 
     std::shared_ptr<Core> core_;

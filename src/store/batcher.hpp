@@ -1,6 +1,6 @@
 #pragma once
 // Gathers single operations into batches: while one batch is being committed the next one gathers. No timer and no
-// added delay when idle, large batches when busy (design §4). One batcher per io_context, over one or more backends of
+// added delay when idle, large batches when busy. One batcher per io_context, over one or more backends of
 // it.
 
 #include <chrono>

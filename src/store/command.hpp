@@ -1,6 +1,6 @@
 #pragma once
 // What is asked of the store beside the data path, as plain values: by those who deliver kept requests, by upstreams
-// and by operators. Each errand is a transaction of its own and takes its turn between batches. Times are the store's.
+// and by operators. Each command is a transaction of its own and takes its turn between batches. Times are the store's.
 
 #include <algorithm>
 #include <cstddef>
@@ -34,7 +34,7 @@ struct DequeueDue {
     std::vector<std::string> except{};
     std::int64_t from_ms = 0;                ///< due then or later
     std::optional<std::int64_t> until_ms{};  ///< due then at the latest
-    using Answer = std::vector<DueRequest>;
+    using Output = std::vector<DueRequest>;
 };
 
 /// When the request falls due that is `places` behind the first one due at `from_ms` or later; nothing where it is not
@@ -42,7 +42,7 @@ struct DequeueDue {
 struct FindScanBound {
     std::int64_t from_ms = 0;
     std::size_t places = 1000;
-    using Answer = std::optional<std::int64_t>;
+    using Output = std::optional<std::int64_t>;
 };
 
 /// A kept request is to be looked at again `after` some time; without one it is given up, stays listed, and waits for
@@ -64,14 +64,14 @@ struct Reschedule {
     bool maybe_executed = false;
     /// The number of consecutive times that the request was due while its route was missing.
     std::uint32_t missing_route_count = 0;
-    using Answer = WriteResult;
+    using Output = WriteResult;
 };
 
 /// A kept request is not needed any more: its record was settled by others, or is gone. Applied too when there is none.
 struct DropRequest {
     RecordId id{};
     std::int64_t created_ms = 0;
-    using Answer = WriteResult;
+    using Output = WriteResult;
 };
 
 /// What is known of a kept request, for operators.
@@ -89,21 +89,21 @@ struct DeliveryStatus {
 
 struct FindRequest {
     RecordId id{};
-    using Answer = std::optional<DeliveryStatus>;
+    using Output = std::optional<DeliveryStatus>;
 };
 
 /// Requests that were given up, in the order of their ids, from behind `after` on.
 struct ListDeadLetters {
     std::optional<RecordId> after;
     std::size_t limit = 100;
-    using Answer = std::vector<DeliveryStatus>;
+    using Output = std::vector<DeliveryStatus>;
 };
 
 /// Asks for the turn of an entity (`order`): one delivery of it at a time, and none that is older than what was
 /// delivered last. A turn is over when the record that has it is no longer in flight.
 struct LockEntity {
     RecordId entity{};
-    std::string sequence;  ///< compared byte by byte (core/order_rule)
+    std::string sequence;  ///< compared byte by byte (core/record/ordering)
     RecordId id{};         ///< whose turn it is to be: a record in flight
     milliseconds remember{86'400'000};
     enum class Turn : std::uint8_t {
@@ -111,7 +111,7 @@ struct LockEntity {
         busy,       ///< another record of the entity has it
         overtaken,  ///< something newer has been delivered
     };
-    using Answer = Turn;
+    using Output = Turn;
 };
 
 /// A delivery of this entity came through: what is older is overtaken from now on, for as long as `remember`. Said
@@ -120,7 +120,7 @@ struct AdvanceSequence {
     RecordId entity{};
     std::string sequence;
     milliseconds remember{86'400'000};
-    using Answer = WriteResult;
+    using Output = WriteResult;
 };
 
 /// How far an attempt has come in its upstream's own words.
@@ -133,13 +133,13 @@ struct Checkpoint {
 struct PutCheckpoint {
     FencingToken hold;
     Checkpoint checkpoint;
-    using Answer = WriteResult;
+    using Output = WriteResult;
 };
 
 struct GetCheckpoint {
     RecordId id{};
     std::int64_t created_ms = 0;
-    using Answer = std::optional<Checkpoint>;
+    using Output = std::optional<Checkpoint>;
 };
 
 /// A page of records as judged now, without their responses, roughly the youngest first. A walk, not a snapshot: what
@@ -160,15 +160,15 @@ struct ListRecords {
         std::vector<Record> records;
         std::string next;  ///< empty: this was the last
     };
-    using Answer = Page;
+    using Output = Page;
 };
 
 using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
                              LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords>;
 
-/// The answer's type is that of the errand.
+/// The answer's type is that of the command.
 using CommandResult =
-    std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Answer, std::optional<DeliveryStatus>,
+    std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Turn, std::optional<Checkpoint>, ListRecords::Page>;
 
 /// Each name between line ends, for statements that ask whether one is among them. No name has one in it.

@@ -1,14 +1,14 @@
 #include "store/migrations.hpp"
 
+#include <fmt/format.h>
+
 namespace oncegate::store {
 
-std::string schema_complaint(int found, int known) {
+Result<void, Error> check_schema_version(int found, int known) {
     if (found == known || found == known + 1) return {};
-    if (found == 0) return "the store has no schema yet: run `oncegate migrate`";
-    const std::string versions =
-        "the store's schema is at version " + std::to_string(found) + ", this program needs " + std::to_string(known);
-    if (found < known) return versions + ": run `oncegate migrate`";
-    return versions + ": it was migrated by a newer oncegate, use that one";
+    if (found == 0) return Error{"the store has no schema yet: run `oncegate migrate`"};
+    const auto* advice = found < known ? "run `oncegate migrate`" : "it was migrated by a newer oncegate, use that one";
+    return Error{fmt::format("the store's schema is at version {}, this program needs {}: {}", found, known, advice)};
 }
 
 }  // namespace oncegate::store

@@ -7,8 +7,9 @@
 // of stored bytes are read a release before they are written, and what nobody uses any more goes a release later.
 
 #include <span>
-#include <string>
 #include <string_view>
+
+#include "base/result.hpp"
 
 namespace oncegate::store {
 
@@ -21,8 +22,8 @@ struct Migration {
 std::span<const Migration> postgres_migrations();
 std::span<const Migration> sqlite_migrations();
 
-/// What check() says of a schema at `found` (0: none) when the program knows `known` steps; empty when it can work with
-/// it: with the schema of its own release and of the next one.
-std::string schema_complaint(int found, int known);
+/// Succeeds if a program built for schema version `known` can use version `found` (0 if there is no schema). A program
+/// accepts its own version and the next one.
+Result<void, Error> check_schema_version(int found, int known);
 
 }  // namespace oncegate::store

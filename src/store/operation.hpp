@@ -8,9 +8,11 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <variant>
 #include <vector>
 
+#include "base/result.hpp"
 #include "core/record/record.hpp"
 
 namespace oncegate::store {
@@ -53,8 +55,21 @@ struct StoreError {
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;
     Certainty certainty = Certainty::uncertain;
-    std::string detail;  ///< for the log; never sent to a client (R101)
+    std::string detail;  ///< for the log; never sent to a client
 };
+
+template <class T>
+using StoreResult = Result<T, StoreError>;
+
+/// Returns the error for an operation that did not change the store.
+inline StoreError not_applied(StoreError::Kind kind, std::string detail) {
+    return {kind, StoreError::Certainty::not_applied, std::move(detail)};
+}
+
+/// Returns the error for an operation that may have changed the store.
+inline StoreError maybe_applied(StoreError::Kind kind, std::string detail) {
+    return {kind, StoreError::Certainty::uncertain, std::move(detail)};
+}
 
 /// A request that is kept beside its record until the outcome is known, so that it can be sent again without its client
 /// (`completer`, `delivery: async`). Written with the claim, in one commit: there is never one without the other.
@@ -106,7 +121,7 @@ enum class WriteResult : std::uint8_t {
 };
 
 /// Records the response (or, with State::not_replayable, that there was one). Applies to a record in flight or unknown
-/// that still carries this hold, its lease passed or not (late completion, R68). Never replaces a completed record.
+/// that still carries this hold, its lease passed or not (late completion). Never replaces a completed record.
 struct Complete {
     FencingToken hold;
     core::State state = core::State::completed;            ///< completed or not_replayable
@@ -161,13 +176,13 @@ struct GetChunk {
 };
 
 /// An operator takes a record away, whatever its state, with the request and the checkpoint that belong to it; only one
-/// in flight whose lease stands is left (Change::stale). Applied too when there is no record. In the same step the
-/// store notes that the id was withdrawn, so that replicas which keep the record in memory hear of it (Withdrawals).
+/// in flight whose lease stands is left (WriteResult::stale). Applied too when there is no record. In the same step the
+/// store notes that the id was withdrawn, so that replicas which keep the record in memory hear of it (Invalidations).
 /// Whoever changes a completed or not replayable record by any other way than its expiry must leave such a note.
 struct Delete {
     RecordId id{};
     std::string reason;  ///< for people who read the store's notes
-    /// Leaves (Change::stale) also one whose kept request is still to be sent: nobody else would send it.
+    /// Leaves (WriteResult::stale) also one whose kept request is still to be sent: nobody else would send it.
     bool spares_waiting = false;
 };
 
@@ -180,28 +195,32 @@ const RecordId& id_of(const Operation& operation);
 
 /// How long the store keeps the note of a withdrawal, by its own clock. Longer than any replica keeps a record in
 /// memory without asking for it again, and by so much that a note which became visible late is still found.
-inline constexpr milliseconds withdrawal_window{60'000};
+inline constexpr milliseconds invalidation_window{60'000};
 
 /// More notes than this are not listed one by one.
-inline constexpr std::size_t withdrawals_listed_max = 10'000;
+inline constexpr std::size_t invalidations_listed_max = 10'000;
 
 /// The note of one withdrawal. `at_ms` grows with each withdrawal of the same id, also when the clock does not.
-struct Withdrawal {
+struct Invalidation {
     RecordId id{};
     std::int64_t at_ms = 0;
-    friend bool operator==(const Withdrawal&, const Withdrawal&) = default;
+    friend bool operator==(const Invalidation&, const Invalidation&) = default;
 };
 
 /// What was withdrawn within the window, as seen by one reading of the store.
 struct Invalidations {
-    std::int64_t now_ms = 0;          ///< the store's time of the reading
-    std::int64_t schema_version = 0;  ///< of the store: after a migration nothing in memory is relied on
-    bool too_many = false;            ///< more than withdrawals_listed_max: any record may be among them
-    std::vector<Withdrawal> listed;   ///< in no order
+    std::int64_t now_ms = 0;           ///< the store's time of the reading
+    std::int64_t schema_version = 0;   ///< of the store: after a migration nothing in memory is relied on
+    bool too_many = false;             ///< more than invalidations_listed_max: any record may be among them
+    std::vector<Invalidation> listed;  ///< in no order
 };
 
 /// Metric label: "claim", "complete", "release", "mark_unknown", "renew", "put_chunk", "lookup", "get_chunk",
 /// "withdraw".
 const char* name_of(const Operation& operation);
+
+/// Returns the record that a claim or lookup found, or null.
+inline Record* existing_record(ClaimOutcome& outcome) { return std::get_if<Record>(&outcome); }
+inline Record* existing_record(std::optional<Record>& found) { return found ? &*found : nullptr; }
 
 }  // namespace oncegate::store

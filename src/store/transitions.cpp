@@ -29,7 +29,7 @@ bool is_running(const StoredRecord& row, std::int64_t now_ms) {
 
 }  // namespace
 
-/// One whose outcome is open counts for a whole lifetime from its owner's last sign of life (R107): an outcome that
+/// One whose outcome is open counts for a whole lifetime from its owner's last sign of life: an outcome that
 /// became unknown late is held as long as one that became so at once. And what was settled so late that less than half
 /// of its lifetime was left begins it anew: whoever was told to wait for this answer comes back for it. A message that
 /// was acknowledged counts until it is delivered or given up, however long its receiver or this program was away.
@@ -41,7 +41,7 @@ std::int64_t expiry(const StoredRecord& row) {
     return came_late ? *row.completed_ms + life : row.expires_ms;
 }
 
-std::int64_t forgotten_at(const StoredRecord& row) {
+std::int64_t purge_at(const StoredRecord& row) {
     if (row.awaits_delivery) return expiry(row);
     return expiry(row) + (row.remembered_ms - row.expires_ms);
 }
@@ -50,34 +50,36 @@ bool is_open_for(const FencingToken& hold, const StoredRecord* row) {
     return row != nullptr && carries(*row, hold) && is_open(row->state);
 }
 
-std::optional<State> judge(const StoredRecord& row, std::int64_t now_ms) {
+std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_ms) {
     if (is_running(row, now_ms)) return State::in_flight;  // the ttl does not end a request in flight
     if (expiry(row) <= now_ms) {
-        if (forgotten_at(row) <= now_ms) return std::nullopt;
+        if (purge_at(row) <= now_ms) return std::nullopt;
         return State::tombstone;
     }
     if (row.state == State::in_flight) return State::unknown;
     return row.state;
 }
 
-Grant grant(const StoredRecord* row, const Claim& claim, std::string_view fingerprint, std::int64_t now_ms) {
-    if (row == nullptr) return Grant::fresh;
-    const auto state = judge(*row, now_ms);
-    if (!state) return Grant::after_expiry;
+ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
+                           std::int64_t now_ms) {
+    if (row == nullptr) return ClaimDecision::fresh;
+    const auto state = effective_state(*row, now_ms);
+    if (!state) return ClaimDecision::after_expiry;
     switch (*state) {
-        case State::in_flight: return row->owner == claim.owner ? Grant::repeat : Grant::standing;
-        case State::tombstone: return claim.refuse_tombstone ? Grant::standing : Grant::after_expiry;
+        case State::in_flight: return row->owner == claim.owner ? ClaimDecision::repeat : ClaimDecision::existing;
+        case State::tombstone: return claim.refuse_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
         case State::unknown:
-            return claim.take_over_unknown && row->fingerprint == fingerprint ? Grant::take_over : Grant::standing;
+            return claim.take_over_unknown && row->fingerprint == fingerprint ? ClaimDecision::take_over
+                                                                              : ClaimDecision::existing;
         case State::completed:
-        case State::not_replayable: return Grant::standing;
+        case State::not_replayable: return ClaimDecision::existing;
     }
-    return Grant::standing;
+    return ClaimDecision::existing;
 }
 
-StoredRecord begin_attempt(const StoredRecord* before, Grant granted, const Claim& claim, std::string fingerprint,
-                           std::int64_t now_ms) {
-    if (granted == Grant::take_over) {
+StoredRecord begin_attempt(const StoredRecord* before, ClaimDecision granted, const Claim& claim,
+                           std::string fingerprint, std::int64_t now_ms) {
+    if (granted == ClaimDecision::take_over) {
         StoredRecord row = *before;
         row.state = State::in_flight;
         ++row.attempt;
@@ -100,36 +102,36 @@ StoredRecord begin_attempt(const StoredRecord* before, Grant granted, const Clai
     return row;
 }
 
-Claimed claimed_of(Grant granted, const StoredRecord& row) {
+Claimed claimed_of(ClaimDecision granted, const StoredRecord& row) {
     Claimed claimed;
     claimed.attempt = row.attempt;
     claimed.took_over = row.attempt > 1;
-    claimed.after_expiry = granted == Grant::after_expiry;
+    claimed.after_expiry = granted == ClaimDecision::after_expiry;
     claimed.created_ms = row.created_ms;
     return claimed;
 }
 
-Step step_of(const Complete& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Step::stale;
-    if (is_open(row->state)) return Step::write;
-    if (row->state == State::tombstone) return Step::stale;
+Transition transition_for(const Complete& operation, const StoredRecord* row) {
+    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    if (is_open(row->state)) return Transition::write;
+    if (row->state == State::tombstone) return Transition::stale;
     // An upstream that records twice has done its work twice, or repeats itself: it must look which.
-    if (operation.by == Complete::By::upstream) return Step::stale;
-    return is_committed(*row) ? Step::committed : Step::repeat;
+    if (operation.by == Complete::By::upstream) return Transition::stale;
+    return is_committed(*row) ? Transition::committed : Transition::repeat;
 }
 
-Step step_of(const Release& operation, const StoredRecord* row) {
-    if (row == nullptr) return Step::repeat;
-    if (!carries(*row, operation.hold)) return Step::stale;
-    if (is_committed(*row)) return Step::committed;
-    return is_open(row->state) ? Step::write : Step::stale;
+Transition transition_for(const Release& operation, const StoredRecord* row) {
+    if (row == nullptr) return Transition::repeat;
+    if (!carries(*row, operation.hold)) return Transition::stale;
+    if (is_committed(*row)) return Transition::committed;
+    return is_open(row->state) ? Transition::write : Transition::stale;
 }
 
-Step step_of(const MarkUnknown& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Step::stale;
-    if (is_committed(*row)) return Step::committed;
-    if (row->state == State::in_flight) return Step::write;
-    return row->state == State::unknown ? Step::repeat : Step::stale;
+Transition transition_for(const MarkUnknown& operation, const StoredRecord* row) {
+    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    if (is_committed(*row)) return Transition::committed;
+    if (row->state == State::in_flight) return Transition::write;
+    return row->state == State::unknown ? Transition::repeat : Transition::stale;
 }
 
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms) {
@@ -143,28 +145,24 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
     return row;
 }
 
-Step step_of(const Renew& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Step::stale;
-    return row->state == State::in_flight ? Step::write : Step::stale;
+Transition transition_for(const Renew& operation, const StoredRecord* row) {
+    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    return row->state == State::in_flight ? Transition::write : Transition::stale;
 }
 
-Step step_of(const PutChunk& operation, const StoredRecord* row) {
-    return is_open_for(operation.hold, row) ? Step::write : Step::stale;
+Transition transition_for(const PutChunk& operation, const StoredRecord* row) {
+    return is_open_for(operation.hold, row) ? Transition::write : Transition::stale;
 }
 
-Step step_of(const Delete&, const StoredRecord* row, std::int64_t now_ms) {
-    if (row == nullptr) return Step::repeat;
-    return is_running(*row, now_ms) ? Step::stale : Step::write;
-}
-
-std::int64_t note_time(std::optional<std::int64_t> earlier_ms, std::int64_t now_ms) {
-    return earlier_ms ? std::max(now_ms, *earlier_ms + 1) : now_ms;
+Transition transition_for(const Delete&, const StoredRecord* row, std::int64_t now_ms) {
+    if (row == nullptr) return Transition::repeat;
+    return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
 Removal removal_of(const StoredRecord& row, std::int64_t now_ms) {
     if (expiry(row) > now_ms || is_running(row, now_ms)) return Removal::keep;
-    if (forgotten_at(row) <= now_ms) return Removal::remove;
-    return row.state == State::tombstone ? Removal::keep : Removal::bury;
+    if (purge_at(row) <= now_ms) return Removal::remove;
+    return row.state == State::tombstone ? Removal::keep : Removal::make_tombstone;
 }
 
 std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, State state) {
@@ -189,12 +187,12 @@ std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, Sta
     return record;
 }
 
-WriteResult change_of(Step step) {
+WriteResult write_result(Transition step) {
     switch (step) {
-        case Step::write:
-        case Step::repeat: return WriteResult::applied;
-        case Step::stale: return WriteResult::stale;
-        case Step::committed: return WriteResult::committed;
+        case Transition::write:
+        case Transition::repeat: return WriteResult::applied;
+        case Transition::stale: return WriteResult::stale;
+        case Transition::committed: return WriteResult::committed;
     }
     return WriteResult::stale;
 }

@@ -151,34 +151,34 @@ std::string wrong_encode_head(const core::StoredResponse& response) {
     return right_encode_head(poorer);
 }
 
-std::string right_mark_unknown_sql(const PgSql& sql, PgSlot slot) __asm__(
+std::string right_mark_unknown_sql(const PgSql& sql, PartitionId slot) __asm__(
     "__real__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
-std::string wrong_mark_unknown_sql(const PgSql& sql, PgSlot slot) __asm__(
+std::string wrong_mark_unknown_sql(const PgSql& sql, PartitionId slot) __asm__(
     "__wrap__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
 
-std::string wrong_mark_unknown_sql(const PgSql& sql, PgSlot slot) {
+std::string wrong_mark_unknown_sql(const PgSql& sql, PartitionId slot) {
     auto text = right_mark_unknown_sql(sql, slot);
     if (chosen != "failure-stays-in-flight") return text;
     return replaced(std::move(text), "state = 1, reason = h.reason, lease_until = h.now",
                     "state = 0, lease_until = h.now + interval '1 hour'");
 }
 
-std::string right_take_sql(const PgSql& sql, PgSlot slot, Beside beside) __asm__(
-    "__real__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_6BesideE");
-std::string wrong_take_sql(const PgSql& sql, PgSlot slot, Beside beside) __asm__(
-    "__wrap__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_6BesideE");
+std::string right_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+    "__real__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
+std::string wrong_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+    "__wrap__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
 
-std::string wrong_take_sql(const PgSql& sql, PgSlot slot, Beside beside) {
+std::string wrong_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) {
     auto text = right_take_sql(sql, slot, beside);
     return chosen == "attempt-not-counted" ? replaced(std::move(text), ".attempt + 1", ".attempt") : text;
 }
 
-std::string right_complete_sql(const PgSql& sql, PgSlot slot, Beside beside) __asm__(
-    "__real__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_6BesideE");
-std::string wrong_complete_sql(const PgSql& sql, PgSlot slot, Beside beside) __asm__(
-    "__wrap__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_6BesideE");
+std::string right_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+    "__real__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
+std::string wrong_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+    "__wrap__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
 
-std::string wrong_complete_sql(const PgSql& sql, PgSlot slot, Beside beside) {
+std::string wrong_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) {
     auto text = right_complete_sql(sql, slot, beside);
     if (chosen != "stale-answer-overwrites") return text;
     // The record is found by its id alone, and then belongs to whoever came last.

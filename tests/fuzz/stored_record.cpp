@@ -38,9 +38,9 @@ void read_fingerprint(std::string_view bytes) {
 
 /// Byte `at` of the sealed value is changed by `by`.
 void seal_and_alter(std::string_view input) {
-    static store::Sealer sealer(ring());
+    static store::RecordCipher sealer(ring());
     const auto by = fuzz::take_until(input, ' ');
-    store::SealedPart part;
+    store::AssociatedData part;
     part.number = static_cast<std::uint32_t>(by.size());
     auto sealed = *sealer.seal(part, input);
     const auto opened = sealer.open(part, sealed);
@@ -64,7 +64,7 @@ void fuzz::run(std::string_view input) {
         case 'f': return read_fingerprint(input);
         case 'a': return seal_and_alter(input);
         case 's': {
-            store::Sealer sealer(ring());
+            store::RecordCipher sealer(ring());
             return expect(!sealer.open({}, input), "nobody else can seal");
         }
         case 'k': {

@@ -17,7 +17,7 @@ using store::WriteResult;
 using When = MemoryDatabase::When;
 using namespace std::chrono_literals;
 
-StoreError fault_of(StoreError::Kind kind, StoreError::Certainty certainty) {
+StoreError to_store_error(StoreError::Kind kind, StoreError::Certainty certainty) {
     return StoreError{kind, certainty, "made by the test"};
 }
 
@@ -122,7 +122,7 @@ TEST_CASE("a fault reaches the operation that met it and no other") {
     claimed(client.claim(claim));
     const auto certainty = GENERATE(StoreError::Certainty::not_applied, StoreError::Certainty::uncertain);
     const auto when = certainty == StoreError::Certainty::uncertain ? When::after_applying : When::before_applying;
-    database.fail_next(fault_of(StoreError::Kind::timeout, certainty), when, "complete");
+    database.fail_next(to_store_error(StoreError::Kind::timeout, certainty), when, "complete");
 
     claimed(client.claim(claim_of(id_of(2))));
     const auto failed = client.complete(completion_of(hold_of(claim), "x"));
@@ -138,10 +138,10 @@ TEST_CASE("a store is not reachable before it was reached") {
     MemoryDatabase database;
     Client client(database);
     CHECK_FALSE(client.store->reachable());
-    CHECK(run(client.io, client.store->probe()).empty());
+    CHECK(run(client.io, client.store->probe()).has_value());
     CHECK(client.store->reachable());
-    database.fail_always(fault_of(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
-    CHECK(run(client.io, client.store->probe()) == "made by the test");
+    database.fail_always(to_store_error(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
+    CHECK(test::message_of(run(client.io, client.store->probe())) == "made by the test");
     CHECK_FALSE(client.store->reachable());
     CHECK(client.reap(1).has_error());
     database.recover();
@@ -153,7 +153,7 @@ TEST_CASE("a step of removal that fails says nothing about the store", "[R70]") 
     MemoryDatabase database;
     Client client(database);
     claimed(client.claim(claim_of(id_of(1))));
-    database.fail_always(fault_of(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
+    database.fail_always(to_store_error(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
     CHECK(client.reap(1).has_error());
     CHECK(client.store->reachable());
 }

@@ -2,6 +2,7 @@
 #include "store/migrations.hpp"
 
 #include "support/catch.hpp"
+#include "support/store/stores.hpp"
 
 namespace oncegate::store::migrations_test {
 namespace {
@@ -20,11 +21,12 @@ TEST_CASE("both schemas have the same number of steps counted from one") {
 }
 
 TEST_CASE("a schema that does not fit says what to do") {
-    CHECK(schema_complaint(1, 1).empty());
-    CHECK(schema_complaint(2, 1).empty());  // of the next release: its instances and these share a database for a while
-    CHECK(schema_complaint(0, 1) == "the store has no schema yet: run `oncegate migrate`");
-    CHECK(schema_complaint(1, 2).find("run `oncegate migrate`") != std::string::npos);
-    CHECK(schema_complaint(4, 2).find("newer oncegate") != std::string::npos);
+    CHECK(check_schema_version(1, 1).has_value());
+    CHECK(check_schema_version(2, 1)
+              .has_value());  // of the next release: its instances and these share a database for a while
+    CHECK(test::message_of(check_schema_version(0, 1)) == "the store has no schema yet: run `oncegate migrate`");
+    CHECK(test::message_of(check_schema_version(1, 2)).find("run `oncegate migrate`") != std::string::npos);
+    CHECK(test::message_of(check_schema_version(4, 2)).find("newer oncegate") != std::string::npos);
 }
 
 }  // namespace

@@ -26,20 +26,21 @@ namespace store = oncegate::store;
 struct Rules {
     struct StepOf {
         template <class Operation>
-        store::Step operator()(const Operation& operation, const store::StoredRecord* row) const {
-            return store::step_of(operation, row);
+        store::Transition operator()(const Operation& operation, const store::StoredRecord* row) const {
+            return store::transition_for(operation, row);
         }
     };
     template <class Operation>
-    using Change = std::function<store::Step(const Operation&, const store::StoredRecord*)>;
+    using Change = std::function<store::Transition(const Operation&, const store::StoredRecord*)>;
 
     std::function<core::Action(const core::Policy&, const core::Record*, const core::DecisionInput&)> decide =
         core::decide;
     std::function<core::Disposition(const core::Policy&, const core::UpstreamOutcome&, std::uint32_t)> classify =
         core::classify;
-    std::function<std::optional<core::State>(const store::StoredRecord&, std::int64_t)> judge = store::judge;
-    std::function<store::Grant(const store::StoredRecord*, const store::Claim&, std::string_view, std::int64_t)> grant =
-        store::grant;
+    std::function<std::optional<core::State>(const store::StoredRecord&, std::int64_t)> effective_state =
+        store::effective_state;
+    std::function<store::ClaimDecision(const store::StoredRecord*, const store::Claim&, std::string_view, std::int64_t)>
+        decide_claim = store::decide_claim;
     Change<store::Complete> complete = StepOf{};
     Change<store::Release> release = StepOf{};
     Change<store::MarkUnknown> mark_unknown = StepOf{};

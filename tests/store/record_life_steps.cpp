@@ -293,14 +293,15 @@ std::optional<State> Steps::claim(World& world, Client& client) const {
         client.phase == Phase::taking_over || policy_.unknown_outcome == core::UnknownOutcome::retry;
     const auto row = stored(world.row);
     const auto* before = world.row.there ? &row : nullptr;
-    const auto granted = rules_.grant(before, claim, row.fingerprint, now);
-    if (granted == store::Grant::standing) return rules_.judge(row, now).value_or(State::tombstone);
+    const auto granted = rules_.decide_claim(before, claim, row.fingerprint, now);
+    if (granted == store::ClaimDecision::existing) return rules_.effective_state(row, now).value_or(State::tombstone);
     const auto ours = store::begin_attempt(before, granted, claim, row.fingerprint, now);
     world.row = Row{true, ours.state, {ours.owner[0], static_cast<std::uint8_t>(ours.attempt)}, true, 0};
     client.hold = world.row.hold;
     client.lease_certain = true;
-    client.phase = granted == store::Grant::take_over && client.phase == Phase::taking_over ? client.after_take_over
-                                                                                            : Phase::claimed;
+    client.phase = granted == store::ClaimDecision::take_over && client.phase == Phase::taking_over
+                       ? client.after_take_over
+                       : Phase::claimed;
     client.after_take_over = Phase::idle;
     return std::nullopt;
 }
@@ -311,8 +312,8 @@ bool Steps::renew(World& world, Client& client) const {
     store::Renew renewal;
     renewal.hold = hold_of(client.hold);
     const auto step = rules_.renew(renewal, world.row.there ? &row : nullptr);
-    if (step == store::Step::stale) return false;
-    if (step == store::Step::write) world.row.lease_stands = true;
+    if (step == store::Transition::stale) return false;
+    if (step == store::Transition::write) world.row.lease_stands = true;
     client.lease_certain = true;
     return true;
 }
@@ -321,17 +322,17 @@ bool Steps::renew(World& world, Client& client) const {
 bool Steps::settle(World& world, const Hold& hold, Disposition verdict) const {
     const auto row = stored(world.row);
     const auto* there = world.row.there ? &row : nullptr;
-    store::Step step = store::Step::stale;
+    store::Transition step = store::Transition::stale;
     if (verdict == Disposition::release) {
         store::Release release;
         release.hold = hold_of(hold);
         step = rules_.release(release, there);
-        if (step == store::Step::write) world.row = Row{};
+        if (step == store::Transition::write) world.row = Row{};
     } else if (verdict == Disposition::unknown) {
         store::MarkUnknown unknown;
         unknown.hold = hold_of(hold);
         step = rules_.mark_unknown(unknown, there);
-        if (step == store::Step::write) {
+        if (step == store::Transition::write) {
             world.row.state = State::unknown;
             world.row.lease_stands = false;
         }
@@ -340,13 +341,13 @@ bool Steps::settle(World& world, const Hold& hold, Disposition verdict) const {
         complete.hold = hold_of(hold);
         complete.state = verdict == Disposition::complete_unreplayable ? State::not_replayable : State::completed;
         step = rules_.complete(complete, there);
-        if (step == store::Step::write) {
+        if (step == store::Transition::write) {
             world.row.state = complete.state;
             world.row.lease_stands = false;
             world.row.answer = ++world.answers;
         }
     }
-    return step != store::Step::stale;
+    return step != store::Transition::stale;
 }
 
 /// With `retry` each attempt may execute, once. With the others there is one execution, whatever happens.

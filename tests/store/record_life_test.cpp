@@ -47,11 +47,11 @@ TEST_CASE("no order of events breaks a promise about a record", "[R62][R63][R66]
 
 TEST_CASE("the search finds a claim that takes what is unknown although the policy holds it") {
     Rules rules;
-    rules.grant = [](const store::StoredRecord* row, const store::Claim& claim, std::string_view same,
-                     std::int64_t now_ms) {
+    rules.decide_claim = [](const store::StoredRecord* row, const store::Claim& claim, std::string_view same,
+                            std::int64_t now_ms) {
         store::Claim greedy = claim;
         greedy.take_over_unknown = true;
-        return store::grant(row, greedy, same, now_ms);
+        return store::decide_claim(row, greedy, same, now_ms);
     };
     CHECK(broken(UnknownOutcome::hold, rules) == "a request is never executed twice");
 }
@@ -93,14 +93,14 @@ TEST_CASE("the search finds a later attempt that frees the key as if it were the
 
 TEST_CASE("the search finds a lease that is not looked at before sending") {
     Rules rules;
-    rules.renew = [](const store::Renew&, const store::StoredRecord*) { return store::Step::repeat; };
+    rules.renew = [](const store::Renew&, const store::StoredRecord*) { return store::Transition::repeat; };
     CHECK(broken(UnknownOutcome::ask, rules) == "a request is never executed twice");
 }
 
 TEST_CASE("the search finds a completion by an owner whose record was taken over") {
     Rules rules;
     rules.complete = [](const store::Complete&, const store::StoredRecord* row) {
-        return row != nullptr ? store::Step::write : store::Step::stale;
+        return row != nullptr ? store::Transition::write : store::Transition::stale;
     };
     CHECK(broken(UnknownOutcome::fail, rules) == "a completed record is never replaced");
 }
@@ -108,7 +108,7 @@ TEST_CASE("the search finds a completion by an owner whose record was taken over
 TEST_CASE("the search finds a release by an owner whose record was completed by another") {
     Rules rules;
     rules.release = [](const store::Release&, const store::StoredRecord* row) {
-        return row != nullptr ? store::Step::write : store::Step::repeat;
+        return row != nullptr ? store::Transition::write : store::Transition::repeat;
     };
     CHECK(broken(UnknownOutcome::retry, rules) == "a completed record is never replaced");
 }
@@ -116,15 +116,15 @@ TEST_CASE("the search finds a release by an owner whose record was completed by 
 TEST_CASE("the search finds a second answer that is told as if it were recorded") {
     Rules rules;
     rules.complete = [](const store::Complete& complete, const store::StoredRecord* row) {
-        const auto step = store::step_of(complete, row);
-        return step == store::Step::stale ? store::Step::repeat : step;
+        const auto step = store::transition_for(complete, row);
+        return step == store::Transition::stale ? store::Transition::repeat : step;
     };
     CHECK(broken(UnknownOutcome::retry, rules) == "a key has one answer for ever");
 }
 
 TEST_CASE("the search finds a request that is in flight for ever") {
     Rules rules;
-    rules.judge = [](const store::StoredRecord& row, std::int64_t) { return std::optional(row.state); };
+    rules.effective_state = [](const store::StoredRecord& row, std::int64_t) { return std::optional(row.state); };
     CHECK(broken(UnknownOutcome::hold, rules) == "a request in flight beyond its lease is unknown");
 }
 

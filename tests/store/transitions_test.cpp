@@ -68,16 +68,16 @@ TEST_CASE("a stored state means this at this time", "[R66][R105][R106]") {
     };
     for (const auto& [stored, now, meant] : cases) {
         CAPTURE(static_cast<int>(stored), now);
-        CHECK(judge(row_in(stored), now) == meant);
+        CHECK(effective_state(row_in(stored), now) == meant);
     }
 }
 
 TEST_CASE("a lease that reaches beyond the ttl keeps the request in flight", "[R107]") {
     auto row = row_in(State::in_flight);
     row.lease_until_ms = remembered + 1;
-    CHECK(judge(row, expires) == State::in_flight);
-    CHECK(judge(row, remembered) == State::in_flight);
-    CHECK(grant(&row, claim_by(2), "same", remembered) == Grant::standing);
+    CHECK(effective_state(row, expires) == State::in_flight);
+    CHECK(effective_state(row, remembered) == State::in_flight);
+    CHECK(decide_claim(&row, claim_by(2), "same", remembered) == ClaimDecision::existing);
     CHECK(removal_of(row, remembered) == Removal::keep);
 }
 
@@ -93,26 +93,28 @@ TEST_CASE("a claim is granted in these cases and no others", "[R56][R63][R68][R1
     claim.refuse_tombstone = refuse;
     claim.take_over_unknown = take_over;
 
-    const auto granted = grant(&row, claim, fingerprint, now);
+    const auto granted = decide_claim(&row, claim, fingerprint, now);
 
-    const auto meant = judge(row, now);
+    const auto meant = effective_state(row, now);
     CAPTURE(static_cast<int>(stored), now, refuse, take_over, fingerprint);
-    CHECK((granted == Grant::after_expiry) == (!meant || (meant == State::tombstone && !refuse)));
-    CHECK((granted == Grant::take_over) == (meant == State::unknown && take_over && fingerprint == "same"));
-    CHECK(granted != Grant::fresh);
-    CHECK(granted != Grant::repeat);
+    CHECK((granted == ClaimDecision::after_expiry) == (!meant || (meant == State::tombstone && !refuse)));
+    CHECK((granted == ClaimDecision::take_over) == (meant == State::unknown && take_over && fingerprint == "same"));
+    CHECK(granted != ClaimDecision::fresh);
+    CHECK(granted != ClaimDecision::repeat);
     if (meant == State::completed || meant == State::in_flight || meant == State::not_replayable)
-        CHECK(granted == Grant::standing);
+        CHECK(granted == ClaimDecision::existing);
 }
 
-TEST_CASE("a claim without a row is fresh") { CHECK(grant(nullptr, claim_by(1), "x", created) == Grant::fresh); }
+TEST_CASE("a claim without a row is fresh") {
+    CHECK(decide_claim(nullptr, claim_by(1), "x", created) == ClaimDecision::fresh);
+}
 
 TEST_CASE("only the claim in flight itself is a repeat") {
     const auto row = row_in(State::in_flight);
-    CHECK(grant(&row, claim_by(1), "same", created) == Grant::repeat);
-    CHECK(grant(&row, claim_by(1), "same", lease_until) == Grant::standing);
+    CHECK(decide_claim(&row, claim_by(1), "same", created) == ClaimDecision::repeat);
+    CHECK(decide_claim(&row, claim_by(1), "same", lease_until) == ClaimDecision::existing);
     const auto done = row_in(State::completed);
-    CHECK(grant(&done, claim_by(1), "same", created) == Grant::standing);
+    CHECK(decide_claim(&done, claim_by(1), "same", created) == ClaimDecision::existing);
 }
 
 TEST_CASE("a take-over continues a life and a claim after expiry begins one", "[R63][R104]") {
@@ -124,7 +126,7 @@ TEST_CASE("a take-over continues a life and a claim after expiry begins one", "[
     row.attempt = 3;
     row.reason = "reset";
 
-    const auto next = begin_attempt(&row, Grant::take_over, claim, "same", lease_until);
+    const auto next = begin_attempt(&row, ClaimDecision::take_over, claim, "same", lease_until);
     CHECK(next.attempt == 4);
     CHECK(next.state == State::in_flight);
     CHECK(next.owner == claim.owner);
@@ -133,7 +135,7 @@ TEST_CASE("a take-over continues a life and a claim after expiry begins one", "[
     CHECK(next.lease_until_ms == lease_until + 500);
     CHECK(next.reason.empty());
 
-    const auto anew = begin_attempt(&row, Grant::after_expiry, claim, "other", remembered);
+    const auto anew = begin_attempt(&row, ClaimDecision::after_expiry, claim, "other", remembered);
     CHECK(anew.attempt == 1);
     CHECK(anew.fingerprint == "other");
     CHECK(anew.created_ms == remembered);
@@ -152,22 +154,24 @@ TEST_CASE("an owner's change is written while the record is open and its own", "
     const bool done = stored == State::completed || stored == State::not_replayable;
     Complete complete;
     complete.hold = hold;
-    CHECK(step_of(complete, &row) == (open ? Step::write : done ? Step::repeat : Step::stale));
-    CHECK(step_of(Release{hold}, &row) == (open ? Step::write : Step::stale));
-    CHECK(step_of(PutChunk{hold, 0, {}}, &row) == (open ? Step::write : Step::stale));
-    CHECK(step_of(Renew{hold}, &row) == (stored == State::in_flight ? Step::write : Step::stale));
-    const auto marked = step_of(MarkUnknown{hold, {}}, &row);
-    CHECK(marked == (stored == State::in_flight ? Step::write : stored == State::unknown ? Step::repeat : Step::stale));
+    CHECK(transition_for(complete, &row) == (open ? Transition::write : done ? Transition::repeat : Transition::stale));
+    CHECK(transition_for(Release{hold}, &row) == (open ? Transition::write : Transition::stale));
+    CHECK(transition_for(PutChunk{hold, 0, {}}, &row) == (open ? Transition::write : Transition::stale));
+    CHECK(transition_for(Renew{hold}, &row) == (stored == State::in_flight ? Transition::write : Transition::stale));
+    const auto marked = transition_for(MarkUnknown{hold, {}}, &row);
+    CHECK(marked == (stored == State::in_flight ? Transition::write
+                     : stored == State::unknown ? Transition::repeat
+                                                : Transition::stale));
 
     auto stranger = hold;
     SECTION("another owner") { stranger.owner = {2}; }
     SECTION("another attempt") { stranger.attempt = 2; }
     complete.hold = stranger;
-    CHECK(step_of(complete, &row) == Step::stale);
-    CHECK(step_of(Release{stranger}, &row) == Step::stale);
-    CHECK(step_of(MarkUnknown{stranger, {}}, &row) == Step::stale);
-    CHECK(step_of(Renew{stranger}, &row) == Step::stale);
-    CHECK(step_of(PutChunk{stranger, 0, {}}, &row) == Step::stale);
+    CHECK(transition_for(complete, &row) == Transition::stale);
+    CHECK(transition_for(Release{stranger}, &row) == Transition::stale);
+    CHECK(transition_for(MarkUnknown{stranger, {}}, &row) == Transition::stale);
+    CHECK(transition_for(Renew{stranger}, &row) == Transition::stale);
+    CHECK(transition_for(PutChunk{stranger, 0, {}}, &row) == Transition::stale);
 }
 
 TEST_CASE("a hold without an attempt is the owner's whichever it is", "[R68]") {
@@ -176,20 +180,20 @@ TEST_CASE("a hold without an attempt is the owner's whichever it is", "[R68]") {
     FencingToken hold;
     hold.owner = row.owner;
     hold.attempt = 0;
-    CHECK(step_of(Release{hold}, &row) == Step::write);
-    CHECK(step_of(MarkUnknown{hold, {}}, &row) == Step::write);
+    CHECK(transition_for(Release{hold}, &row) == Transition::write);
+    CHECK(transition_for(MarkUnknown{hold, {}}, &row) == Transition::write);
     hold.owner = {2};
-    CHECK(step_of(Release{hold}, &row) == Step::stale);
-    CHECK(step_of(MarkUnknown{hold, {}}, &row) == Step::stale);
+    CHECK(transition_for(Release{hold}, &row) == Transition::stale);
+    CHECK(transition_for(MarkUnknown{hold, {}}, &row) == Transition::stale);
 }
 
 TEST_CASE("removal buries what is remembered and removes what is not", "[R107]") {
     CHECK(removal_of(row_in(State::completed), expires - 1) == Removal::keep);
-    CHECK(removal_of(row_in(State::completed), expires) == Removal::bury);
+    CHECK(removal_of(row_in(State::completed), expires) == Removal::make_tombstone);
     CHECK(removal_of(row_in(State::completed), remembered) == Removal::remove);
     for (const auto state : {State::in_flight, State::unknown}) {
         CHECK(removal_of(row_in(state), open_until - 1) == Removal::keep);
-        CHECK(removal_of(row_in(state), open_until) == Removal::bury);
+        CHECK(removal_of(row_in(state), open_until) == Removal::make_tombstone);
     }
     CHECK(removal_of(row_in(State::tombstone), expires) == Removal::keep);
     CHECK(removal_of(row_in(State::tombstone), remembered) == Removal::remove);

@@ -99,7 +99,7 @@ Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& re
 Task<Answer> with_checkpoint(const Call& call, const Record& record, State state,
                              const json::object* derived = nullptr) {
     const store::GetCheckpoint question{record.id, record.created_ms};
-    const auto checkpoint = co_await call.services.store.ask(question);
+    const auto checkpoint = co_await call.services.store.execute(question);
     if (checkpoint.has_error()) co_return unavailable();
     co_return json_answer(attempt_json(record, state, *checkpoint, derived));
 }
@@ -183,7 +183,7 @@ Task<Answer> put_checkpoint(const Call& call) {
     if (!*found) co_return co_await refuse(began);
     const Record& record = **found;
     store::PutCheckpoint putting{store::fencing_token(record), *checkpoint};
-    const auto changed = co_await call.services.store.ask(std::move(putting));
+    const auto changed = co_await call.services.store.execute(std::move(putting));
     if (changed.has_error() && changed.error().kind == store::StoreError::Kind::refused) {
         co_return problem(400,
                           "The store cannot hold this state. PostgreSQL takes no \\u0000 in a text, for one, and no "

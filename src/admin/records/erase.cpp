@@ -54,7 +54,7 @@ class Erasure {
     /// False when it was not finished.
     Task<bool> walk() {
         do {
-            auto page = co_await store_.ask(wanted_);
+            auto page = co_await store_.execute(wanted_);
             if (page.has_error()) {
                 fault_ = std::move(page).error();
                 co_return false;
@@ -75,7 +75,7 @@ class Erasure {
     Task<void> take_away(core::RecordId id) {
         store::Delete withdrawal{id, reason_};
         withdrawal.spares_waiting = true;  // its sender may have been told that it will be delivered
-        auto outcome = co_await store_.withdraw(std::move(withdrawal));
+        auto outcome = co_await store_.delete_record(std::move(withdrawal));
         if (outcome.has_error()) {
             fault_ = std::move(outcome).error();
         } else {

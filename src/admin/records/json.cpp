@@ -170,13 +170,13 @@ Task<store::StoreResult<Beside>> look_beside(store::Store& store, const Record& 
     const bool whole = shown == Shown::whole;
     if (record.state == State::unknown || (whole && record.state == State::in_flight)) {
         const store::FindRequest question{record.id};
-        auto request = co_await store.ask(question);
+        auto request = co_await store.execute(question);
         if (request.has_error()) co_return std::move(request).error();
         if (*request && (*request)->created_ms == record.created_ms) beside.request = std::move(*request);
     }
     if (whole || is_open(record.state)) {
         const store::GetCheckpoint question{record.id, record.created_ms};
-        auto checkpoint = co_await store.ask(question);
+        auto checkpoint = co_await store.execute(question);
         if (checkpoint.has_error()) co_return std::move(checkpoint).error();
         beside.checkpoint = std::move(*checkpoint);
     }

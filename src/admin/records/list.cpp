@@ -101,7 +101,7 @@ Task<Answer> list_by_state(const Call& call, Question question) {
     wanted.states = states_called(question.state);
     do {
         wanted.limit = listing.room();
-        auto page = co_await call.services.store.ask(wanted);
+        auto page = co_await call.services.store.execute(wanted);
         if (page.has_error()) co_return listing_fault(page.error(), question);
         for (const auto& record : page->records) {
             const auto fault = co_await listing.add(record);
@@ -122,7 +122,7 @@ Task<Answer> list_undelivered(const Call& call, Question question) {
     }
     for (bool more = true; more && listing.goes_on();) {
         wanted.limit = listing.room();
-        const auto page = co_await call.services.store.ask(wanted);
+        const auto page = co_await call.services.store.execute(wanted);
         if (page.has_error()) co_return problem(page.error());
         for (const auto& request : *page) {
             wanted.after = request.id;

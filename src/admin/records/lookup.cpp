@@ -146,7 +146,7 @@ Task<Result<core::RecordId, Answer>> named_record(const Call& call) {
     store::ListRecords wanted;
     wanted.beginning.assign(beginning->begin(), beginning->end());
     do {
-        auto page = co_await call.services.store.ask(wanted);
+        auto page = co_await call.services.store.execute(wanted);
         if (page.has_error()) co_return problem(page.error());
         if (!page->records.empty()) co_return page->records.front().id;
         wanted.cursor = std::move(page->next);

@@ -171,7 +171,7 @@ End end_of(const store::StoreResult<WriteResult>& outcome, const Record& record,
 /// A finished record.
 Task<End> take_away(store::Store& store, const Record& seen, const Deed& deed) {
     store::Delete withdrawal{seen.id, deed.reason};
-    const auto outcome = co_await store.withdraw(std::move(withdrawal));
+    const auto outcome = co_await store.delete_record(std::move(withdrawal));
     if (outcome.has_value() && *outcome == WriteResult::stale) co_return stands(State::in_flight);
     co_return end_of(outcome, seen, word(seen.state), "released");
 }
@@ -258,7 +258,7 @@ Task<End> try_redeliver(const Call& call, core::RecordId id, Deed& deed, Insisti
     postponement.after = std::chrono::milliseconds(0);
     postponement.reason = "an operator asked for it: " + deed.reason;
     postponement.tries = store::Reschedule::Tries::begin_anew;
-    const auto outcome = co_await store.ask(std::move(postponement));
+    const auto outcome = co_await store.execute(std::move(postponement));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return refused(409, "no request is kept",
                           "No request is kept beside this record: only its client can send it again.");

@@ -1,5 +1,7 @@
 #include "idempotency/delivery/job.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "core/record/retry_schedule.hpp"
@@ -8,8 +10,6 @@
 #include "net/absent_stream.hpp"
 #include "proxy/request_log.hpp"
 #include "telemetry/trace_context.hpp"
-
-#include <fmt/format.h>
 
 namespace oncegate::idempotency {
 
@@ -81,7 +81,7 @@ Task<Delivery::Turn> Delivery::take_turn() {
     wanted.remember = policy().ttl;
     Timer timer(worker_.executor);
     for (auto pause = lock_backoff_min; !worker_.shared.draining; pause = std::min(pause * 2, lock_backoff_max)) {
-        const auto turn = co_await worker_.store->ask(wanted);
+        const auto turn = co_await worker_.store->execute(wanted);
         if (turn.has_error()) {
             worker_.shared.log.limited("store", turn.error().detail);
             break;
@@ -176,7 +176,7 @@ store::Reschedule Delivery::postponement(std::optional<milliseconds> after, std:
 }
 
 Task<store::StoreResult<store::WriteResult>> Delivery::tell(store::Reschedule postponement) {
-    auto heard = co_await worker_.store->ask(std::move(postponement));
+    auto heard = co_await worker_.store->execute(std::move(postponement));
     if (heard.has_error()) worker_.shared.log.limited("store", heard.error().detail);
     co_return heard;
 }
@@ -206,7 +206,7 @@ Task<void> put_back(proxy::Worker& worker, ActiveClaim held, store::Reschedule::
     errand.reason = unsent.reason;
     errand.tries = tries;
     errand.attempt = ours.hold.attempt;
-    const auto heard = co_await worker.store->ask(errand);
+    const auto heard = co_await worker.store->execute(errand);
     // It may have been marked as given up already (Delivery::announce), with an answer that was lost.
     if (heard.has_error()) worker.settler.later(std::move(errand));
 }

@@ -1,12 +1,12 @@
 #include "idempotency/delivery/scheduler.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/claim.hpp"
 #include "idempotency/delivery/job.hpp"
-
-#include <fmt/format.h>
 
 namespace oncegate::idempotency {
 
@@ -144,7 +144,7 @@ Task<void> DeliveryScheduler::take_due() {
         const auto end = co_await end_of_part(wanted);
         if (end.has_error()) co_return;
         wanted.until_ms = *end;
-        auto taken = co_await worker_.store->ask(wanted);
+        auto taken = co_await worker_.store->execute(wanted);
         if (taken.has_error()) {
             worker_.shared.log.limited("store", taken.error().detail);
             co_return;
@@ -159,11 +159,11 @@ Task<void> DeliveryScheduler::take_due() {
     }
 }
 
-Task<store::StoreResult<store::FindScanBound::Answer>> DeliveryScheduler::end_of_part(
+Task<store::StoreResult<store::FindScanBound::Output>> DeliveryScheduler::end_of_part(
     const store::DequeueDue& wanted) const {
-    if (wanted.except.empty()) co_return store::FindScanBound::Answer();
+    if (wanted.except.empty()) co_return store::FindScanBound::Output();
     const store::FindScanBound ahead{wanted.from_ms, part};
-    auto end = co_await worker_.store->ask(ahead);
+    auto end = co_await worker_.store->execute(ahead);
     if (end.has_error()) worker_.shared.log.limited("store", end.error().detail);
     co_return end;
 }
@@ -191,7 +191,7 @@ Task<void> DeliveryScheduler::look_into(store::DueRequest due) {
         case core::DueAction::Step::wait: co_return co_await look_again(due, now.pause);
         case core::DueAction::Step::drop: {
             const store::DropRequest settled{due.id, due.created_ms};
-            co_await worker_.store->ask(settled);
+            co_await worker_.store->execute(settled);
         }
     }
 }
@@ -241,7 +241,7 @@ Task<void> DeliveryScheduler::let_go_of_new_life(const store::DueRequest& due, A
     const store::Release release{ours.hold};
     co_await worker_.store->release(release);
     const store::DropRequest outlived{due.id, due.created_ms};
-    co_await worker_.store->ask(outlived);
+    co_await worker_.store->execute(outlived);
 }
 
 Task<void> DeliveryScheduler::look_again(const store::DueRequest& due, milliseconds pause) {
@@ -252,12 +252,12 @@ Task<void> DeliveryScheduler::look_again(const store::DueRequest& due, milliseco
     errand.reason = "an attempt was under way";
     errand.tries = without_this(due);
     errand.unless_given_up = true;
-    co_await worker_.store->ask(std::move(errand));
+    co_await worker_.store->execute(std::move(errand));
 }
 
 Task<void> DeliveryScheduler::without_route(const store::DueRequest& due) {
     const store::FindRequest question{due.id};
-    const auto known = co_await worker_.store->ask(question);
+    const auto known = co_await worker_.store->execute(question);
     if (known.has_error() || !*known) co_return;  // it comes up again, or is gone
     const auto looks = (*known)->missing_route_count + 1;
     const bool given_up = looks >= looks_without_route_max;
@@ -268,7 +268,7 @@ Task<void> DeliveryScheduler::without_route(const store::DueRequest& due) {
     errand.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, looks);
     errand.missing_route_count = looks;
     worker_.shared.log.limited("deliveries of " + due.route, errand.reason);
-    const auto heard = co_await worker_.store->ask(std::move(errand));
+    const auto heard = co_await worker_.store->execute(std::move(errand));
     if (heard.has_error()) co_return;
     // Counted from the first look on: an alert sees no increase where a series begins with the one that counts.
     auto& counts = worker_.shared.metrics.route(due.route);

@@ -54,7 +54,7 @@ class DeliveryScheduler {
     bool is_wanted();
     Task<void> take_due();
     /// Where the part of what is due ends that is looked through next; nothing: it is the last one.
-    Task<store::StoreResult<store::FindScanBound::Answer>> end_of_part(const store::DequeueDue& wanted) const;
+    Task<store::StoreResult<store::FindScanBound::Output>> end_of_part(const store::DequeueDue& wanted) const;
     Task<void> look_into(store::DueRequest due);
     Task<std::optional<QueuedRequest>> take_over(const core::Policy& policy, store::DueRequest& due,
                                                  const store::Record& standing);

@@ -119,18 +119,18 @@ void ResponseCache::keep(std::shared_ptr<const Record> record, Instant asked, In
     }
 }
 
-void ResponseCache::heard(const Invalidations& seen, Instant asked, Instant answered) {
+void ResponseCache::apply_invalidations(const Invalidations& seen, Instant asked, Instant answered) {
     const bool migrated = seen.schema_version != std::exchange(schema_version_, seen.schema_version);
     // Also when this machine did not notice the time that passed (it was suspended), or the store's clock was set.
     const auto last_ms = std::exchange(heard_ms_, seen.now_ms);
-    const bool long_ago = seen.now_ms - last_ms > (withdrawal_window - kept_max).count();
+    const bool long_ago = seen.now_ms - last_ms > (invalidation_window - kept_max).count();
     if (migrated || long_ago || seen.too_many) drop_all(answered);
     for (const auto& withdrawal : seen.listed) note(withdrawal, answered);
     forget_barriers(answered);
     answers_until_.store((asked + max_age_).time_since_epoch().count(), std::memory_order_release);
 }
 
-void ResponseCache::withdrawn(const RecordId& id, Instant known) {
+void ResponseCache::invalidate(const RecordId& id, Instant known) {
     Entries gone;
     auto& shard = shard_of(id);
     const std::lock_guard lock(shard.mutex);
@@ -169,7 +169,7 @@ void ResponseCache::drop(Shard& shard, const RecordId& id, Entries& out) {
 }
 
 /// A note that was heard of before has done its work: what was read since is newer than the withdrawal.
-void ResponseCache::note(const Withdrawal& withdrawal, Instant answered) {
+void ResponseCache::note(const Invalidation& withdrawal, Instant answered) {
     Entries gone;
     auto& shard = shard_of(withdrawal.id);
     const std::lock_guard lock(shard.mutex);

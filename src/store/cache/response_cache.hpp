@@ -1,10 +1,10 @@
 #pragma once
-// Finished records that this process read lately, so that a replay costs no query (design §4). Bounded in bytes; what
+// Finished records that this process read lately, so that a replay costs no query. Bounded in bytes; what
 // was used least lately goes first. Asks nobody anything: CachedStore puts in what the store answered,
 // poll_invalidations() tells it which records were taken away.
 //
 // The bound (store.cache.max_age): no record is given out later than max_age after another process was told that it is
-// withdrawn. Times are this machine's monotonic clock, and expiry is the store's (R73): what a record had left of its
+// withdrawn. Times are this machine's monotonic clock, and expiry is the store's: what a record had left of its
 // life when the store read it is counted from before the store was asked.
 
 #include <atomic>
@@ -35,7 +35,7 @@ class ResponseCache {
     /// A record is read from the store anew after so long, however often it is asked for. Half of the time for which
     /// the store keeps its notes: a note that becomes visible late by as much as the other half is still heard of.
     static constexpr milliseconds kept_max{30'000};
-    static_assert(kept_max * 2 <= withdrawal_window);
+    static_assert(kept_max * 2 <= invalidation_window);
 
     struct Bounds {
         std::size_t bytes = 64U << 20;
@@ -52,14 +52,14 @@ class ResponseCache {
     /// shard.
     void keep(std::shared_ptr<const Record> record, Instant asked, Instant now);
 
-    /// Takes note of an answer of Store::withdrawn() to a question put at `asked`. One call at a time.
-    void heard(const Invalidations& seen, Instant asked, Instant answered);
+    /// Takes note of an answer of Store::invalidations() to a question put at `asked`. One call at a time.
+    void apply_invalidations(const Invalidations& seen, Instant asked, Instant answered);
 
     /// This process itself has withdrawn the record, or may have; `known`: an instant after that.
-    void withdrawn(const RecordId& id, Instant known);
+    void invalidate(const RecordId& id, Instant known);
 
-    /// How often Store::withdrawn() is to be asked: two questions in a row may fail.
-    milliseconds asking_interval() const { return max_age_ / 3; }
+    /// How often Store::invalidations() is to be asked: two questions in a row may fail.
+    milliseconds poll_interval() const { return max_age_ / 3; }
 
     struct Counts {
         std::size_t bytes = 0;
@@ -101,7 +101,7 @@ class ResponseCache {
     Shard& shard_of(const RecordId& id) { return shards_[id[31] % shards_.size()]; }
     static void take_out(Shard& shard, Entries::iterator entry, Entries& out);
     static void drop(Shard& shard, const RecordId& id, Entries& out);
-    void note(const Withdrawal& withdrawal, Instant answered);
+    void note(const Invalidation& withdrawal, Instant answered);
     void drop_all(Instant answered);
     void forget_barriers(Instant answered);
 

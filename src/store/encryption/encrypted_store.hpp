@@ -1,5 +1,5 @@
 #pragma once
-// Encryption at rest (R94): a store that hands on recorded responses and kept requests sealed, and opens what it is
+// Encryption at rest: a store that hands on recorded responses and kept requests sealed, and opens what it is
 // given back. What is below knows nothing of it; above are plain records alone. Sealed are a response's status, reason,
 // fields and body, and a request's head and body. In the clear stays what the store works with: id, route, fingerprint,
 // state, attempt, times, the reason of a state, lengths, and a message's place in its order; and checkpoints, which

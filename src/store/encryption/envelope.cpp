@@ -40,7 +40,7 @@ class Nonces {
 
 /// Every field has its place and size, so that no two parts have the same bytes. `header` is what stands before the
 /// nonce.
-std::string associated_data(std::string_view header, const SealedPart& part) {
+std::string associated_data(std::string_view header, const AssociatedData& part) {
     std::string out;
     out.reserve(header.size() + 64);
     out.append(header);
@@ -89,30 +89,30 @@ bool is_of(const base::SealingKey& key, std::string_view check) {
                       [](std::uint8_t a, char b) { return a == static_cast<std::uint8_t>(b); });
 }
 
-using Kind = SealingFault::Kind;
+using Kind = CipherError::Kind;
 
-SealingFault encryption_error(Kind kind, std::string_view before, std::string_view key = {},
-                              std::string_view after = {}) {
-    return SealingFault{kind, std::string(before).append(key).append(after)};
+CipherError encryption_error(Kind kind, std::string_view before, std::string_view key = {},
+                             std::string_view after = {}) {
+    return CipherError{kind, std::string(before).append(key).append(after)};
 }
 
 }  // namespace
 
-struct Sealer::Contexts {
+struct RecordCipher::Contexts {
     std::vector<base::Xaes> ciphers;  ///< in the ring's order
     Nonces nonces;
 };
 
-Sealer::Sealer(std::shared_ptr<const base::KeyRing> keys)
+RecordCipher::RecordCipher(std::shared_ptr<const base::KeyRing> keys)
     : keys_(std::move(keys)), contexts_(std::make_unique<Contexts>()) {
     for (const auto& key : keys_->keys()) contexts_->ciphers.emplace_back(key.bytes);
 }
 
-Sealer::~Sealer() = default;
-Sealer::Sealer(Sealer&&) noexcept = default;
-Sealer& Sealer::operator=(Sealer&&) noexcept = default;
+RecordCipher::~RecordCipher() = default;
+RecordCipher::RecordCipher(RecordCipher&&) noexcept = default;
+RecordCipher& RecordCipher::operator=(RecordCipher&&) noexcept = default;
 
-Result<std::string, SealingFault> Sealer::seal(const SealedPart& part, std::string_view plain) {
+Result<std::string, CipherError> RecordCipher::seal(const AssociatedData& part, std::string_view plain) {
     if (plain.size() > INT_MAX - tag_bytes)
         return encryption_error(Kind::failed, "too large to be sealed in one piece");
     const auto nonce = contexts_->nonces.next();
@@ -128,7 +128,7 @@ Result<std::string, SealingFault> Sealer::seal(const SealedPart& part, std::stri
     return out;
 }
 
-Result<std::string, SealingFault> Sealer::open(const SealedPart& part, std::string_view sealed) {
+Result<std::string, CipherError> RecordCipher::open(const AssociatedData& part, std::string_view sealed) {
     const auto envelope = take_apart(sealed);
     if (!envelope)
         return encryption_error(Kind::damaged, "it is damaged, or of a version that this program does not know");

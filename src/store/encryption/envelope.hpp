@@ -1,5 +1,5 @@
 #pragma once
-// How one value is sealed: AES-256-GCM over its bytes, with what it is a part of as associated data (R94), under a key
+// How one value is sealed: AES-256-GCM over its bytes, with what it is a part of as associated data, under a key
 // of its own derived from the file's key and a random 192-bit nonce (xaes.hpp). Why not the file's key itself with a
 // random 96-bit nonce: SP 800-38D §8.3 ends that after 2^32 values, which at a thousand small responses a second (head
 // and body: two values each) is a month. So no number of records makes a rotation necessary; one is due when a key may
@@ -20,7 +20,7 @@
 namespace oncegate::store {
 
 /// What a value is: it can be opened as nothing else.
-struct SealedPart {
+struct AssociatedData {
     enum class Kind : std::uint8_t { head = 1, body = 2, piece = 3, request_head = 4, request_body = 5 };
     Kind kind = Kind::head;
     core::RecordId id{};
@@ -31,7 +31,7 @@ struct SealedPart {
 };
 
 /// Why a value was not sealed or opened, for the log: names a key, never content.
-struct SealingFault {
+struct CipherError {
     enum class Kind : std::uint8_t {
         failed,     ///< nothing was sealed: no randomness, or too large
         no_key,     ///< no key of that name
@@ -43,22 +43,22 @@ struct SealingFault {
 };
 
 /// Seals and opens with the keys of one ring. Not thread-safe: it keeps OpenSSL's contexts from value to value.
-class Sealer {
+class RecordCipher {
  public:
-    explicit Sealer(std::shared_ptr<const base::KeyRing> keys);
-    ~Sealer();
-    Sealer(Sealer&&) noexcept;
-    Sealer& operator=(Sealer&&) noexcept;
+    explicit RecordCipher(std::shared_ptr<const base::KeyRing> keys);
+    ~RecordCipher();
+    RecordCipher(RecordCipher&&) noexcept;
+    RecordCipher& operator=(RecordCipher&&) noexcept;
 
     const base::KeyRing& keys() const { return *keys_; }
 
     /// Version, key id, key check and nonce; the value, encrypted; the tag. With the ring's first key: there must be
     /// one.
-    Result<std::string, SealingFault> seal(const SealedPart& part, std::string_view plain);
+    Result<std::string, CipherError> seal(const AssociatedData& part, std::string_view plain);
 
     /// What seal() was given, or why it cannot be had: no such key, another key of that name, or bytes that are not
     /// what was sealed for this part.
-    Result<std::string, SealingFault> open(const SealedPart& part, std::string_view sealed);
+    Result<std::string, CipherError> open(const AssociatedData& part, std::string_view sealed);
 
  private:
     struct Contexts;

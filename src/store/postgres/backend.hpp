@@ -17,13 +17,13 @@ namespace oncegate::store {
 
 /// What every backend of one database shares, on whatever thread.
 struct PgSetup {
-    PgSetup(const std::string& url, PgNaming naming, milliseconds limit)
+    PgSetup(const std::string& url, SchemaOptions naming, milliseconds limit)
         : address(url), timeout(limit), views(std::move(naming)) {}
 
-    PgAddress address;
+    ConnectionInfo address;
     const milliseconds timeout;
-    PgViews views;
-    PgKeeper keeper;
+    StatementCache views;
+    Maintenance maintenance;
     /// The place in address.servers() that served last, whoever was there: all connections begin with it. One that has
     /// slept through a promotion must not go back to the old primary.
     std::atomic<std::size_t> server = 0;

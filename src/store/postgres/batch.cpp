@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "store/batch_plan.hpp"
+#include "store/postgres/sql/parameters.hpp"
 #include "store/postgres/sql/rows.hpp"
 #include "store/record_codec.hpp"
 
@@ -19,82 +20,67 @@ constexpr unsigned rounds_max = 32;
 /// How often a statement that met a deadlock or a serialisation conflict is sent again.
 constexpr unsigned retries_max = 1;
 
-using PlaceOf = std::unordered_map<RecordId, std::size_t, core::RecordIdHash>;
-
-PlaceOf places_by_id(const Batch& batch, const std::vector<std::size_t>& places) {
-    PlaceOf by_id;
-    by_id.reserve(places.size());
-    for (const auto place : places) by_id.emplace(id_of(batch[place]), place);
-    return by_id;
-}
-
-/// Moves a place out of those that have no row; nothing when the row is none of ours.
-std::optional<std::size_t> take_place(PlaceOf& by_id, const RecordId& id) {
-    const auto found = by_id.find(id);
-    if (found == by_id.end()) return std::nullopt;
-    const auto place = found->second;
-    by_id.erase(found);
-    return place;
-}
-
-std::vector<std::size_t> rest_of(const PlaceOf& by_id) {
-    std::vector<std::size_t> places;
-    places.reserve(by_id.size());
-    for (const auto& [id, place] : by_id) places.push_back(place);
-    return places;
-}
-
-StoreError without_effect(StoreError::Kind kind, std::string detail) {
-    return StoreError{kind, StoreError::Certainty::not_applied, std::move(detail)};
-}
-
-/// Whether a request is kept beside the record.
-struct BesideOf {
-    Beside operator()(const Claim& operation) const { return operation.request ? Beside::request : Beside::nothing; }
-    Beside operator()(const Complete& operation) const { return of(operation.hold); }
-    Beside operator()(const Release& operation) const { return of(operation.hold); }
-    template <class Other>
-    Beside operator()(const Other&) const {
-        return Beside::nothing;
+/// Matches result rows to the operations at `indexes` by record ID and calls `on_match(index, row)` once for each
+/// match. Returns the indexes of the operations that have no row.
+template <class OnMatch>
+std::vector<std::size_t> match_rows(const Batch& batch, const std::vector<std::size_t>& indexes, const PgResult& rows,
+                                    int id_column, OnMatch on_match) {
+    std::unordered_map<RecordId, std::size_t, core::RecordIdHash> by_id;
+    by_id.reserve(indexes.size());
+    for (const auto index : indexes) by_id.emplace(id_of(batch[index]), index);
+    for (int row = 0; row < PQntuples(rows.get()); ++row) {
+        if (pg_is_null(rows, row, id_column)) continue;
+        if (const auto match = by_id.extract(read_pg_id(rows, row, id_column))) on_match(match.mapped(), row);
     }
-    static Beside of(const FencingToken& hold) { return hold.keeps_request ? Beside::request : Beside::nothing; }
-};
+    std::vector<std::size_t> unmatched;
+    unmatched.reserve(by_id.size());
+    for (const auto& [id, index] : by_id) unmatched.push_back(index);
+    return unmatched;
+}
+
+/// Returns whether the operation must also insert or delete a stored request.
+bool has_stored_request(const Operation& operation) {
+    if (const auto* claim = std::get_if<Claim>(&operation)) return claim->request != nullptr;
+    if (const auto* complete = std::get_if<Complete>(&operation)) return complete->hold.keeps_request;
+    const auto* release = std::get_if<Release>(&operation);
+    return release != nullptr && release->hold.keeps_request;
+}
 
 /// What a change that changed nothing means, given the row that is there now.
-struct StepOfChange {
+struct TransitionFor {
     const StoredRecord* row;
 
     template <class OwnersChange>
-    Step operator()(const OwnersChange& operation) const {
-        return step_of(operation, row);
+    Transition operator()(const OwnersChange& operation) const {
+        return transition_for(operation, row);
     }
-    Step operator()(const Claim&) const { return Step::stale; }
-    Step operator()(const Lookup&) const { return Step::stale; }
-    Step operator()(const GetChunk&) const { return Step::stale; }
-    Step operator()(const Delete&) const { return Step::stale; }
+    Transition operator()(const Claim&) const { return Transition::stale; }
+    Transition operator()(const Lookup&) const { return Transition::stale; }
+    Transition operator()(const GetChunk&) const { return Transition::stale; }
+    Transition operator()(const Delete&) const { return Transition::stale; }
 };
 
 }  // namespace
 
-PgBatch::PgBatch(const Batch& batch, std::shared_ptr<const PgView> view, PgClaimOrder order)
+PgBatch::PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> view, ClaimStrategy order)
     : batch_(&batch),
       view_(std::move(view)),
       results_(batch.size()),
       rounds_(batch.size(), 0),
-      withdrawn_at_(batch.size(), 0) {
+      deleted_at_(batch.size(), 0) {
     for (std::size_t place = 0; place < batch.size(); ++place) {
         const auto task = task_of(batch[place]);
-        const bool looks = task == Task::claim && order == PgClaimOrder::look_first;
-        plan(looks ? Task::find_standing : task, view_->generations.current, place);
+        const bool looks = task == Task::claim && order == ClaimStrategy::look_first;
+        plan(looks ? Task::find_existing : task, view_->partitions.current, place);
     }
 }
 
-void PgBatch::use(std::shared_ptr<const PgView> view) {
+void PgBatch::use(std::shared_ptr<const PartitionSnapshot> view) {
     view_ = std::move(view);
     wants_view_ = false;
     // What was planned for a slot that is no longer there, or by texts of before, begins where new records are.
     for (const auto& job : std::exchange(todo_, {}))
-        for (const auto place : job.places) plan(job.task, view_->generations.current, place);
+        for (const auto place : job.places) plan(job.task, view_->partitions.current, place);
 }
 
 PgBatch::Task PgBatch::task_of(const Operation& operation) {
@@ -107,28 +93,31 @@ PgBatch::Task PgBatch::task_of(const Operation& operation) {
         Task operator()(const PutChunk&) const { return Task::put_chunk; }
         Task operator()(const Lookup&) const { return Task::lookup; }
         Task operator()(const GetChunk&) const { return Task::get_chunk; }
-        Task operator()(const Delete&) const { return Task::withdraw; }
+        Task operator()(const Delete&) const { return Task::delete_record; }
     };
     return std::visit(TaskOf{}, operation);
 }
 
-void PgBatch::plan(Task task, PgSlot slot, std::size_t place) {
-    const auto beside = std::visit(BesideOf{}, (*batch_)[place]);
+void PgBatch::plan(Task task, PartitionId slot, std::size_t place) {
+    const auto with_request = has_stored_request((*batch_)[place]) ? WithRequest::yes : WithRequest::no;
     const auto same = [&](const Job& job) {
-        return job.task == task && job.slot == slot && job.beside == beside && job.tries == 0 && !job.alone;
+        return job.task == task && job.slot == slot && job.with_request == with_request && job.tries == 0 && !job.alone;
     };
     auto job = std::find_if(todo_.begin(), todo_.end(), same);
-    if (job == todo_.end()) job = todo_.insert(todo_.end(), Job{task, slot, beside, {}, 0, false});
+    if (job == todo_.end()) job = todo_.insert(todo_.end(), Job{task, slot, with_request, {}, 0, false});
     job->places.push_back(place);
 }
 
-/// The operation from its beginning, unless it has begun too often.
-void PgBatch::plan_again(std::size_t place) {
+/// Restarts an operation in the current partition.
+void PgBatch::plan_again(std::size_t place) { replan(task_of((*batch_)[place]), view_->partitions.current, place); }
+
+/// Like plan(), but fails the operation after rounds_max calls.
+void PgBatch::replan(Task task, PartitionId slot, std::size_t place) {
     if (++rounds_[place] <= rounds_max) {
-        plan(task_of((*batch_)[place]), view_->generations.current, place);
+        plan(task, slot, place);
     } else {
         results_[place] =
-            without_effect(StoreError::Kind::overloaded, "the record came, went or moved too often to be worked on");
+            not_applied(StoreError::Kind::overloaded, "the record came, went or moved too often to be worked on");
     }
 }
 
@@ -151,36 +140,36 @@ void PgBatch::take_reply(Job& job, const PgReply& reply) {
     } else if (!std::exchange(job.alone, true)) {
         todo_.push_back(std::move(job));  // undone with what it shared a transaction with
     } else {
-        fail(job, without_effect(StoreError::Kind::refused, "the database gave no rows"));
+        fail(job, not_applied(StoreError::Kind::refused, "the database gave no rows"));
     }
 }
 
 void PgBatch::take_error(Job& job, const PgError& error) {
-    switch (remedy_of(error.sqlstate)) {
-        case PgRemedy::retry:
+    switch (recovery_action(error.sqlstate)) {
+        case RecoveryAction::retry:
             if (job.tries++ < retries_max) {
                 todo_.push_back(std::move(job));
                 return;
             }
             break;
-        case PgRemedy::run_singly:
+        case RecoveryAction::run_singly:
             if (job.places.size() > 1) {
                 for (const auto place : job.places)
-                    todo_.push_back(Job{job.task, job.slot, job.beside, {place}, job.tries, true});
+                    todo_.push_back(Job{job.task, job.slot, job.with_request, {place}, job.tries, true});
                 return;
             }
             break;
-        case PgRemedy::reconnect: wants_reconnect_ = true; break;
-        case PgRemedy::give_up: break;
+        case RecoveryAction::reconnect: wants_reconnect_ = true; break;
+        case RecoveryAction::give_up: break;
     }
-    fail(job, fault_of(error));
+    fail(job, to_store_error(error));
 }
 
 void PgBatch::take_rows(const Job& job, const PgResult& rows) {
     switch (job.task) {
         case Task::claim:
         case Task::take: return take_claims(job, rows);
-        case Task::find_standing: return take_standing(job, rows);
+        case Task::find_existing: return take_existing(job, rows);
         case Task::complete:
         case Task::release:
         case Task::mark_unknown:
@@ -189,173 +178,138 @@ void PgBatch::take_rows(const Job& job, const PgResult& rows) {
         case Task::verify: return take_verified(job, rows);
         case Task::lookup: return take_lookups(job, rows);
         case Task::get_chunk: return take_chunks(job, rows);
-        case Task::withdraw: return take_withdrawn(job, rows);
-        case Task::verify_withdrawn: return take_verified_withdrawn(job, rows);
-        case Task::drop_old_pieces: return;
+        case Task::delete_record: return take_deleted(job, rows);
+        case Task::verify_deleted: return take_verified_deleted(job, rows);
+        case Task::drop_old_chunks: return;
     }
 }
 
 /// Whether a statement that reads was made for generations that are no longer all: what it did not find may lie where
 /// it did not look. Its operations begin again with what the generations are now.
-bool PgBatch::looked_elsewhere(const Job& job, const PgResult& rows) {
+bool PgBatch::snapshot_is_stale(const Job& job, const PgResult& rows) {
     constexpr int number_column = 0;  // the first one of every statement that reads
-    if (PQntuples(rows.get()) > 0 && read_pg_number(rows, 0, number_column) == view_->generations.number) return false;
+    if (PQntuples(rows.get()) > 0 && read_pg_number(rows, 0, number_column) == view_->partitions.number) return false;
     wants_view_ = true;
     for (const auto place : job.places) plan_again(place);
     return true;
 }
 
 void PgBatch::take_claims(const Job& job, const PgResult& rows) {
-    auto waiting = places_by_id(*batch_, job.places);
-    const auto granted = job.task == Task::claim ? Grant::fresh : Grant::take_over;
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        const auto place = take_place(waiting, read_pg_id(rows, row, claim_column::id));
-        if (!place) continue;
-        results_[*place] = ClaimOutcome(read_claimed(rows, row, granted));
-        if (granted != Grant::fresh) plan(Task::drop_old_pieces, view_->generations.current, *place);
-    }
-    for (const auto place : rest_of(waiting)) plan(Task::find_standing, view_->generations.current, place);
+    const auto granted = job.task == Task::claim ? ClaimDecision::fresh : ClaimDecision::take_over;
+    const auto unmatched = match_rows(*batch_, job.places, rows, claim_column::id, [&](std::size_t place, int row) {
+        results_[place] = ClaimOutcome(read_claimed(rows, row, granted));
+        if (granted != ClaimDecision::fresh) plan(Task::drop_old_chunks, view_->partitions.current, place);
+    });
+    for (const auto place : unmatched) plan(Task::find_existing, view_->partitions.current, place);
 }
 
-void PgBatch::take_standing(const Job& job, const PgResult& rows) {
-    if (looked_elsewhere(job, rows)) return;
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        if (pg_is_null(rows, row, record_column::id)) continue;
-        if (const auto place = take_place(waiting, read_pg_id(rows, row, record_column::id))) meet(*place, rows, row);
-    }
-    for (const auto place : rest_of(waiting)) plan_again(place);
+void PgBatch::take_existing(const Job& job, const PgResult& rows) {
+    if (snapshot_is_stale(job, rows)) return;
+    const auto unmatched = match_rows(*batch_, job.places, rows, record_column::id,
+                                      [&](std::size_t place, int row) { resolve_claim(place, rows, row); });
+    for (const auto place : unmatched) plan_again(place);
 }
 
 /// A claim meets the record in `row`.
-void PgBatch::meet(std::size_t place, const PgResult& rows, int row) {
+void PgBatch::resolve_claim(std::size_t place, const PgResult& rows, int row) {
     const auto& claim = std::get<Claim>((*batch_)[place]);
     const auto [stored, slot, now_ms] = read_record_row(rows, row);
-    switch (grant(&stored, claim, encode_fingerprint(claim.fingerprint), now_ms)) {
-        case Grant::fresh: break;
-        case Grant::repeat: results_[place] = ClaimOutcome(claimed_of(Grant::repeat, stored)); break;
-        case Grant::standing: {
-            auto record = read_record(rows, row, stored, judge(stored, now_ms).value_or(stored.state));
+    switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), now_ms)) {
+        case ClaimDecision::fresh: break;
+        case ClaimDecision::repeat: results_[place] = ClaimOutcome(claimed_of(ClaimDecision::repeat, stored)); break;
+        case ClaimDecision::existing: {
+            auto record = read_record(rows, row, stored, effective_state(stored, now_ms).value_or(stored.state));
             results_[place] =
                 record ? OperationResult(ClaimOutcome(std::move(*record))) : OperationResult(record.error());
             break;
         }
-        case Grant::after_expiry:
-        case Grant::take_over:
-            if (++rounds_[place] <= rounds_max) {
-                plan(Task::take, slot, place);
-            } else {
-                plan_again(place);
-            }
-            break;
+        case ClaimDecision::after_expiry:
+        case ClaimDecision::take_over: replan(Task::take, slot, place); break;
     }
 }
 
 void PgBatch::take_changes(const Job& job, const PgResult& rows) {
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row)
-        if (const auto place = take_place(waiting, read_pg_id(rows, row, 0))) results_[*place] = WriteResult::applied;
-    for (const auto place : rest_of(waiting)) plan(Task::verify, view_->generations.current, place);
+    const auto unmatched = match_rows(*batch_, job.places, rows, 0,
+                                      [&](std::size_t place, int) { results_[place] = WriteResult::applied; });
+    for (const auto place : unmatched) plan(Task::verify, view_->partitions.current, place);
 }
 
 void PgBatch::take_verified(const Job& job, const PgResult& rows) {
-    if (looked_elsewhere(job, rows)) return;
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        if (pg_is_null(rows, row, verify_column::id)) continue;
-        const auto place = take_place(waiting, read_pg_id(rows, row, verify_column::id));
-        if (!place) continue;
+    if (snapshot_is_stale(job, rows)) return;
+    const auto unmatched = match_rows(*batch_, job.places, rows, verify_column::id, [&](std::size_t place, int row) {
         StoredRecord stored;
         stored.owner = read_pg_owner(rows, row, verify_column::owner);
         stored.attempt = static_cast<std::uint32_t>(read_pg_number(rows, row, verify_column::attempt));
         stored.state = static_cast<core::State>(read_pg_number(rows, row, verify_column::state));
         stored.reason = pg_bytes(rows, row, verify_column::reason);
         stored.upstream_committed = read_pg_bool(rows, row, verify_column::upstream_committed);
-        const auto step = std::visit(StepOfChange{&stored}, (*batch_)[*place]);
-        if (step == Step::write) {
+        const auto step = std::visit(TransitionFor{&stored}, (*batch_)[place]);
+        if (step == Transition::write) {
             // It lies in another generation than the one that was tried, or came there just now.
-            if (++rounds_[*place] <= rounds_max) {
-                plan(task_of((*batch_)[*place]), static_cast<PgSlot>(read_pg_number(rows, row, verify_column::slot)),
-                     *place);
-            } else {
-                plan_again(*place);
-            }
+            replan(task_of((*batch_)[place]), static_cast<PartitionId>(read_pg_number(rows, row, verify_column::slot)),
+                   place);
         } else {
-            results_[*place] = change_of(step);
+            results_[place] = write_result(step);
         }
-    }
-    for (const auto place : rest_of(waiting)) {
-        const auto step = std::visit(StepOfChange{nullptr}, (*batch_)[place]);
-        results_[place] = change_of(step);
+    });
+    for (const auto place : unmatched) {
+        const auto step = std::visit(TransitionFor{nullptr}, (*batch_)[place]);
+        results_[place] = write_result(step);
     }
 }
 
 void PgBatch::take_lookups(const Job& job, const PgResult& rows) {
-    if (looked_elsewhere(job, rows)) return;
+    if (snapshot_is_stale(job, rows)) return;
     for (const auto place : job.places) results_[place] = std::optional<Record>();
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        if (pg_is_null(rows, row, record_column::id)) continue;
-        const auto place = take_place(waiting, read_pg_id(rows, row, record_column::id));
-        if (!place) continue;
+    match_rows(*batch_, job.places, rows, record_column::id, [&](std::size_t place, int row) {
         const auto [stored, slot, now_ms] = read_record_row(rows, row);
-        const auto state = judge(stored, now_ms);
-        if (!state) continue;
+        const auto state = effective_state(stored, now_ms);
+        if (!state) return;
         auto record = read_record(rows, row, stored, *state);
-        results_[*place] =
+        results_[place] =
             record ? OperationResult(std::optional<Record>(std::move(*record))) : OperationResult(record.error());
-    }
+    });
 }
 
 void PgBatch::take_chunks(const Job& job, const PgResult& rows) {
-    if (looked_elsewhere(job, rows)) return;
+    if (snapshot_is_stale(job, rows)) return;
     for (const auto place : job.places) results_[place] = std::optional<std::string>();
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        if (pg_is_null(rows, row, chunk_column::id)) continue;
-        if (const auto place = take_place(waiting, read_pg_id(rows, row, chunk_column::id)))
-            results_[*place] = std::optional<std::string>(pg_bytes(rows, row, chunk_column::bytes));
-    }
+    match_rows(*batch_, job.places, rows, chunk_column::id, [&](std::size_t place, int row) {
+        results_[place] = std::optional<std::string>(pg_bytes(rows, row, chunk_column::bytes));
+    });
 }
 
 /// A record that was carried from one generation to another in just that moment was not seen in either: hence the
 /// second look.
-void PgBatch::take_withdrawn(const Job& job, const PgResult& rows) {
-    auto waiting = places_by_id(*batch_, job.places);
-    const auto verify = [this](std::size_t place) { plan(Task::verify_withdrawn, view_->generations.current, place); };
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        const auto place = take_place(waiting, read_pg_id(rows, row, withdraw_column::id));
-        if (!place) continue;
-        if (pg_is_null(rows, row, withdraw_column::at)) {
-            results_[*place] = WriteResult::stale;  // its request is still to be sent
-            continue;
+void PgBatch::take_deleted(const Job& job, const PgResult& rows) {
+    const auto verify = [this](std::size_t place) { plan(Task::verify_deleted, view_->partitions.current, place); };
+    const auto unmatched = match_rows(*batch_, job.places, rows, delete_column::id, [&](std::size_t place, int row) {
+        if (pg_is_null(rows, row, delete_column::at)) {
+            results_[place] = WriteResult::stale;  // its request is still to be sent
+            return;
         }
-        withdrawn_at_[*place] = read_pg_ms(rows, row, withdraw_column::at);
-        verify(*place);
-    }
-    for (const auto place : rest_of(waiting)) verify(place);
+        deleted_at_[place] = read_pg_ms(rows, row, delete_column::at);
+        verify(place);
+    });
+    for (const auto place : unmatched) verify(place);
 }
 
-void PgBatch::take_verified_withdrawn(const Job& job, const PgResult& rows) {
-    if (looked_elsewhere(job, rows)) return;
-    auto waiting = places_by_id(*batch_, job.places);
-    for (int row = 0; row < PQntuples(rows.get()); ++row) {
-        if (pg_is_null(rows, row, record_column::id)) continue;
-        const auto place = take_place(waiting, read_pg_id(rows, row, record_column::id));
-        if (!place) continue;
+void PgBatch::take_verified_deleted(const Job& job, const PgResult& rows) {
+    if (snapshot_is_stale(job, rows)) return;
+    const auto unmatched = match_rows(*batch_, job.places, rows, record_column::id, [&](std::size_t place, int row) {
         const auto [stored, slot, now_ms] = read_record_row(rows, row);
-        const auto step = step_of(std::get<Delete>((*batch_)[*place]), &stored, now_ms);
-        const bool noted = withdrawn_at_[*place] != 0;
-        if (noted && stored.created_ms >= withdrawn_at_[*place]) {
-            results_[*place] = WriteResult::applied;  // a new life that began after the old one was taken away
-        } else if (step == Step::stale) {
-            results_[*place] = WriteResult::stale;
+        const auto step = transition_for(std::get<Delete>((*batch_)[place]), &stored, now_ms);
+        const bool noted = deleted_at_[place] != 0;
+        if (noted && stored.created_ms >= deleted_at_[place]) {
+            results_[place] = WriteResult::applied;  // a new life that began after the old one was taken away
+        } else if (step == Transition::stale) {
+            results_[place] = WriteResult::stale;
         } else {
-            plan_again(*place);
+            plan_again(place);
         }
-    }
-    for (const auto place : rest_of(waiting)) {
-        if (withdrawn_at_[place] != 0) {
+    });
+    for (const auto place : unmatched) {
+        if (deleted_at_[place] != 0) {
             results_[place] = WriteResult::applied;
         } else {
             plan_again(place);  // it ran then, and is gone now
@@ -367,7 +321,7 @@ void PgBatch::give_up(const StoreError& fault) {
     for (const auto& job : sent_) fail(job, fault);
     for (const auto& job : todo_) {
         auto certain = fault;
-        if (job.task != Task::verify && job.task != Task::verify_withdrawn)
+        if (job.task != Task::verify && job.task != Task::verify_deleted)
             certain.certainty = StoreError::Certainty::not_applied;
         fail(job, certain);
     }
@@ -377,10 +331,10 @@ void PgBatch::give_up(const StoreError& fault) {
 
 void PgBatch::fail(const Job& job, StoreError fault) {
     switch (job.task) {
-        case Task::drop_old_pieces: return;  // the claim itself is durable, and removal will find what is left
+        case Task::drop_old_chunks: return;  // the claim itself is durable, and removal will find what is left
         case Task::lookup:
         case Task::get_chunk:
-        case Task::find_standing: fault.certainty = StoreError::Certainty::not_applied; break;
+        case Task::find_existing: fault.certainty = StoreError::Certainty::not_applied; break;
         case Task::claim:
         case Task::take:
         case Task::complete:
@@ -388,8 +342,8 @@ void PgBatch::fail(const Job& job, StoreError fault) {
         case Task::mark_unknown:
         case Task::renew:
         case Task::put_chunk:
-        case Task::withdraw:
-        case Task::verify_withdrawn:
+        case Task::delete_record:
+        case Task::verify_deleted:
         case Task::verify: break;
     }
     for (const auto place : job.places) results_[place] = fault;
@@ -403,7 +357,7 @@ bool PgBatch::shares_commit(const Job& job) {
 
 std::vector<PgQuery> PgBatch::next_round() {
     sent_ = std::exchange(todo_, {});
-    const auto place_of = [](const Job& job) { return std::tuple(job.task, job.slot, job.beside); };
+    const auto place_of = [](const Job& job) { return std::tuple(job.task, job.slot, job.with_request); };
     const auto in_order = [&](const Job& left, const Job& right) {
         return shares_commit(left) && (!shares_commit(right) || place_of(left) < place_of(right));
     };
@@ -435,15 +389,15 @@ std::vector<RecordId> PgBatch::ids_of(const Job& job) const {
 PgQuery PgBatch::query_of(const Job& job) const {
     const auto& all = *view_->statements;
     const auto& here = all.slots.at(job.slot);
-    const auto number = view_->generations.number;
-    const bool keeps = job.beside == Beside::request;
+    const auto number = view_->partitions.number;
+    const bool keeps = job.with_request == WithRequest::yes;
     switch (job.task) {
         case Task::claim:
             return claim_query(keeps ? all.claim_with_request : all.claim, operations_of<Claim>(job), number,
-                               job.beside);
+                               job.with_request);
         case Task::take:
             return claim_query(keeps ? here.take_with_request : here.take, operations_of<Claim>(job), number,
-                               job.beside);
+                               job.with_request);
         case Task::complete:
             return complete_query(keeps ? here.complete_with_request : here.complete, operations_of<Complete>(job),
                                   number);
@@ -453,11 +407,11 @@ PgQuery PgBatch::query_of(const Job& job) const {
         case Task::renew: return renew_query(here.renew, operations_of<Renew>(job), number);
         case Task::put_chunk: return put_chunk_query(here.put_chunk, operations_of<PutChunk>(job));
         case Task::get_chunk: return get_chunk_query(all.get_chunk, operations_of<GetChunk>(job));
-        case Task::withdraw: return withdraw_query(all.withdraw, operations_of<Delete>(job), number);
-        case Task::drop_old_pieces: return drop_old_pieces_query(all.drop_old_pieces, operations_of<Claim>(job));
+        case Task::delete_record: return delete_record_query(all.delete_record, operations_of<Delete>(job), number);
+        case Task::drop_old_chunks: return drop_old_chunks_query(all.drop_old_chunks, operations_of<Claim>(job));
         case Task::lookup:
-        case Task::find_standing:
-        case Task::verify_withdrawn: return ids_query(all.lookup, ids_of(job));
+        case Task::find_existing:
+        case Task::verify_deleted: return ids_query(all.lookup, ids_of(job));
         case Task::verify: return ids_query(all.verify, ids_of(job));
     }
     return {};

@@ -18,14 +18,15 @@ namespace oncegate::store {
 class PgBatch {
  public:
     /// `batch` must outlive the object.
-    PgBatch(const Batch& batch, std::shared_ptr<const PgView> view, PgClaimOrder order = PgClaimOrder::try_first);
+    PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> view,
+            ClaimStrategy order = ClaimStrategy::try_first);
 
     /// False when every operation has its result.
     bool has_work() const { return !todo_.empty(); }
 
     /// Whether the generations have moved on: use() must bring what they are now before the next round.
     bool wants_view() const { return wants_view_; }
-    void use(std::shared_ptr<const PgView> view);
+    void use(std::shared_ptr<const PartitionSnapshot> view);
 
     /// The statements of the next round. Their replies go to take() before the next call.
     std::vector<PgQuery> next_round();
@@ -44,7 +45,7 @@ class PgBatch {
  private:
     enum class Task : std::uint8_t {
         claim,
-        find_standing,  ///< claims that took nothing, or look first: what stands?
+        find_existing,  ///< claims that took nothing, or look first: what stands?
         take,           ///< claims of a record that is there
         complete,
         release,
@@ -54,17 +55,17 @@ class PgBatch {
         verify,  ///< changes that changed nothing: elsewhere, a repeat, or stale?
         lookup,
         get_chunk,
-        withdraw,
-        verify_withdrawn,  ///< withdrawals: is the record gone wherever it lay?
-        drop_old_pieces,   ///< claims that began a new life or took over
+        delete_record,
+        verify_deleted,   ///< withdrawals: is the record gone wherever it lay?
+        drop_old_chunks,  ///< claims that began a new life or took over
     };
 
     /// One statement to send: a task and the operations (places in the batch) it works on, in one slot where the task
     /// is a slot's.
     struct Job {
         Task task;
-        PgSlot slot = 0;
-        Beside beside = Beside::nothing;
+        PartitionId slot = 0;
+        WithRequest with_request = WithRequest::no;
         std::vector<std::size_t> places;
         unsigned tries = 0;
         bool alone = false;  ///< what it was sent with failed: no other operations, and a transaction of its own
@@ -72,7 +73,8 @@ class PgBatch {
 
     static Task task_of(const Operation& operation);
     static bool shares_commit(const Job& job);
-    void plan(Task task, PgSlot slot, std::size_t place);
+    void plan(Task task, PartitionId slot, std::size_t place);
+    void replan(Task task, PartitionId slot, std::size_t place);
     void plan_again(std::size_t place);
     PgQuery query_of(const Job& job) const;
     template <class Op>
@@ -83,25 +85,25 @@ class PgBatch {
     void take_error(Job& job, const PgError& error);
     void take_rows(const Job& job, const PgResult& rows);
     void take_claims(const Job& job, const PgResult& rows);
-    void take_standing(const Job& job, const PgResult& rows);
+    void take_existing(const Job& job, const PgResult& rows);
     void take_changes(const Job& job, const PgResult& rows);
     void take_verified(const Job& job, const PgResult& rows);
     void take_lookups(const Job& job, const PgResult& rows);
     void take_chunks(const Job& job, const PgResult& rows);
-    void take_withdrawn(const Job& job, const PgResult& rows);
-    void take_verified_withdrawn(const Job& job, const PgResult& rows);
+    void take_deleted(const Job& job, const PgResult& rows);
+    void take_verified_deleted(const Job& job, const PgResult& rows);
 
-    void meet(std::size_t place, const PgResult& rows, int row);
-    bool looked_elsewhere(const Job& job, const PgResult& rows);
+    void resolve_claim(std::size_t place, const PgResult& rows, int row);
+    bool snapshot_is_stale(const Job& job, const PgResult& rows);
     void fail(const Job& job, StoreError fault);
 
     const Batch* batch_;
-    std::shared_ptr<const PgView> view_;
+    std::shared_ptr<const PartitionSnapshot> view_;
     std::vector<Job> todo_;
     std::vector<Job> sent_;
     std::vector<OperationResult> results_;
-    std::vector<unsigned> rounds_;            ///< how often each operation had to begin again
-    std::vector<std::int64_t> withdrawn_at_;  ///< when the note of each withdrawal was left; 0: none
+    std::vector<unsigned> rounds_;          ///< how often each operation had to begin again
+    std::vector<std::int64_t> deleted_at_;  ///< when the note of each withdrawal was left; 0: none
     bool wants_view_ = false;
     bool wants_reconnect_ = false;
 };

@@ -10,7 +10,7 @@ constexpr std::size_t storm_claims_min = 4;
 
 }  // namespace
 
-PgClaimOrder next_order(const std::vector<OperationResult>& results, PgClaimOrder before) {
+ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy before) {
     std::size_t claims = 0;
     std::size_t met_records = 0;
     for (const auto& result : results) {
@@ -19,8 +19,8 @@ PgClaimOrder next_order(const std::vector<OperationResult>& results, PgClaimOrde
         ++claims;
         if (std::holds_alternative<Record>(*outcome)) ++met_records;
     }
-    if (met_records * 4 < claims * 3) return PgClaimOrder::try_first;
-    return claims < storm_claims_min ? before : PgClaimOrder::look_first;
+    if (met_records * 4 < claims * 3) return ClaimStrategy::try_first;
+    return claims < storm_claims_min ? before : ClaimStrategy::look_first;
 }
 
 }  // namespace oncegate::store

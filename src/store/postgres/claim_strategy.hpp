@@ -10,10 +10,10 @@
 
 namespace oncegate::store {
 
-enum class PgClaimOrder : std::uint8_t { try_first, look_first };
+enum class ClaimStrategy : std::uint8_t { try_first, look_first };
 
 /// For the batch after the one that had these results. In a storm of retries, as after an outage, nearly every claim
 /// meets a record: to look first is then half the work.
-PgClaimOrder next_order(const std::vector<OperationResult>& results, PgClaimOrder before);
+ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy before);
 
 }  // namespace oncegate::store

@@ -1,6 +1,6 @@
 #pragma once
-// Carries out errands (store/errand.hpp): each is one statement, or a few whose order is the point. Nothing here is on
-// the data path.
+// Carries out commands (store/command.hpp): each is one statement, or a few whose order is the point. Nothing here is
+// on the data path.
 
 #include <memory>
 
@@ -12,6 +12,7 @@
 namespace oncegate::store {
 
 /// `view`: the generations as this process knows them; they are looked up anew where that matters.
-Task<StoreResult<CommandResult>> run_errand(PgAsking& database, std::shared_ptr<const PgView> view, Command errand);
+Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view,
+                                             Command command);
 
 }  // namespace oncegate::store

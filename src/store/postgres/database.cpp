@@ -1,5 +1,6 @@
 #include "store/postgres/database.hpp"
 
+#include <fmt/format.h>
 #include <poll.h>
 
 #include <algorithm>
@@ -32,7 +33,7 @@ std::string search_path_sql(const std::string& schema) {
 }
 
 /// A step that waits for a table stops every claim behind it: so it does not wait long, and is tried again.
-constexpr const char* impatient_sql = "SET LOCAL lock_timeout = '100ms';\n";
+constexpr const char* lock_timeout_sql = "SET LOCAL lock_timeout = '100ms';\n";
 constexpr int tries_max = 20;
 constexpr const char* pause_sql = "SELECT pg_sleep(0.5)";
 /// How long a step itself may take: it may have many records to change.
@@ -61,24 +62,22 @@ class BlockingPg {
         values.push_back(nullptr);
         handle_.reset(PQconnectdbParams(names.data(), values.data(), 0));
         if (handle_) PQsetNoticeReceiver(handle_.get(), ignore_notice, nullptr);
+        if (PQstatus(handle_.get()) != CONNECTION_OK)
+            first_error_ = "the database cannot be reached: " + pg_message(PQerrorMessage(handle_.get()));
     }
 
-    /// Empty when it is connected.
-    std::string complaint() const {
-        if (PQstatus(handle_.get()) == CONNECTION_OK) return {};
-        return "the database cannot be reached: " + pg_message(PQerrorMessage(handle_.get()));
+    /// Returns the first error, including a failure to connect. After an error, all statements are skipped.
+    Result<void, Error> status() const {
+        if (first_error_.empty()) return {};
+        return Error{first_error_};
     }
 
-    /// Empty, or what went wrong.
-    std::string run(const std::string& sql) { return run(sql, timeout_); }
-    std::string run(const std::string& sql, milliseconds limit) {
-        const bool done = ask(sql, nullptr, limit) != nullptr;
-        return done ? std::string() : first_error_;
-    }
+    void run(const std::string& sql) { run(sql, timeout_); }
+    void run(const std::string& sql, milliseconds limit) { query(sql, nullptr, limit); }
 
     /// The number that a query with one parameter gives; -1 when there is none.
     int number(const std::string& sql, const std::string& parameter) {
-        const auto result = ask(sql, parameter.c_str(), timeout_);
+        const auto result = query(sql, parameter.c_str(), timeout_);
         if (!result || PQntuples(result.get()) == 0) return -1;
         const std::string_view text(PQgetvalue(result.get(), 0, 0));
         int value = -1;
@@ -88,25 +87,23 @@ class BlockingPg {
 
     /// What a query gives; empty when that is nothing.
     std::string text(const std::string& sql) {
-        const auto result = ask(sql, nullptr, timeout_);
+        const auto result = query(sql, nullptr, timeout_);
         if (!result || PQntuples(result.get()) == 0) return {};
         return PQgetvalue(result.get(), 0, 0);
     }
 
-    const std::string& first_error() const { return first_error_; }
-
     /// Whether that was somebody else's lock.
-    bool was_locked_out() const { return first_state_ == "55P03" || first_state_ == "40P01"; }
+    bool is_lock_error() const { return first_state_ == "55P03" || first_state_ == "40P01"; }
 
-    void forget_error() {
+    void clear_error() {
         first_error_.clear();
         first_state_.clear();
     }
 
  private:
-    /// The last result of `sql`, which has a parameter unless that is null; null when any of it failed, and why is
-    /// noted: what failed first is the cause, the rest of a transaction only says that it is aborted.
-    PgResult ask(const std::string& sql, const char* parameter, milliseconds limit) {
+    /// Returns the last result of `sql`, or null on error. `parameter` is bound to $1 unless it is null.
+    PgResult query(const std::string& sql, const char* parameter, milliseconds limit) {
+        if (!first_error_.empty()) return {};
         const bool sent = parameter == nullptr ? PQsendQuery(handle_.get(), sql.c_str()) == 1
                                                : PQsendQueryParams(handle_.get(), sql.c_str(), 1, nullptr, &parameter,
                                                                    nullptr, nullptr, 0) == 1;
@@ -148,6 +145,7 @@ class BlockingPg {
     void note_error(const PgResult& result) {
         if (!first_error_.empty()) return;
         first_error_ = pg_message(PQerrorMessage(handle_.get()));
+        if (first_error_.empty()) first_error_ = "the statement failed";
         const char* state = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
         first_state_ = state == nullptr ? "" : state;
     }
@@ -172,7 +170,7 @@ int read_version(BlockingPg& database, const std::string& schema) {
 
 /// What a session starts with. A statement that waited must see what was committed meanwhile (PgSql::gated_clock), so a
 /// role or a database that asks for more isolation cannot be used.
-std::string complaint_about_isolation(BlockingPg& database, const std::string& schema) {
+Result<void, Error> check_isolation(BlockingPg& database, const std::string& schema) {
     const auto slots = "SELECT count(*) FROM " + pg_identifier(schema) + ".generations WHERE $1 <> ''";
     if (database.number(slots, "any") < 2) return {};  // they never turn
 
@@ -180,42 +178,39 @@ std::string complaint_about_isolation(BlockingPg& database, const std::string& s
         "SELECT count(*) FROM pg_catalog.pg_settings WHERE name = 'default_transaction_isolation' AND setting NOT IN"
         " ('read committed', 'read uncommitted') AND $1 <> ''";
     if (database.number(wrong, "any") < 1) return {};
-    return "the database's default_transaction_isolation must be 'read committed' for the role of store.url";
+    return Error{"the database's default_transaction_isolation must be 'read committed' for the role of store.url"};
 }
 
 /// The steps that are missing, inside a transaction that keeps other migrations out.
-std::string run_steps(BlockingPg& database, const std::string& schema) {
-    if (auto complaint = database.run(impatient_sql); !complaint.empty()) return complaint;
-    if (auto complaint = database.run(migration_lock_sql); !complaint.empty()) return complaint;
-    // Not IF NOT EXISTS: that asks for the right to create schemas even when there is nothing to create.
-    if (database.number("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0) {
-        if (auto complaint = database.run("CREATE SCHEMA " + pg_identifier(schema)); !complaint.empty())
-            return complaint;
-    }
-    if (auto complaint = database.run(search_path_sql(schema)); !complaint.empty()) return complaint;
+Result<void, Error> run_steps(BlockingPg& database, const std::string& schema) {
+    database.run("BEGIN");
+    database.run(lock_timeout_sql);
+    database.run(migration_lock_sql);
+    // IF NOT EXISTS would require the CREATE privilege even when the schema exists.
+    if (database.number("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
+        database.run("CREATE SCHEMA " + pg_identifier(schema));
+    database.run(search_path_sql(schema));
     const int found = read_version(database, schema);
-    if (!database.first_error().empty()) return database.first_error();
     const auto known = static_cast<int>(postgres_migrations().size());
-    if (found > known) return schema_complaint(found, known);
-    if (found == known) return {};  // no right to change anything is needed where nothing is to be changed
-    if (auto complaint = database.run(versions_sql); !complaint.empty()) return complaint;
+    if (found < known) database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
+    if (!database.status()) return database.status();
     for (const auto& step : postgres_migrations()) {
         if (step.version <= found) continue;
-        if (auto complaint = database.run(std::string(step.sql) + record_step_sql(step), step_limit);
-            !complaint.empty())
-            return std::string(step.name) + ": " + complaint;
+        database.run(std::string(step.sql) + record_step_sql(step), step_limit);
+        if (!database.status()) return Error{fmt::format("{}: {}", step.name, database.status().error().message)};
     }
-    return {};
+    database.run("COMMIT");
+    return found > known ? check_schema_version(found, known) : database.status();
 }
 
 class PgDatabase final : public Database {
  public:
     explicit PgDatabase(PostgresOptions options) : options_(std::move(options)) {
-        setup_ =
-            std::make_shared<PgSetup>(options_.url, PgNaming{options_.schema, options_.clock_sql}, options_.timeout);
+        setup_ = std::make_shared<PgSetup>(options_.url, SchemaOptions{options_.schema, options_.clock_sql},
+                                           options_.timeout);
     }
 
-    void reach_by(const std::string& url) override { setup_->address.replace(url); }
+    void set_url(const std::string& url) override { setup_->address.replace(url); }
 
     std::unique_ptr<Backend> connect(Executor) override { return make_pg_backend(setup_); }
 
@@ -224,45 +219,39 @@ class PgDatabase final : public Database {
     /// requests a second).
     std::size_t connections_per_thread() const override { return 1; }
 
-    std::string migrate() override {
+    Result<void, Error> migrate() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
-        if (auto complaint = database.complaint(); !complaint.empty()) return complaint;
         for (int tries = 1;; ++tries) {
-            if (auto complaint = database.run("BEGIN"); !complaint.empty()) return complaint;
-            auto complaint = run_steps(database, options_.schema);
-            if (complaint.empty()) complaint = database.run("COMMIT");
-            if (complaint.empty()) return complaint_about_isolation(database, options_.schema);
-            database.run("ROLLBACK");
-            if (!database.was_locked_out()) return complaint;
+            auto result = run_steps(database, options_.schema);
+            if (result) return check_isolation(database, options_.schema);
+            if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
-                return complaint + " (somebody else is at these tables: another migration, or a backup)";
-            database.forget_error();
-            if (auto broken = database.run(pause_sql, options_.timeout + std::chrono::seconds(1)); !broken.empty())
-                return broken;
+                return Error{result.error().message +
+                             " (somebody else is at these tables: another migration, or a backup)"};
+            database.clear_error();
+            database.run("ROLLBACK");
+            database.run(pause_sql, options_.timeout + std::chrono::seconds(1));
         }
     }
 
     std::string migration_sql() const override {
         std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
-                          search_path_sql(options_.schema) + impatient_sql + versions_sql + "\n";
+                          search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
         for (const auto& step : postgres_migrations()) sql.append(step.sql).append(record_step_sql(step)).append("\n");
         return sql + "COMMIT;\n";
     }
 
-    std::string check() override {
+    Result<void, Error> check() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
-        if (auto complaint = database.complaint(); !complaint.empty()) return complaint;
         const int found = read_version(database, options_.schema);
-        if (!database.first_error().empty()) return database.first_error();
-        if (auto complaint = schema_complaint(found, static_cast<int>(postgres_migrations().size()));
-            !complaint.empty())
-            return complaint;
-        return complaint_about_isolation(database, options_.schema);
+        if (!database.status()) return database.status();
+        if (auto result = check_schema_version(found, static_cast<int>(postgres_migrations().size())); !result)
+            return result;
+        return check_isolation(database, options_.schema);
     }
 
     std::string log_secret() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
-        if (!database.complaint().empty()) return {};
         return database.text("SELECT secret FROM " + pg_identifier(options_.schema) + ".log_secret");
     }
 

@@ -6,27 +6,28 @@
 #include <string_view>
 #include <utility>
 
+#include "store/postgres/sql/parameters.hpp"
 #include "store/postgres/sql/rows.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
 namespace {
 
-/// What one errand may look at: others wait for it.
+/// What one command may look at: others wait for it.
 constexpr int looks_max = 8;
 constexpr std::int64_t pages_a_look = 4096;
 constexpr std::int64_t rows_a_look = 1000;
 
 /// From a place in a slot on: `SLOT` or `SLOT/PLACE`. A slot that is no longer there is passed over.
 struct Place {
-    PgSlot slot = 0;
+    PartitionId slot = 0;
     std::string behind;  ///< empty: from the beginning of the walk through the slot
 };
 
-Place place_of(std::string_view cursor, const std::vector<PgSlot>& slots) {
+Place place_of(std::string_view cursor, const std::vector<PartitionId>& slots) {
     Place place{slots.front(), {}};
     const auto slash = std::min(cursor.find('/'), cursor.size());
-    PgSlot slot = -1;
+    PartitionId slot = -1;
     const auto number = cursor.substr(0, slash);
     std::from_chars(number.data(), number.data() + number.size(), slot);
     if (std::find(slots.begin(), slots.end(), slot) == slots.end()) return place;
@@ -36,7 +37,7 @@ Place place_of(std::string_view cursor, const std::vector<PgSlot>& slots) {
 }
 
 /// The walk goes on in the next slot; false when there is none.
-bool next_slot(Place& place, const std::vector<PgSlot>& slots) {
+bool next_slot(Place& place, const std::vector<PartitionId>& slots) {
     auto at = std::find(slots.begin(), slots.end(), place.slot);
     if (at != slots.end()) ++at;
     if (at == slots.end()) return false;
@@ -82,15 +83,15 @@ std::pair<std::int64_t, std::int64_t> written_states(const std::vector<core::Sta
 /// One walk.
 class Listing {
  public:
-    Listing(PgAsking& database, const PgView& view, ListRecords errand)
-        : database_(database), view_(view), errand_(std::move(errand)), slots_{view.generations.current} {
-        slots_.insert(slots_.end(), view.generations.older.begin(), view.generations.older.end());
-        place_ = place_of(errand_.cursor, slots_);
+    Listing(QueryRunner& database, const PartitionSnapshot& view, ListRecords command)
+        : database_(database), view_(view), command_(std::move(command)), slots_{view.partitions.current} {
+        slots_.insert(slots_.end(), view.partitions.older.begin(), view.partitions.older.end());
+        place_ = place_of(command_.cursor, slots_);
     }
 
     Task<StoreResult<ListRecords::Page>> run() {
-        const bool by_id = !errand_.beginning.empty() || !view_.generations.turns();
-        for (int looks = 0; looks < looks_max && page_.records.size() < errand_.limit; ++looks) {
+        const bool by_id = !command_.beginning.empty() || !view_.partitions.rotates();
+        for (int looks = 0; looks < looks_max && page_.records.size() < command_.limit; ++looks) {
             auto look = by_id ? look_by_id() : look_by_place();
             auto fault = co_await std::move(look);
             if (fault) co_return std::move(*fault);
@@ -102,15 +103,15 @@ class Listing {
     }
 
  private:
-    const PgSlotStatements& sql() const { return view_.statements->slots.at(place_.slot); }
+    const PartitionStatements& sql() const { return view_.statements->slots.at(place_.slot); }
 
     /// Takes the row when it is wanted; false when the page is full, and the row is to be met again.
     bool take(const PgReply& reply, int row) {
-        if (page_.records.size() >= errand_.limit) return false;
+        if (page_.records.size() >= command_.limit) return false;
         const auto [stored, slot, now_ms] = read_record_row(reply.rows, row);
-        const auto state = judge(stored, now_ms);
-        if (!state || !errand_.wants(*state)) return true;
-        if (!errand_.route.empty() && stored.route != errand_.route) return true;
+        const auto state = effective_state(stored, now_ms);
+        if (!state || !command_.wants(*state)) return true;
+        if (!command_.route.empty() && stored.route != command_.route) return true;
         auto record = record_of(read_pg_id(reply.rows, row, record_column::id), stored, *state);
         if (!record) return true;
         record->now_ms = now_ms;
@@ -131,31 +132,31 @@ class Listing {
         RecordId from{};
         RecordId to{};
         to.fill(0xFF);
-        std::copy(errand_.beginning.begin(), errand_.beginning.end(), from.begin());
-        std::copy(errand_.beginning.begin(), errand_.beginning.end(), to.begin());
+        std::copy(command_.beginning.begin(), command_.beginning.end(), from.begin());
+        std::copy(command_.beginning.begin(), command_.beginning.end(), to.begin());
         if (!place_.behind.empty()) from = id_of_hex(place_.behind);
         auto query = query_of(sql().list_by_id, {from, to, rows_a_look});
-        const auto reply = co_await database_.ask(std::move(query));
+        const auto reply = co_await database_.execute(std::move(query));
         if (!reply) co_return reply.error();
         const int rows = PQntuples(reply->rows.get());
         for (int row = 0; row < rows && take(*reply, row); ++row)
             place_.behind = hex_of(read_pg_id(reply->rows, row, record_column::id));
-        slot_done_ = rows < rows_a_look && page_.records.size() < errand_.limit;
+        slot_done_ = rows < rows_a_look && page_.records.size() < command_.limit;
         co_return std::nullopt;
     }
 
     Task<std::optional<StoreError>> look_by_place() {
         if (place_.behind.empty()) {
-            auto question = plain_query(sql().pages);
-            const auto pages = co_await database_.ask(std::move(question));
+            auto question = query_of(sql().pages);
+            const auto pages = co_await database_.execute(std::move(question));
             if (!pages) co_return pages.error();
             place_.behind = "(" + std::to_string(read_pg_number(pages->rows, 0, 0)) + ",0)";
         }
         const auto first = std::max<std::int64_t>(0, page_of(place_.behind) - pages_a_look);
-        const auto [least, most] = written_states(errand_.states);
+        const auto [least, most] = written_states(command_.states);
         auto query = query_of(sql().list_by_place, {first, PgValue::text(place_.behind), least, most,
-                                                    PgValue::text(errand_.route), rows_a_look});
-        const auto reply = co_await database_.ask(std::move(query));
+                                                    PgValue::text(command_.route), rows_a_look});
+        const auto reply = co_await database_.execute(std::move(query));
         if (!reply) co_return reply.error();
         const int rows = PQntuples(reply->rows.get());
         int row = 0;
@@ -167,10 +168,10 @@ class Listing {
         co_return std::nullopt;
     }
 
-    PgAsking& database_;
-    const PgView& view_;
-    ListRecords errand_;
-    std::vector<PgSlot> slots_;
+    QueryRunner& database_;
+    const PartitionSnapshot& view_;
+    ListRecords command_;
+    std::vector<PartitionId> slots_;
     Place place_;
     ListRecords::Page page_;
     bool slot_done_ = false;
@@ -178,8 +179,9 @@ class Listing {
 
 }  // namespace
 
-Task<StoreResult<ListRecords::Page>> list_records(PgAsking& database, const PgView& view, ListRecords errand) {
-    Listing listing(database, view, std::move(errand));
+Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const PartitionSnapshot& view,
+                                                  ListRecords command) {
+    Listing listing(database, view, std::move(command));
     auto walk = listing.run();
     co_return co_await std::move(walk);
 }

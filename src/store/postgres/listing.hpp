@@ -10,6 +10,7 @@
 
 namespace oncegate::store {
 
-Task<StoreResult<ListRecords::Page>> list_records(PgAsking& database, const PgView& view, ListRecords errand);
+Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const PartitionSnapshot& view,
+                                                  ListRecords command);
 
 }  // namespace oncegate::store

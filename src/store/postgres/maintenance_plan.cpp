@@ -28,27 +28,29 @@ constexpr double share_carried = 0.1;
 /// The same when no slot is free and the next turn is overdue.
 constexpr double share_carried_in_need = 0.5;
 
-double share_alive(const PgSlotSurvey& survey) {
-    return survey.rows() == 0 ? 0 : static_cast<double>(survey.alive()) / static_cast<double>(survey.rows());
+double share_alive(const PartitionSample& sample) {
+    return sample.rows() == 0 ? 0 : static_cast<double>(sample.alive()) / static_cast<double>(sample.rows());
 }
 
-PgWalk walk_through(const PgSlotSurvey& survey) { return PgWalk{survey.slot, survey.number, survey.pages}; }
+ScanPartition walk_through(const PartitionSample& sample) {
+    return ScanPartition{sample.slot, sample.number, sample.pages};
+}
 
 }  // namespace
 
-std::uint64_t PgSlotSurvey::alive() const {
-    return drawn.in_flight + drawn.unknown + drawn.completed + drawn.not_replayable;
+std::uint64_t PartitionSample::alive() const {
+    return sampled.in_flight + sampled.unknown + sampled.completed + sampled.not_replayable;
 }
 
-std::uint64_t PgSlotSurvey::rows() const { return alive() + drawn.tombstones + dead; }
+std::uint64_t PartitionSample::rows() const { return alive() + sampled.tombstones + dead; }
 
-double PgSlotSurvey::scale() const {
-    return std::max(1.0, static_cast<double>(pages) / static_cast<double>(survey_pages));
+double PartitionSample::scale() const {
+    return std::max(1.0, static_cast<double>(pages) / static_cast<double>(sample_pages));
 }
 
-PgUpkeepStep next_upkeep(const std::vector<PgSlotSurvey>& surveys, std::size_t slots) {
-    if (surveys.empty()) return std::monostate{};
-    auto by_age = surveys;
+MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t slots) {
+    if (samples.empty()) return std::monostate{};
+    auto by_age = samples;
     std::sort(by_age.begin(), by_age.end(),
               [](const auto& left, const auto& right) { return left.number < right.number; });
     const auto current = by_age.back();
@@ -56,12 +58,12 @@ PgUpkeepStep next_upkeep(const std::vector<PgSlotSurvey>& surveys, std::size_t s
     for (const auto& older : by_age)
         if (share_alive(older) <= share_carried) return walk_through(older);
 
-    const auto free = slots - surveys.size();
+    const auto free = slots - samples.size();
     const auto due_ms = std::max(turn_pause_ms, current.life_ms / generations_in_a_life);
     const bool is_due = current.rows() > 0 && current.age_ms >= due_ms;
     const bool is_large = static_cast<double>(current.rows()) * current.scale() >= records_max;
     if ((is_due && free > 0) || (is_large && free >= slots_kept_free && current.age_ms >= turn_pause_ms))
-        return PgTurn{};
+        return RotatePartitions{};
 
     const bool is_overdue = is_due && free == 0 && current.age_ms >= 2 * due_ms;
     if (!is_overdue || by_age.empty()) return std::monostate{};
@@ -72,27 +74,27 @@ PgUpkeepStep next_upkeep(const std::vector<PgSlotSurvey>& surveys, std::size_t s
     return walk_through(*emptiest);
 }
 
-milliseconds survey_pause(const std::vector<PgSlotSurvey>& surveys) {
+milliseconds sample_interval(const std::vector<PartitionSample>& samples) {
     constexpr milliseconds longest{30'000};
     auto pause = longest;
-    for (const auto& survey : surveys)
-        if (survey.rows() > 0) pause = std::min(pause, milliseconds(survey.life_ms / (4 * generations_in_a_life)));
+    for (const auto& sample : samples)
+        if (sample.rows() > 0) pause = std::min(pause, milliseconds(sample.life_ms / (4 * generations_in_a_life)));
     return pause;
 }
 
-RecordCounts census_of(const std::vector<PgSlotSurvey>& surveys, const PgOpenRecords& open) {
-    RecordCounts census;
-    census.in_flight = open.in_flight;
-    census.unknown = open.unknown;
-    for (const auto& survey : surveys) {
-        const auto estimate = [&](std::uint64_t drawn) {
-            return static_cast<std::uint64_t>(std::llround(static_cast<double>(drawn) * survey.scale()));
+RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const PgOpenRecords& open) {
+    RecordCounts counts;
+    counts.in_flight = open.in_flight;
+    counts.unknown = open.unknown;
+    for (const auto& sample : samples) {
+        const auto estimate = [&](std::uint64_t sampled) {
+            return static_cast<std::uint64_t>(std::llround(static_cast<double>(sampled) * sample.scale()));
         };
-        census.completed += estimate(survey.drawn.completed);
-        census.not_replayable += estimate(survey.drawn.not_replayable);
-        census.tombstones += estimate(survey.drawn.tombstones);
+        counts.completed += estimate(sample.sampled.completed);
+        counts.not_replayable += estimate(sample.sampled.not_replayable);
+        counts.tombstones += estimate(sample.sampled.tombstones);
     }
-    return census;
+    return counts;
 }
 
 milliseconds count_pause(std::chrono::nanoseconds took) {

@@ -13,13 +13,13 @@
 namespace oncegate::store {
 
 /// What a survey says of one slot that holds a generation. The counts are of the pages that were drawn.
-struct PgSlotSurvey {
+struct PartitionSample {
     std::int64_t number = 0;
-    PgSlot slot = 0;
+    PartitionId slot = 0;
     std::int64_t age_ms = 0;   ///< since the generation began
     std::int64_t pages = 0;    ///< of the table of records
     std::int64_t life_ms = 0;  ///< how long nine in ten of the records are to live
-    RecordCounts drawn;
+    RecordCounts sampled;
     std::uint64_t dead = 0;  ///< expired, and not to be remembered
 
     std::uint64_t alive() const;
@@ -29,23 +29,23 @@ struct PgSlotSurvey {
 };
 
 /// The next generation begins.
-struct PgTurn {};
+struct RotatePartitions {};
 
 /// The slot is walked through from end to end: what is alive is carried to the current generation, and then it is
 /// emptied.
-struct PgWalk {
-    PgSlot slot = 0;
+struct ScanPartition {
+    PartitionId slot = 0;
     std::int64_t number = 0;
     std::int64_t pages = 0;  ///< how many there are, now that nothing is inserted any more
 };
 
-using PgUpkeepStep = std::variant<std::monostate, PgTurn, PgWalk>;
+using MaintenanceStep = std::variant<std::monostate, RotatePartitions, ScanPartition>;
 
 /// What to do next, if anything. `slots`: how many there are in all.
-PgUpkeepStep next_upkeep(const std::vector<PgSlotSurvey>& surveys, std::size_t slots);
+MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t slots);
 
 /// How long the next survey can wait when this one led to nothing.
-milliseconds survey_pause(const std::vector<PgSlotSurvey>& surveys);
+milliseconds sample_interval(const std::vector<PartitionSample>& samples);
 
 /// The records of all slots whose outcome is open. They are counted one by one: a few unknown outcomes among millions
 /// of completed records are what an operator must hear of, and no sample finds them.
@@ -55,7 +55,7 @@ struct PgOpenRecords {
 };
 
 /// The records of all slots by their state; those that `open` does not say, as far as the drawn pages tell.
-RecordCounts census_of(const std::vector<PgSlotSurvey>& surveys, const PgOpenRecords& open);
+RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const PgOpenRecords& open);
 
 /// How long the next count waits at least after one that took so long. A count reads whole tables: no index tells a
 /// record's state, for then completing one could not leave the indexes alone.

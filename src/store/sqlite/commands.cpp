@@ -15,16 +15,26 @@ namespace {
 /// than this comes with the next one.
 constexpr std::size_t due_bytes_max = 16U << 20;
 
+/// The columns of `due`, in their order.
+namespace dequeue_column {
+enum : int { id, created_at, route, tries, entity, sequence, head, body };
+}
+
+/// The columns of `find_request` and `list_dead_letters`, in their order.
+namespace status_column {
+enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
+}
+
 DueRequest read_due(const SqliteStatement& row) {
     DueRequest due;
-    copy_into(due.id, row.bytes(due_column::id));
-    due.created_ms = row.integer(due_column::created_at);
-    due.route = row.bytes(due_column::route);
-    due.tries = static_cast<std::uint32_t>(row.integer(due_column::tries));
-    due.request.entity = row.bytes(due_column::entity);
-    due.request.sequence = row.bytes(due_column::sequence);
-    due.request.head = row.bytes(due_column::head);
-    due.request.body = row.bytes(due_column::body);
+    copy_into(due.id, row.bytes(dequeue_column::id));
+    due.created_ms = row.integer(dequeue_column::created_at);
+    due.route = row.bytes(dequeue_column::route);
+    due.tries = static_cast<std::uint32_t>(row.integer(dequeue_column::tries));
+    due.request.entity = row.bytes(dequeue_column::entity);
+    due.request.sequence = row.bytes(dequeue_column::sequence);
+    due.request.head = row.bytes(dequeue_column::head);
+    due.request.body = row.bytes(dequeue_column::body);
     return due;
 }
 
@@ -43,188 +53,21 @@ DeliveryStatus read_status(const SqliteStatement& row) {
     return status;
 }
 
-}  // namespace
-
-StoreResult<SqliteErrands> SqliteErrands::prepare(SqliteConnection& connection) {
-    auto statements = SqliteErrandStatements::prepare(connection);
-    if (!statements) return statements.error();
-    auto listing = SqliteListing::prepare(connection);
-    if (!listing) return listing.error();
-    return SqliteErrands(connection, std::move(*statements), std::move(*listing));
+template <class T>
+StoreResult<CommandResult> command_result(StoreResult<T> result) {
+    if (!result) return result.error();
+    return CommandResult(std::move(*result));
 }
 
-StoreResult<CommandResult> SqliteErrands::run(const Command& errand, std::int64_t now_ms) {
-    return std::visit([&](const auto& what) { return run(what, now_ms); }, errand);
+StoreResult<CommandResult> applied_if_changed(const StoreResult<std::size_t>& rows) {
+    if (!rows) return rows.error();
+    return CommandResult(*rows > 0 ? WriteResult::applied : WriteResult::stale);
 }
-
-SqliteErrands::Answer SqliteErrands::run(const DequeueDue& errand, std::int64_t now_ms) {
-    std::vector<DueRequest> taken;
-    const auto except = between_lines(errand.except);
-    {
-        const StatementUse use(sql_.due);
-        sql_.due.bind(1, now_ms);
-        sql_.due.bind(2, static_cast<std::int64_t>(errand.limit));
-        sql_.due.bind_text(3, except);
-        sql_.due.bind(4, errand.from_ms);
-        sql_.due.bind(5, std::min(now_ms, errand.until_ms.value_or(now_ms)));
-        std::size_t bytes = 0;
-        int code = SQLITE_ROW;
-        while (bytes < due_bytes_max && (code = sql_.due.step()) == SQLITE_ROW) {
-            taken.push_back(read_due(sql_.due));
-            bytes += taken.back().request.body.size();
-        }
-        if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->fault(code);
-    }
-    for (const auto& due : taken)
-        if (auto fault = mark_taken(due.id, now_ms + errand.hold_for.count())) return std::move(*fault);
-    return CommandResult(std::move(taken));
-}
-
-std::optional<StoreError> SqliteErrands::mark_taken(const RecordId& id, std::int64_t until_ms) {
-    const StatementUse use(sql_.mark_taken);
-    sql_.mark_taken.bind_blob(1, id);
-    sql_.mark_taken.bind(2, until_ms);
-    const int code = sql_.mark_taken.step();
-    return code == SQLITE_DONE ? std::nullopt : std::optional(connection_->fault(code));
-}
-
-SqliteErrands::Answer SqliteErrands::run(const FindScanBound& errand, std::int64_t now_ms) {
-    const StatementUse use(sql_.look_ahead);
-    sql_.look_ahead.bind(1, now_ms);
-    sql_.look_ahead.bind(2, errand.from_ms);
-    sql_.look_ahead.bind(3, static_cast<std::int64_t>(errand.places));
-    const int code = sql_.look_ahead.step();
-    if (code == SQLITE_DONE) return CommandResult(FindScanBound::Answer());
-    if (code != SQLITE_ROW) return connection_->fault(code);
-    return CommandResult(FindScanBound::Answer(sql_.look_ahead.integer(0)));
-}
-
-SqliteErrands::Answer SqliteErrands::run(const Reschedule& errand, std::int64_t now_ms) {
-    const auto reason = stored_reason(errand);
-    const StatementUse use(sql_.postpone);
-    sql_.postpone.bind(1, now_ms);
-    sql_.postpone.bind_blob(2, errand.id);
-    sql_.postpone.bind(3, errand.created_ms);
-    sql_.postpone.bind(4, now_ms + errand.after.value_or(milliseconds(0)).count());
-    sql_.postpone.bind(5, errand.after ? 0 : 1);
-    sql_.postpone.bind_text(6, reason);
-    sql_.postpone.bind(7, errand.tries == Reschedule::Tries::begin_anew ? 1 : 0);
-    sql_.postpone.bind(8, errand.attempt);
-    sql_.postpone.bind(9, errand.unless_given_up ? 1 : 0);
-    sql_.postpone.bind(10, errand.maybe_executed ? 1 : 0);
-    sql_.postpone.bind(11, errand.missing_route_count);
-    return change(sql_.postpone);
-}
-
-SqliteErrands::Answer SqliteErrands::run(const DropRequest& errand, std::int64_t) {
-    const StatementUse use(sql_.drop_request);
-    sql_.drop_request.bind_blob(1, errand.id);
-    sql_.drop_request.bind(2, errand.created_ms);
-    auto dropped = change(sql_.drop_request);
-    if (!dropped) return dropped;
-    return CommandResult(WriteResult::applied);
-}
-
-SqliteErrands::Answer SqliteErrands::run(const FindRequest& errand, std::int64_t now_ms) {
-    const StatementUse use(sql_.find_request);
-    sql_.find_request.bind(1, now_ms);
-    sql_.find_request.bind_blob(2, errand.id);
-    const int code = sql_.find_request.step();
-    if (code == SQLITE_DONE) return CommandResult(std::optional<DeliveryStatus>());
-    if (code != SQLITE_ROW) return connection_->fault(code);
-    return CommandResult(std::optional(read_status(sql_.find_request)));
-}
-
-SqliteErrands::Answer SqliteErrands::run(const ListDeadLetters& errand, std::int64_t now_ms) {
-    const auto after = errand.after ? std::string(errand.after->begin(), errand.after->end()) : std::string();
-    const StatementUse use(sql_.list_given_up);
-    sql_.list_given_up.bind(1, now_ms);
-    sql_.list_given_up.bind_blob(2, after);
-    sql_.list_given_up.bind(3, static_cast<std::int64_t>(errand.limit));
-    std::vector<DeliveryStatus> listed;
-    int code = sql_.list_given_up.step();
-    for (; code == SQLITE_ROW; code = sql_.list_given_up.step()) listed.push_back(read_status(sql_.list_given_up));
-    if (code != SQLITE_DONE) return connection_->fault(code);
-    return CommandResult(std::move(listed));
-}
-
-SqliteErrands::Answer SqliteErrands::run(const LockEntity& errand, std::int64_t now_ms) {
-    {
-        const StatementUse use(sql_.turn_of);
-        sql_.turn_of.bind(1, now_ms);
-        sql_.turn_of.bind_blob(2, errand.entity);
-        sql_.turn_of.bind_blob(3, errand.sequence);
-        sql_.turn_of.bind_blob(4, errand.id);
-        const int code = sql_.turn_of.step();
-        if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->fault(code);
-        if (code == SQLITE_ROW && sql_.turn_of.integer(0) != 0) return CommandResult(LockEntity::Turn::overtaken);
-        if (code == SQLITE_ROW && sql_.turn_of.integer(1) != 0) return CommandResult(LockEntity::Turn::busy);
-    }
-    const StatementUse use(sql_.take_turn);
-    sql_.take_turn.bind_blob(1, errand.entity);
-    sql_.take_turn.bind_blob(2, errand.id);
-    sql_.take_turn.bind(3, now_ms + errand.remember.count());
-    sql_.take_turn.bind(4, now_ms);
-    auto taken = change(sql_.take_turn);
-    if (!taken) return taken;
-    return CommandResult(LockEntity::Turn::taken);
-}
-
-SqliteErrands::Answer SqliteErrands::run(const AdvanceSequence& errand, std::int64_t now_ms) {
-    const StatementUse use(sql_.note_delivered);
-    sql_.note_delivered.bind_blob(1, errand.entity);
-    sql_.note_delivered.bind_blob(2, errand.sequence);
-    sql_.note_delivered.bind(3, now_ms + errand.remember.count());
-    return change(sql_.note_delivered);
-}
-
-SqliteErrands::Answer SqliteErrands::run(const PutCheckpoint& errand, std::int64_t) {
-    const StatementUse use(sql_.put_checkpoint);
-    sql_.put_checkpoint.bind_blob(1, errand.hold.id);
-    sql_.put_checkpoint.bind_blob(2, errand.hold.owner);
-    sql_.put_checkpoint.bind(3, errand.hold.attempt);
-    sql_.put_checkpoint.bind_text(4, errand.checkpoint.name);
-    sql_.put_checkpoint.bind_text(5, errand.checkpoint.state);
-    return change(sql_.put_checkpoint);
-}
-
-SqliteErrands::Answer SqliteErrands::run(const GetCheckpoint& errand, std::int64_t) {
-    const StatementUse use(sql_.get_checkpoint);
-    sql_.get_checkpoint.bind_blob(1, errand.id);
-    sql_.get_checkpoint.bind(2, errand.created_ms);
-    const int code = sql_.get_checkpoint.step();
-    if (code == SQLITE_DONE) return CommandResult(std::optional<Checkpoint>());
-    if (code != SQLITE_ROW) return connection_->fault(code);
-    Checkpoint found{std::string(sql_.get_checkpoint.bytes(0)), std::string(sql_.get_checkpoint.bytes(1))};
-    return CommandResult(std::optional(std::move(found)));
-}
-
-SqliteErrands::Answer SqliteErrands::run(const ListRecords& errand, std::int64_t now_ms) {
-    auto page = listing_.page(errand, now_ms);
-    if (!page) return page.error();
-    return CommandResult(std::move(*page));
-}
-
-StoreResult<std::size_t> SqliteErrands::forget_turns(std::size_t limit, std::int64_t now_ms) {
-    const StatementUse use(sql_.forget_turns);
-    sql_.forget_turns.bind(1, now_ms);
-    sql_.forget_turns.bind(2, static_cast<std::int64_t>(limit));
-    if (const int code = sql_.forget_turns.step(); code != SQLITE_DONE) return connection_->fault(code);
-    return connection_->changes();
-}
-
-SqliteErrands::Answer SqliteErrands::change(SqliteStatement& statement) {
-    const int code = statement.step();
-    if (code != SQLITE_DONE) return connection_->fault(code);
-    return CommandResult(connection_->changes() > 0 ? WriteResult::applied : WriteResult::stale);
-}
-
-namespace {
 
 /// A request with its record, which is open for as long as there is one.
 constexpr std::string_view kept = " FROM requests q JOIN records r ON r.id = q.id AND r.created_at = q.created_at";
 
-/// When the record stops counting, and its request with it: record_rules' expiry().
+/// When the record stops counting, and its request with it: transitions' expiry().
 constexpr std::string_view expiry = "max(r.expires_at, r.lease_until + (r.expires_at - r.created_at))";
 
 /// Whether the record `r` has an owner at work at ?1.
@@ -245,12 +88,12 @@ std::string due_requests_sql() {
                  still_count(), " AND instr(?3, char(10) || r.route || char(10)) = 0 ORDER BY q.due_at LIMIT ?2"});
 }
 
-constexpr std::string_view look_ahead_sql =
+constexpr std::string_view find_scan_bound_sql =
     "SELECT due_at FROM requests WHERE given_up = 0 AND due_at BETWEEN ?2 AND ?1 ORDER BY due_at LIMIT 1 OFFSET ?3";
 
 constexpr std::string_view mark_taken_sql = "UPDATE requests SET tries = tries + 1, due_at = ?2 WHERE id = ?1";
 
-std::string postpone_sql() {
+std::string reschedule_sql() {
     return join(
         {"UPDATE requests SET due_at = ?4, given_up = ?5, reason = ?6, tries = CASE ?7 WHEN 1 THEN 0 ELSE tries"
          " END, maybe_executed = ?10, missing_route_count = ?11 WHERE id = (SELECT q.id",
@@ -266,24 +109,24 @@ std::string status_sql(std::string_view wanted) {
                  " AND ", wanted});
 }
 
-std::string turn_of_sql() {
+std::string get_entity_lock_sql() {
     return join(
         {"SELECT t.sequence > ?3 AND t.expires_at > ?1, t.holder <> ?4 AND EXISTS (SELECT 1 FROM records r WHERE r.id "
          "= t.holder AND ",
          is_running, ") FROM turns t WHERE t.entity = ?2"});
 }
 
-/// What was delivered too long ago is forgotten then, whether removal has been there or not (R105).
-constexpr std::string_view take_turn_sql =
+/// What was delivered too long ago is forgotten then, whether removal has been there or not.
+constexpr std::string_view lock_entity_sql =
     "INSERT INTO turns (entity, sequence, holder, expires_at) VALUES (?1, x'', ?2, ?3) ON CONFLICT (entity) DO UPDATE"
     " SET holder = excluded.holder, sequence = CASE WHEN expires_at > ?4 THEN sequence ELSE x'' END,"
     " expires_at = max(expires_at, excluded.expires_at)";
 
-constexpr std::string_view note_delivered_sql =
+constexpr std::string_view advance_sequence_sql =
     "INSERT INTO turns (entity, sequence, holder, expires_at) VALUES (?1, ?2, x'', ?3) ON CONFLICT (entity) DO UPDATE"
     " SET sequence = max(sequence, excluded.sequence), expires_at = max(expires_at, excluded.expires_at)";
 
-std::string forget_turns_sql() {
+std::string purge_entity_locks_sql() {
     return join(
         {"DELETE FROM turns WHERE entity IN (SELECT t.entity FROM turns t WHERE t.expires_at <= ?1 AND NOT EXISTS"
          " (SELECT 1 FROM records r WHERE r.id = t.holder AND ",
@@ -298,24 +141,130 @@ constexpr std::string_view get_checkpoint_sql = "SELECT name, state FROM checkpo
 
 }  // namespace
 
-StoreResult<SqliteErrandStatements> SqliteErrandStatements::prepare(SqliteConnection& connection) {
-    SqliteErrandStatements all;
-    auto fault = connection.prepare_all({
+StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection) {
+    auto statements = SqliteCommandStatements::prepare(connection);
+    if (!statements) return statements.error();
+    auto listing = SqliteListing::prepare(connection);
+    if (!listing) return listing.error();
+    return SqliteCommands(connection, std::move(*statements), std::move(*listing));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const Command& command, std::int64_t now_ms) {
+    return std::visit([&](const auto& what) { return run(what, now_ms); }, command);
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const DequeueDue& command, std::int64_t now_ms) {
+    std::vector<DueRequest> taken;
+    {
+        const auto except = between_lines(command.except);
+        const auto until_ms = std::min(now_ms, command.until_ms.value_or(now_ms));
+        const StatementUse use(sql_.due, now_ms, static_cast<std::int64_t>(command.limit), except, command.from_ms,
+                               until_ms);
+        std::size_t bytes = 0;
+        int code = SQLITE_ROW;
+        while (bytes < due_bytes_max && (code = sql_.due.step()) == SQLITE_ROW) {
+            taken.push_back(read_due(sql_.due));
+            bytes += taken.back().request.body.size();
+        }
+        if (code != SQLITE_ROW && code != SQLITE_DONE) return db_->error(code);
+    }
+    for (const auto& due : taken) {
+        const auto marked = db_->execute(sql_.mark_taken, due.id, now_ms + command.hold_for.count());
+        if (!marked) return marked.error();
+    }
+    return CommandResult(std::move(taken));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const FindScanBound& command, std::int64_t now_ms) {
+    const auto read = [](const SqliteStatement& row) { return row.integer(0); };
+    return command_result(
+        db_->query_one(sql_.find_scan_bound, read, now_ms, command.from_ms, static_cast<std::int64_t>(command.places)));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
+    const auto due_ms = now_ms + command.after.value_or(milliseconds(0)).count();
+    const bool reset_tries = command.tries == Reschedule::Tries::begin_anew;
+    return applied_if_changed(db_->execute(
+        sql_.reschedule, now_ms, command.id, command.created_ms, due_ms, !command.after, stored_reason(command),
+        reset_tries, command.attempt, command.unless_given_up, command.maybe_executed, command.missing_route_count));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const DropRequest& command, std::int64_t) {
+    const auto dropped = db_->execute(sql_.drop_request, command.id, command.created_ms);
+    if (!dropped) return dropped.error();
+    return CommandResult(WriteResult::applied);
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const FindRequest& command, std::int64_t now_ms) {
+    return command_result(db_->query_one(sql_.find_request, read_status, now_ms, command.id));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const ListDeadLetters& command, std::int64_t now_ms) {
+    const auto after = command.after ? std::string(command.after->begin(), command.after->end()) : std::string();
+    return command_result(db_->query_all(sql_.list_dead_letters, read_status, now_ms, Blob{after},
+                                         static_cast<std::int64_t>(command.limit)));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
+    using Turn = LockEntity::Turn;
+    const auto read = [](const SqliteStatement& row) {
+        if (row.integer(0) != 0) return Turn::overtaken;
+        return row.integer(1) != 0 ? Turn::busy : Turn::taken;
+    };
+    const auto state =
+        db_->query_one(sql_.get_entity_lock, read, now_ms, command.entity, Blob{command.sequence}, command.id);
+    if (!state) return state.error();
+    if (*state && **state != Turn::taken) return CommandResult(**state);
+    const auto locked =
+        db_->execute(sql_.lock_entity, command.entity, command.id, now_ms + command.remember.count(), now_ms);
+    if (!locked) return locked.error();
+    return CommandResult(Turn::taken);
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {
+    return applied_if_changed(
+        db_->execute(sql_.advance_sequence, command.entity, Blob{command.sequence}, now_ms + command.remember.count()));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const PutCheckpoint& command, std::int64_t) {
+    const auto& [token, checkpoint] = command;
+    return applied_if_changed(
+        db_->execute(sql_.put_checkpoint, token.id, token.owner, token.attempt, checkpoint.name, checkpoint.state));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const GetCheckpoint& command, std::int64_t) {
+    const auto read = [](const SqliteStatement& row) {
+        return Checkpoint{std::string(row.bytes(0)), std::string(row.bytes(1))};
+    };
+    return command_result(db_->query_one(sql_.get_checkpoint, read, command.id, command.created_ms));
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const ListRecords& command, std::int64_t now_ms) {
+    return command_result(listing_.page(command, now_ms));
+}
+
+StoreResult<std::size_t> SqliteCommands::purge_entity_locks(std::size_t limit, std::int64_t now_ms) {
+    return db_->execute(sql_.purge_entity_locks, now_ms, static_cast<std::int64_t>(limit));
+}
+
+StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConnection& connection) {
+    SqliteCommandStatements all;
+    const auto prepared = connection.prepare_all({
         {&all.due, due_requests_sql()},
-        {&all.look_ahead, look_ahead_sql},
+        {&all.find_scan_bound, find_scan_bound_sql},
         {&all.mark_taken, mark_taken_sql},
-        {&all.postpone, postpone_sql()},
+        {&all.reschedule, reschedule_sql()},
         {&all.drop_request, drop_request_sql},
         {&all.find_request, status_sql("q.id = ?2")},
-        {&all.list_given_up, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
-        {&all.turn_of, turn_of_sql()},
-        {&all.take_turn, take_turn_sql},
-        {&all.note_delivered, note_delivered_sql},
-        {&all.forget_turns, forget_turns_sql()},
+        {&all.list_dead_letters, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
+        {&all.get_entity_lock, get_entity_lock_sql()},
+        {&all.lock_entity, lock_entity_sql},
+        {&all.advance_sequence, advance_sequence_sql},
+        {&all.purge_entity_locks, purge_entity_locks_sql()},
         {&all.put_checkpoint, put_checkpoint_sql},
         {&all.get_checkpoint, get_checkpoint_sql},
     });
-    if (fault) return std::move(*fault);
+    if (!prepared) return prepared.error();
     return all;
 }
 

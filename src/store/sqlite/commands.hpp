@@ -1,11 +1,10 @@
 #pragma once
-// Errands on an SQLite file (store/errand.hpp): kept requests, turns, checkpoints and the listing of records. Inside a
-// transaction that the caller holds, as SqliteRecords is. Requests and checkpoints go with their records by the
+// Commands on an SQLite file (store/command.hpp): kept requests, turns, checkpoints and the listing of records. Inside
+// a transaction that the caller holds, as SqliteRecords is. Requests and checkpoints go with their records by the
 // schema's triggers, so they expire when those do.
 
 #include <cstddef>
 #include <cstdint>
-#include <optional>
 #include <utility>
 
 #include "store/command.hpp"
@@ -14,72 +13,56 @@
 
 namespace oncegate::store {
 
-struct SqliteErrandStatements {
+struct SqliteCommandStatements {
     /// A fault when the schema is not there.
-    static StoreResult<SqliteErrandStatements> prepare(SqliteConnection& connection);
+    static StoreResult<SqliteCommandStatements> prepare(SqliteConnection& connection);
 
     SqliteStatement due;  ///< requests, the longest due first
-    SqliteStatement look_ahead;
+    SqliteStatement find_scan_bound;
     SqliteStatement mark_taken;
-    SqliteStatement postpone;
+    SqliteStatement reschedule;
     SqliteStatement drop_request;
     SqliteStatement find_request;
-    SqliteStatement list_given_up;
-    SqliteStatement turn_of;  ///< whether something newer was delivered, and whether another record is at it
-    SqliteStatement take_turn;
-    SqliteStatement note_delivered;
-    SqliteStatement forget_turns;  ///< a number of those that have expired and nobody has
+    SqliteStatement list_dead_letters;
+    SqliteStatement get_entity_lock;  ///< whether something newer was delivered, and whether another record is at it
+    SqliteStatement lock_entity;
+    SqliteStatement advance_sequence;
+    SqliteStatement purge_entity_locks;  ///< a number of those that have expired and nobody has
     SqliteStatement put_checkpoint;
     SqliteStatement get_checkpoint;
 };
 
-class SqliteErrands {
+class SqliteCommands {
  public:
     /// Prepares every statement; a fault when the schema is not there. `connection` must outlive the object.
-    static StoreResult<SqliteErrands> prepare(SqliteConnection& connection);
+    static StoreResult<SqliteCommands> prepare(SqliteConnection& connection);
 
-    /// A fault of kind `refused` concerns this errand alone and has changed nothing; after any other, the transaction
+    /// A fault of kind `refused` concerns this command alone and has changed nothing; after any other, the transaction
     /// must be rolled back.
-    StoreResult<CommandResult> run(const Command& errand, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const Command& command, std::int64_t now_ms);
 
     /// Removes at most `limit` turns that have expired and that nobody has; how many there were.
-    StoreResult<std::size_t> forget_turns(std::size_t limit, std::int64_t now_ms);
+    StoreResult<std::size_t> purge_entity_locks(std::size_t limit, std::int64_t now_ms);
 
  private:
-    using Answer = StoreResult<CommandResult>;
+    SqliteCommands(SqliteConnection& connection, SqliteCommandStatements statements, SqliteListing listing)
+        : db_(&connection), sql_(std::move(statements)), listing_(std::move(listing)) {}
 
-    SqliteErrands(SqliteConnection& connection, SqliteErrandStatements statements, SqliteListing listing)
-        : connection_(&connection), sql_(std::move(statements)), listing_(std::move(listing)) {}
+    StoreResult<CommandResult> run(const DequeueDue& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const FindScanBound& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const Reschedule& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const DropRequest& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const FindRequest& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const ListDeadLetters& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const LockEntity& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const AdvanceSequence& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const PutCheckpoint& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const GetCheckpoint& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const ListRecords& command, std::int64_t now_ms);
 
-    Answer run(const DequeueDue& errand, std::int64_t now_ms);
-    Answer run(const FindScanBound& errand, std::int64_t now_ms);
-    Answer run(const Reschedule& errand, std::int64_t now_ms);
-    Answer run(const DropRequest& errand, std::int64_t now_ms);
-    Answer run(const FindRequest& errand, std::int64_t now_ms);
-    Answer run(const ListDeadLetters& errand, std::int64_t now_ms);
-    Answer run(const LockEntity& errand, std::int64_t now_ms);
-    Answer run(const AdvanceSequence& errand, std::int64_t now_ms);
-    Answer run(const PutCheckpoint& errand, std::int64_t now_ms);
-    Answer run(const GetCheckpoint& errand, std::int64_t now_ms);
-    Answer run(const ListRecords& errand, std::int64_t now_ms);
-
-    std::optional<StoreError> mark_taken(const RecordId& id, std::int64_t until_ms);
-    /// Runs a statement that returns no rows: whether it changed any.
-    Answer change(SqliteStatement& statement);
-
-    SqliteConnection* connection_;
-    SqliteErrandStatements sql_;
+    SqliteConnection* db_;
+    SqliteCommandStatements sql_;
     SqliteListing listing_;
 };
-
-/// The columns of `due`, in their order.
-namespace due_column {
-enum : int { id, created_at, route, tries, entity, sequence, head, body };
-}
-
-/// The columns of `find_request` and `list_given_up`, in their order.
-namespace status_column {
-enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
-}
 
 }  // namespace oncegate::store

@@ -1,5 +1,7 @@
 #include "store/sqlite/connection.hpp"
 
+#include <fmt/format.h>
+
 #include <chrono>
 
 namespace oncegate::store {
@@ -22,46 +24,43 @@ int use_settings(SqliteConnection& connection, std::chrono::steady_clock::time_p
 
 }  // namespace
 
-Trouble trouble_of(int code) {
-    if (code == SQLITE_IOERR_WRITE) return Trouble::no_room;  // a quota, a limit of the process
+ErrorClass classify_sqlite_error(int code) {
+    if (code == SQLITE_IOERR_WRITE) return ErrorClass::unwritable;  // a quota, a limit of the process
     switch (code & 0xFF) {
         case SQLITE_OK:
         case SQLITE_ROW:
-        case SQLITE_DONE: return Trouble::none;
+        case SQLITE_DONE: return ErrorClass::none;
         case SQLITE_TOOBIG:
         case SQLITE_CONSTRAINT:
-        case SQLITE_MISMATCH: return Trouble::alone;
+        case SQLITE_MISMATCH: return ErrorClass::alone;
         case SQLITE_BUSY:
-        case SQLITE_LOCKED: return Trouble::busy;
+        case SQLITE_LOCKED: return ErrorClass::busy;
         case SQLITE_FULL:
-        case SQLITE_READONLY: return Trouble::no_room;
-        default: return Trouble::broken;
+        case SQLITE_READONLY: return ErrorClass::unwritable;
+        default: return ErrorClass::broken;
     }
 }
 
-StoreError sqlite_fault(int code, std::string detail) {
-    StoreError fault;
-    fault.certainty = StoreError::Certainty::not_applied;
-    fault.detail = std::move(detail);
-    switch (trouble_of(code)) {
-        case Trouble::alone: fault.kind = StoreError::Kind::refused; break;
-        case Trouble::busy: fault.kind = StoreError::Kind::timeout; break;
-        case Trouble::none:
-        case Trouble::no_room:
-        case Trouble::broken: fault.kind = StoreError::Kind::unreachable; break;
+StoreError sqlite_error(int code, std::string detail) {
+    switch (classify_sqlite_error(code)) {
+        case ErrorClass::alone: return not_applied(StoreError::Kind::refused, std::move(detail));
+        case ErrorClass::busy: return not_applied(StoreError::Kind::timeout, std::move(detail));
+        case ErrorClass::none:
+        case ErrorClass::unwritable:
+        case ErrorClass::broken: break;
     }
-    return fault;
+    return not_applied(StoreError::Kind::unreachable, std::move(detail));
 }
 
-void SqliteStatement::bind_text(int parameter, std::string_view value) {
+void SqliteStatement::bind(int parameter, std::string_view value) {
     const char* data = value.empty() ? "" : value.data();
     sqlite3_bind_text64(statement_.get(), parameter, data, value.size(), SQLITE_STATIC, SQLITE_UTF8);
 }
 
-void SqliteStatement::bind_blob(int parameter, std::string_view value) {
+void SqliteStatement::bind(int parameter, Blob value) {
     // A null pointer would bind NULL, which is not the same as no bytes.
-    const char* data = value.empty() ? "" : value.data();
-    sqlite3_bind_blob64(statement_.get(), parameter, data, value.size(), SQLITE_STATIC);
+    const char* data = value.bytes.empty() ? "" : value.bytes.data();
+    sqlite3_bind_blob64(statement_.get(), parameter, data, value.bytes.size(), SQLITE_STATIC);
 }
 
 std::string_view SqliteStatement::bytes(int column) const {
@@ -74,43 +73,44 @@ StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, mi
     sqlite3* handle = nullptr;
     const int code = sqlite3_open_v2(path.c_str(), &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
     SqliteConnection connection(handle, path);
-    if (code != SQLITE_OK) return sqlite_fault(code, "cannot open " + connection.message());
-    if (auto fault = connection.set_up(busy)) return std::move(*fault);
+    if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
+    if (const auto result = connection.set_up(busy); !result) return result.error();
     return connection;
 }
 
-std::optional<StoreError> SqliteConnection::set_up(milliseconds busy) {
+StoreResult<void> SqliteConnection::set_up(milliseconds busy) {
     sqlite3_extended_result_codes(handle_.get(), 1);
-    wait_for_others(busy);
+    set_busy_timeout(busy);
     // SQLite falls back to reading where it may not write.
     if (sqlite3_db_readonly(handle_.get(), "main") == 1)
-        return sqlite_fault(SQLITE_READONLY, "cannot use " + path_ + ": this process may not write it");
+        return sqlite_error(SQLITE_READONLY, fmt::format("cannot use {}: this process may not write it", path_));
     const int set = use_settings(*this, std::chrono::steady_clock::now() + busy);
-    if (set != SQLITE_OK) return sqlite_fault(set, "cannot use " + message());
+    if (set != SQLITE_OK) return sqlite_error(set, "cannot use " + message());
     auto mode = prepare("PRAGMA journal_mode");
     if (!mode) return mode.error();
     if (mode->step() != SQLITE_ROW || mode->bytes(0) != "wal")
-        return sqlite_fault(SQLITE_CANTOPEN,
-                            "cannot use " + path_ + ": no write-ahead log is possible there (a network file system?)");
-    return std::nullopt;
+        return sqlite_error(
+            SQLITE_CANTOPEN,
+            fmt::format("cannot use {}: no write-ahead log is possible there (a network file system?)", path_));
+    return {};
 }
 
 StoreResult<SqliteStatement> SqliteConnection::prepare(std::string_view sql) {
     sqlite3_stmt* statement = nullptr;
     const int code = sqlite3_prepare_v3(handle_.get(), sql.data(), static_cast<int>(sql.size()),
                                         SQLITE_PREPARE_PERSISTENT, &statement, nullptr);
-    if (code != SQLITE_OK) return fault(code);
+    if (code != SQLITE_OK) return error(code);
     return SqliteStatement(statement);
 }
 
-std::optional<StoreError> SqliteConnection::prepare_all(
+StoreResult<void> SqliteConnection::prepare_all(
     std::initializer_list<std::pair<SqliteStatement*, std::string_view>> wanted) {
     for (const auto& [statement, sql] : wanted) {
         auto prepared = prepare(sql);
         if (!prepared) return prepared.error();
         *statement = std::move(*prepared);
     }
-    return std::nullopt;
+    return {};
 }
 
 }  // namespace oncegate::store

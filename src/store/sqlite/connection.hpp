@@ -11,25 +11,32 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
+#include <vector>
 
 #include "store/store.hpp"
 
 namespace oncegate::store {
 
 /// What an SQLite result code says about the file, for whoever has to go on with it.
-enum class Trouble : std::uint8_t {
+enum class ErrorClass : std::uint8_t {
     none,
-    alone,    ///< of this one operation: too large, a constraint
-    busy,     ///< another process is writing
-    no_room,  ///< nothing can be written: a full disk, a quota, a file system that became read-only. Reading goes on
-    broken,   ///< the connection is of no use any more
+    alone,       ///< of this one operation: too large, a constraint
+    busy,        ///< another process is writing
+    unwritable,  ///< nothing can be written: a full disk, a quota, a file system that became read-only. Reading goes on
+    broken,      ///< the connection is of no use any more
 };
-Trouble trouble_of(int code);
+ErrorClass classify_sqlite_error(int code);
 
 /// What an SQLite result code means for the operation that met it. The transaction it was part of is the caller's to
 /// end.
-StoreError sqlite_fault(int code, std::string detail);
+StoreError sqlite_error(int code, std::string detail);
+
+/// Marks a statement parameter as binary data. A plain string is bound as text.
+struct Blob {
+    std::string_view bytes;
+};
 
 /// A prepared statement that is run many times. Parameters count from 1, columns from 0. Bound texts and blobs are not
 /// copied: they must stay until the statement has been reset.
@@ -39,10 +46,11 @@ class SqliteStatement {
     explicit SqliteStatement(sqlite3_stmt* statement) : statement_(statement) {}
 
     void bind(int parameter, std::int64_t value) { sqlite3_bind_int64(statement_.get(), parameter, value); }
-    void bind_text(int parameter, std::string_view value);
-    void bind_blob(int parameter, std::string_view value);
+    void bind(int parameter, std::string_view value);
+    void bind(int parameter, Blob value);
+    void bind(int parameter, std::nullopt_t) { sqlite3_bind_null(statement_.get(), parameter); }
     template <std::size_t size>
-    void bind_blob(int parameter, const std::array<std::uint8_t, size>& value) {
+    void bind(int parameter, const std::array<std::uint8_t, size>& value) {
         sqlite3_bind_blob(statement_.get(), parameter, value.data(), static_cast<int>(size), SQLITE_STATIC);
     }
 
@@ -65,10 +73,14 @@ class SqliteStatement {
     std::unique_ptr<sqlite3_stmt, Finalize> statement_;
 };
 
-/// Resets a statement when the use of it ends, on every path.
+/// Binds `values` to ?1, ?2 and so on, and resets the statement on destruction. The values must outlive this object.
 class StatementUse {
  public:
-    explicit StatementUse(SqliteStatement& statement) : statement_(statement) {}
+    template <class... Values>
+    explicit StatementUse(SqliteStatement& statement, const Values&... values) : statement_(statement) {
+        [[maybe_unused]] int parameter = 0;
+        (statement.bind(++parameter, values), ...);
+    }
     ~StatementUse() { statement_.reset(); }
     StatementUse(const StatementUse&) = delete;
     StatementUse& operator=(const StatementUse&) = delete;
@@ -86,24 +98,51 @@ class SqliteConnection {
 
     StoreResult<SqliteStatement> prepare(std::string_view sql);
     /// Each statement from its text; the first fault, if any.
-    std::optional<StoreError> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> wanted);
+    StoreResult<void> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> wanted);
+
+    /// Runs a statement that returns no rows. Returns the number of rows that it changed.
+    template <class... Values>
+    StoreResult<std::size_t> execute(SqliteStatement& statement, const Values&... values) {
+        const StatementUse use(statement, values...);
+        if (const int code = statement.step(); code != SQLITE_DONE) return error(code);
+        return static_cast<std::size_t>(sqlite3_changes64(handle_.get()));
+    }
+
+    /// Runs a query and converts its first row with `read`. Returns nullopt if there is no row.
+    template <class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
+    StoreResult<std::optional<Row>> query_one(SqliteStatement& statement, Read read, const Values&... values) {
+        const StatementUse use(statement, values...);
+        const int code = statement.step();
+        if (code == SQLITE_DONE) return std::optional<Row>();
+        if (code != SQLITE_ROW) return error(code);
+        return std::optional<Row>(read(statement));
+    }
+
+    /// Runs a query and converts every row with `read`.
+    template <class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
+    StoreResult<std::vector<Row>> query_all(SqliteStatement& statement, Read read, const Values&... values) {
+        const StatementUse use(statement, values...);
+        std::vector<Row> rows;
+        int code = statement.step();
+        for (; code == SQLITE_ROW; code = statement.step()) rows.push_back(read(statement));
+        if (code != SQLITE_DONE) return error(code);
+        return rows;
+    }
 
     /// Runs a script whose rows, if any, do not matter.
     int run(const char* sql) { return sqlite3_exec(handle_.get(), sql, nullptr, nullptr, nullptr); }
 
     /// How long another process's transaction is waited for from now on.
-    void wait_for_others(milliseconds busy) { sqlite3_busy_timeout(handle_.get(), static_cast<int>(busy.count())); }
+    void set_busy_timeout(milliseconds busy) { sqlite3_busy_timeout(handle_.get(), static_cast<int>(busy.count())); }
 
     /// The last error in words, with the file's name.
     std::string message() const { return path_ + ": " + sqlite3_errmsg(handle_.get()); }
-    StoreError fault(int code) {
-        trouble_ = trouble_of(code);
-        return sqlite_fault(code, message());
+    StoreError error(int code) {
+        error_class_ = classify_sqlite_error(code);
+        return sqlite_error(code, message());
     }
     /// What the last fault said about the file.
-    Trouble trouble() const { return trouble_; }
-    /// How many rows the last statement changed.
-    std::size_t changes() const { return static_cast<std::size_t>(sqlite3_changes64(handle_.get())); }
+    ErrorClass error_class() const { return error_class_; }
     bool in_transaction() const { return sqlite3_get_autocommit(handle_.get()) == 0; }
 
  private:
@@ -111,12 +150,11 @@ class SqliteConnection {
         void operator()(sqlite3* handle) const { sqlite3_close_v2(handle); }
     };
     SqliteConnection(sqlite3* handle, std::string path) : handle_(handle), path_(std::move(path)) {}
-    /// The settings of a connection; empty, or a fault.
-    std::optional<StoreError> set_up(milliseconds busy);
+    StoreResult<void> set_up(milliseconds busy);
 
     std::unique_ptr<sqlite3, Close> handle_;
     std::string path_;
-    Trouble trouble_ = Trouble::none;
+    ErrorClass error_class_ = ErrorClass::none;
 };
 
 }  // namespace oncegate::store

@@ -1,10 +1,12 @@
 #include "store/sqlite/database.hpp"
 
+#include <fmt/format.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
 #include <chrono>
 #include <utility>
 
 #include "store/migrations.hpp"
-#include "store/sqlite/backend.hpp"
 #include "store/sqlite/file_lock.hpp"
 #include "store/sqlite/writer.hpp"
 
@@ -31,27 +33,88 @@ StoreResult<int> read_version(SqliteConnection& connection) {
     if (!exists) return exists.error();
     const int found = exists->step();
     if (found == SQLITE_DONE) return 0;
-    if (found != SQLITE_ROW) return connection.fault(found);
+    if (found != SQLITE_ROW) return connection.error(found);
     auto version = connection.prepare("SELECT coalesce(max(version), 0) FROM schema_migrations");
     if (!version) return version.error();
-    if (const int code = version->step(); code != SQLITE_ROW) return connection.fault(code);
+    if (const int code = version->step(); code != SQLITE_ROW) return connection.error(code);
     return static_cast<int>(version->integer(0));
 }
 
 /// The steps that are missing, inside a transaction that keeps every other process out.
-std::string run_steps(SqliteConnection& connection) {
+Result<void, Error> run_steps(SqliteConnection& connection) {
     const auto found = read_version(connection);
-    if (!found) return found.error().detail;
+    if (!found) return Error{found.error().detail};
     const int known = known_version();
-    if (*found > known) return schema_complaint(*found, known);
-    if (connection.run(versions_sql) != SQLITE_OK) return connection.message();
+    if (*found > known) return check_schema_version(*found, known);
+    if (connection.run(versions_sql) != SQLITE_OK) return Error{connection.message()};
     for (const auto& step : sqlite_migrations()) {
         if (step.version <= *found) continue;
         const auto sql = std::string(step.sql) + record_step_sql(step);
-        if (connection.run(sql.c_str()) != SQLITE_OK) return std::string(step.name) + ": " + connection.message();
+        if (connection.run(sql.c_str()) != SQLITE_OK)
+            return Error{fmt::format("{}: {}", step.name, connection.message())};
     }
     return {};
 }
+
+/// Passes the calls of one event loop to the writer thread and awaits their results.
+class SqliteBackend final : public Backend {
+ public:
+    SqliteBackend(std::shared_ptr<Writer> writer, const Executor& executor)
+        : writer_(std::move(writer)), event_(std::make_shared<EventFd>()), listen_(executor, event_->duplicate()) {}
+
+    Task<std::vector<OperationResult>> apply(Batch batch) override {
+        auto job = new_job(WriterJob::Kind::batch);
+        job->batch = std::move(batch);
+        co_await run(job);
+        co_return std::move(job->results);
+    }
+
+    Task<StoreResult<void>> probe() override {
+        auto job = new_job(WriterJob::Kind::probe);
+        co_await run(job);
+        co_return std::move(job->status);
+    }
+
+    Task<StoreResult<Reaped>> reap(std::size_t limit) override {
+        auto job = new_job(WriterJob::Kind::reap);
+        job->limit = limit;
+        co_await run(job);
+        co_return std::move(job->reaped);
+    }
+
+    Task<StoreResult<CommandResult>> run(Command command) override {
+        auto job = new_job(WriterJob::Kind::command);
+        job->command = std::move(command);
+        co_await run(job);
+        co_return std::move(job->answer);
+    }
+
+    Task<StoreResult<Invalidations>> invalidations() override {
+        auto job = new_job(WriterJob::Kind::invalidations);
+        co_await run(job);
+        co_return std::move(job->invalidations);
+    }
+
+ private:
+    std::shared_ptr<WriterJob> new_job(WriterJob::Kind kind) const {
+        auto job = std::make_shared<WriterJob>();
+        job->kind = kind;
+        job->finished = event_;
+        return job;
+    }
+
+    Task<void> run(std::shared_ptr<WriterJob> job) {
+        writer_->submit(job);
+        while (!job->done.load(std::memory_order_acquire)) {
+            co_await listen_.async_wait(asio::posix::stream_descriptor::wait_read, as_result);
+            event_->reset();
+        }
+    }
+
+    std::shared_ptr<Writer> writer_;
+    std::shared_ptr<EventFd> event_;
+    asio::posix::stream_descriptor listen_;
+};
 
 class SqliteDatabase final : public Database {
  public:
@@ -61,25 +124,25 @@ class SqliteDatabase final : public Database {
           writer_(std::make_shared<Writer>(file_, timeout, std::move(now))) {}
 
     std::unique_ptr<Backend> connect(Executor executor) override {
-        return make_sqlite_backend(writer_, std::move(executor));
+        return std::make_unique<SqliteBackend>(writer_, executor);
     }
 
     /// The writer gathers by itself: a second backend would only make smaller batches.
     std::size_t connections_per_thread() const override { return 1; }
 
-    std::string migrate() override {
-        if (auto complaint = file_->hold(timeout_); !complaint.empty()) return complaint;
+    Result<void, Error> migrate() override {
+        if (auto result = file_->hold(timeout_); !result) return result;
         auto connection = SqliteConnection::open(file_->path(), timeout_);
-        if (!connection) return connection.error().detail;
+        if (!connection) return Error{connection.error().detail};
         // The usual start takes no lock that somebody's backup could hold.
         const auto found = read_version(*connection);
         if (found && *found == known_version()) return {};
-        if (connection->run("BEGIN IMMEDIATE") != SQLITE_OK) return connection->message();
-        auto complaint = run_steps(*connection);
-        if (complaint.empty() && connection->run("COMMIT") != SQLITE_OK) complaint = connection->message();
-        if (!complaint.empty() && connection->in_transaction()) connection->run("ROLLBACK");
-        if (complaint.empty() && found && *found == 0) begun_ = file_->path();
-        return complaint;
+        if (connection->run("BEGIN IMMEDIATE") != SQLITE_OK) return Error{connection->message()};
+        // After an error, closing the connection rolls the transaction back.
+        if (auto result = run_steps(*connection); !result) return result;
+        if (connection->run("COMMIT") != SQLITE_OK) return Error{connection->message()};
+        if (found && *found == 0) begun_ = file_->path();
+        return {};
     }
 
     std::string begun() const override { return begun_; }
@@ -90,13 +153,13 @@ class SqliteDatabase final : public Database {
         return sql + "COMMIT;\n";
     }
 
-    std::string check() override {
-        if (auto complaint = file_->hold(timeout_); !complaint.empty()) return complaint;
+    Result<void, Error> check() override {
+        if (auto result = file_->hold(timeout_); !result) return result;
         auto connection = SqliteConnection::open(file_->path(), timeout_);
-        if (!connection) return connection.error().detail;
+        if (!connection) return Error{connection.error().detail};
         const auto found = read_version(*connection);
-        if (!found) return found.error().detail;
-        return schema_complaint(*found, known_version());
+        if (!found) return Error{found.error().detail};
+        return check_schema_version(*found, known_version());
     }
 
     std::string log_secret() override {

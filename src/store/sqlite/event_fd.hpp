@@ -1,7 +1,7 @@
 #pragma once
 // Tells an io_context's thread that another thread has finished something, through an eventfd. Unlike a post to the
-// executor, ringing is harmless when the io_context is already gone: only the descriptor is touched, and both sides own
-// one.
+// executor, notify() is harmless when the io_context is already gone: only the descriptor is touched, and both sides
+// own one.
 
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -12,29 +12,29 @@
 
 namespace oncegate::store {
 
-class Doorbell {
+class EventFd {
  public:
     /// Throws std::system_error when the process has no descriptor left.
-    Doorbell() : descriptor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+    EventFd() : descriptor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
         if (descriptor_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
     }
-    ~Doorbell() { ::close(descriptor_); }
-    Doorbell(const Doorbell&) = delete;
-    Doorbell& operator=(const Doorbell&) = delete;
+    ~EventFd() { ::close(descriptor_); }
+    EventFd(const EventFd&) = delete;
+    EventFd& operator=(const EventFd&) = delete;
 
     /// Any thread.
-    void ring() noexcept {
+    void notify() noexcept {
         const std::uint64_t one = 1;
         [[maybe_unused]] const auto written = ::write(descriptor_, &one, sizeof one);
     }
 
-    /// Silences it; harmless when it did not ring.
-    void answer() noexcept {
-        std::uint64_t rings = 0;
-        [[maybe_unused]] const auto read = ::read(descriptor_, &rings, sizeof rings);
+    /// Clears any pending notification.
+    void reset() noexcept {
+        std::uint64_t count = 0;
+        [[maybe_unused]] const auto read = ::read(descriptor_, &count, sizeof count);
     }
 
-    /// A second descriptor of the same bell, which the caller owns.
+    /// A second descriptor of the same eventfd, which the caller owns.
     int duplicate() const {
         const int copy = ::dup(descriptor_);
         if (copy < 0) throw std::system_error(errno, std::generic_category(), "dup");

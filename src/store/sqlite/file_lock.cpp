@@ -1,6 +1,7 @@
 #include "store/sqlite/file_lock.hpp"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -30,27 +31,19 @@ std::string resolved(std::string path) {
     return failed ? path : whole.string();
 }
 
-std::string octal(mode_t mode) {
-    std::string digits;
-    for (const unsigned shift : {9U, 6U, 3U, 0U}) digits.push_back(static_cast<char>('0' + ((mode >> shift) & 7U)));
-    return digits;
-}
-
-std::string system_complaint(const std::string& what, const std::string& path, int code) {
+Error file_error(std::string_view action, const std::string& path, int code) {
     const auto folder = std::filesystem::path(path).parent_path();
     std::error_code ignored;
-    std::string complaint = "cannot " + what;
-    complaint.append(" ").append(path).append(": ");
     if (code == ENOENT && !folder.empty() && !std::filesystem::exists(folder, ignored))
-        return complaint.append("the folder ").append(folder.string()).append(" does not exist");
-    return complaint.append(std::strerror(code));
+        return {fmt::format("cannot {} {}: the folder {} does not exist", action, path, folder.string())};
+    return {fmt::format("cannot {} {}: {}", action, path, std::strerror(code))};
 }
 
 /// What a holder says of itself: its process id and the host, which in a container is another name for it.
 void write_holder(int lock) {
     std::array<char, 256> host{};
     if (::gethostname(host.data(), host.size() - 1) != 0) host[0] = '\0';
-    const auto text = std::to_string(::getpid()) + " on " + host.data() + "\n";
+    const auto text = fmt::format("{} on {}\n", ::getpid(), host.data());
     // A full disk keeps nobody from holding the file: the name is for people only.
     if (::ftruncate(lock, 0) == 0) [[maybe_unused]]
         const auto written = ::pwrite(lock, text.data(), text.size(), 0);
@@ -72,7 +65,7 @@ std::optional<FileIdentity> identity_of(const std::string& path) {
     return FileIdentity{status.st_dev, status.st_ino};
 }
 
-std::string prepare_file(const std::string& path) {
+Result<void, Error> prepare_file(const std::string& path) {
     // O_EXCL: a file that is there already may be open in this process, and closing another descriptor of it would drop
     // SQLite's locks (POSIX).
     const int made = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, owner_only);
@@ -80,14 +73,15 @@ std::string prepare_file(const std::string& path) {
         ::close(made);
         return {};
     }
-    if (errno != EEXIST) return system_complaint("create", path, errno);
+    if (errno != EEXIST) return file_error("create", path, errno);
     struct stat status {};
-    if (::stat(path.c_str(), &status) != 0) return system_complaint("use", path, errno);
+    if (::stat(path.c_str(), &status) != 0) return file_error("use", path, errno);
     if (!S_ISREG(status.st_mode))
-        return "cannot use " + path + (S_ISDIR(status.st_mode) ? ": it is a folder" : ": it is not a file");
+        return Error{fmt::format("cannot use {}: it is {}", path, S_ISDIR(status.st_mode) ? "a folder" : "not a file")};
     if ((status.st_mode & S_IRWXO) == 0) return {};
-    return "cannot use " + path + ": everybody may read or write it (mode " + octal(status.st_mode & 07777U) +
-           "), and records hold responses; `chmod 0600` it";
+    return Error{fmt::format(
+        "cannot use {}: everybody may read or write it (mode {:04o}), and records hold responses; `chmod 0600` it",
+        path, status.st_mode & 07777U)};
 }
 
 SqliteFile::SqliteFile(std::string path) : path_(resolved(std::move(path))) {}
@@ -96,24 +90,24 @@ SqliteFile::~SqliteFile() {
     if (lock_ >= 0) ::close(lock_);
 }
 
-std::string SqliteFile::hold(std::chrono::milliseconds wait) {
+Result<void, Error> SqliteFile::hold(std::chrono::milliseconds wait) {
     {
         const std::lock_guard guard(mutex_);
         if (lock_ < 0) {
-            if (auto complaint = take_lock(wait); !complaint.empty()) return complaint;
+            if (auto result = take_lock(wait); !result) return result;
         }
         if (!held_) {
-            if (auto complaint = prepare_file(path_); !complaint.empty()) return complaint;
+            if (auto result = prepare_file(path_); !result) return result;
             held_ = identity_of(path_);
         }
     }
-    return missing();
+    return check_identity();
 }
 
-std::string SqliteFile::take_lock(std::chrono::milliseconds wait) {
+Result<void, Error> SqliteFile::take_lock(std::chrono::milliseconds wait) {
     const auto name = path_ + "-lock";
     const int lock = ::open(name.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, owner_only);
-    if (lock < 0) return system_complaint("create", name, errno);
+    if (lock < 0) return file_error("create", name, errno);
     const auto until = Clock::now() + wait;
     while (::flock(lock, LOCK_EX | LOCK_NB) != 0) {
         const int code = errno;
@@ -122,21 +116,20 @@ std::string SqliteFile::take_lock(std::chrono::milliseconds wait) {
             std::this_thread::sleep_for(lock_pause);
             continue;
         }
-        auto complaint = code == EWOULDBLOCK ? path_ + " is in use by " + holder_of(lock) +
-                                                   "; an SQLite store serves one process at a time"
-                                             : system_complaint("lock", name, code);
+        const auto holder = holder_of(lock);
         ::close(lock);
-        return complaint;
+        if (code != EWOULDBLOCK) return file_error("lock", name, code);
+        return Error{fmt::format("{} is in use by {}; an SQLite store serves one process at a time", path_, holder)};
     }
     write_holder(lock);
     lock_ = lock;
     return {};
 }
 
-std::string SqliteFile::missing() const {
+Result<void, Error> SqliteFile::check_identity() const {
     const std::lock_guard guard(mutex_);
     if (!held_ || identity_of(path_) == held_) return {};
-    return path_ + " was removed or replaced while in use: put it back, or restart to begin with what is there";
+    return Error{path_ + " was removed or replaced while in use: put it back, or restart to begin with what is there"};
 }
 
 }  // namespace oncegate::store

@@ -9,6 +9,8 @@
 #include <optional>
 #include <string>
 
+#include "base/result.hpp"
+
 namespace oncegate::store {
 
 /// Which file a path means, whatever the path's spelling.
@@ -21,9 +23,9 @@ struct FileIdentity {
 /// Nothing when there is no file.
 std::optional<FileIdentity> identity_of(const std::string& path);
 
-/// Creates the file for its owner alone when there is none, and looks at the one that is there. Empty, or why it cannot
-/// be used: no folder, not a file, or one that everybody may read (records hold responses) or write.
-std::string prepare_file(const std::string& path);
+/// Creates the file with mode 0600 if it does not exist. Fails if the directory is missing, the path is not a regular
+/// file, or the file is accessible to all users.
+Result<void, Error> prepare_file(const std::string& path);
 
 /// One process's hold on a database file, through `PATH-lock` beside it: an open-file lock, which ends with the process
 /// however that dies. A file of its own, because closing any descriptor of the database would drop SQLite's locks.
@@ -37,16 +39,16 @@ class SqliteFile {
 
     const std::string& path() const { return path_; }
 
-    /// Takes the file unless it is held already, waiting at most `wait` for another process to let go of it. Empty, or
-    /// what keeps it from being used: another process (named when known), prepare_file's reasons, or a file that is no
-    /// longer the one that this process began with: it must not forget its keys and go on as if nothing had happened.
-    std::string hold(std::chrono::milliseconds wait);
+    /// Locks and prepares the file, waiting at most `wait` for another process to release it. Also fails if the file
+    /// was
+    /// replaced after the first call, because continuing would lose the stored keys.
+    Result<void, Error> hold(std::chrono::milliseconds wait);
 
-    /// Empty while the path still names the file that is held. One look-up of a name.
-    std::string missing() const;
+    /// Fails if the path no longer names the locked file. Costs one stat call.
+    Result<void, Error> check_identity() const;
 
  private:
-    std::string take_lock(std::chrono::milliseconds wait);
+    Result<void, Error> take_lock(std::chrono::milliseconds wait);
 
     const std::string path_;
     mutable std::mutex mutex_;

@@ -23,16 +23,16 @@ struct Place {
     RecordId last_id{};
 };
 
-Place place_of(const ListRecords& errand) {
+Place place_of(const ListRecords& command) {
     Place place;
-    const std::string_view cursor = errand.cursor;
-    if (errand.beginning.empty()) {
+    const std::string_view cursor = command.cursor;
+    if (command.beginning.empty()) {
         std::from_chars(cursor.data(), cursor.data() + cursor.size(), place.before_rowid);
         return place;
     }
     place.last_id.fill(0xFF);
-    std::copy(errand.beginning.begin(), errand.beginning.end(), place.behind_id.begin());
-    std::copy(errand.beginning.begin(), errand.beginning.end(), place.last_id.begin());
+    std::copy(command.beginning.begin(), command.beginning.end(), place.behind_id.begin());
+    std::copy(command.beginning.begin(), command.beginning.end(), place.last_id.begin());
     for (std::size_t i = 0; i < place.behind_id.size() && 2 * i + 2 <= cursor.size(); ++i)
         std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, place.behind_id[i], 16);
     return place;
@@ -43,56 +43,55 @@ Place place_of(const ListRecords& errand) {
 StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) {
     SqliteListing listing(connection);
     const std::string select = "SELECT " + std::string(row_columns) + " FROM records WHERE ";
-    auto fault = connection.prepare_all({
+    const auto prepared = connection.prepare_all({
         {&listing.by_age_, select + "rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
         {&listing.by_id_, select + "id > ?1 AND id <= ?3 ORDER BY id LIMIT ?2"},
         {&listing.head_, "SELECT head FROM records WHERE rowid = ?1"},
     });
-    if (fault) return std::move(*fault);
+    if (!prepared) return prepared.error();
     return listing;
 }
 
-StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& errand, std::int64_t now_ms) {
-    const auto place = place_of(errand);
-    const bool by_id = !errand.beginning.empty();
+StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, std::int64_t now_ms) {
+    const auto place = place_of(command);
+    const bool by_id = !command.beginning.empty();
     auto& rows = by_id ? by_id_ : by_age_;
     const StatementUse use(rows);
     rows.bind(2, rows_a_page);
     if (by_id) {
-        rows.bind_blob(1, place.behind_id);
-        rows.bind_blob(3, place.last_id);
+        rows.bind(1, place.behind_id);
+        rows.bind(3, place.last_id);
     } else {
         rows.bind(1, place.before_rowid);
     }
     ListRecords::Page page;
     std::int64_t looked_at = 0;
     int code = SQLITE_ROW;
-    while (page.records.size() < errand.limit && (code = rows.step()) == SQLITE_ROW) {
+    while (page.records.size() < command.limit && (code = rows.step()) == SQLITE_ROW) {
         const auto row = read_row(rows);
         ++looked_at;
         page.next = by_id ? base::to_hex(row.id) : std::to_string(row.rowid);
-        auto record = wanted(errand, row, now_ms);
+        auto record = wanted(command, row, now_ms);
         if (!record) return record.error();
         if (*record) page.records.push_back(std::move(**record));
     }
-    if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->fault(code);
+    if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->error(code);
     const bool is_last = code == SQLITE_DONE && looked_at < rows_a_page;
     if (is_last) page.next.clear();
     return page;
 }
 
-StoreResult<std::optional<Record>> SqliteListing::wanted(const ListRecords& errand, const SqliteRow& row,
+StoreResult<std::optional<Record>> SqliteListing::wanted(const ListRecords& command, const SqliteRow& row,
                                                          std::int64_t now_ms) {
-    const auto state = judge(row.record, now_ms);
-    const bool fits = state && errand.wants(*state) && (errand.route.empty() || row.record.route == errand.route);
+    const auto state = effective_state(row.record, now_ms);
+    const bool fits = state && command.wants(*state) && (command.route.empty() || row.record.route == command.route);
     if (!fits) return std::optional<Record>();
     auto record = record_of(row.id, row.record, *state);
     if (!record) return std::optional<Record>();
     record->now_ms = now_ms;
     if (*state != core::State::completed) return record;
-    const StatementUse use(head_);
-    head_.bind(1, row.rowid);
-    if (const int code = head_.step(); code != SQLITE_ROW) return connection_->fault(code);
+    const StatementUse use(head_, row.rowid);
+    if (const int code = head_.step(); code != SQLITE_ROW) return connection_->error(code);
     if (auto response = decode_head(head_.bytes(0))) {
         response->chunks = row.chunks;
         response->body_bytes = row.body_bytes;

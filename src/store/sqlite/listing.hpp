@@ -16,13 +16,13 @@ class SqliteListing {
     static StoreResult<SqliteListing> prepare(SqliteConnection& connection);
 
     /// Inside a transaction; looks at a bounded number of records, because claims wait meanwhile.
-    StoreResult<ListRecords::Page> page(const ListRecords& errand, std::int64_t now_ms);
+    StoreResult<ListRecords::Page> page(const ListRecords& command, std::int64_t now_ms);
 
  private:
     explicit SqliteListing(SqliteConnection& connection) : connection_(&connection) {}
 
     /// Nothing when the row is none that is looked for.
-    StoreResult<std::optional<Record>> wanted(const ListRecords& errand, const SqliteRow& row, std::int64_t now_ms);
+    StoreResult<std::optional<Record>> wanted(const ListRecords& command, const SqliteRow& row, std::int64_t now_ms);
 
     SqliteConnection* connection_;
     SqliteStatement by_age_;  ///< from before a rowid down

@@ -1,6 +1,6 @@
 #pragma once
 // The record table of an SQLite file: applies one operation at a time inside a transaction that the caller holds. What
-// an operation means is record_rules' business; this is where rows are read and written. What lies beside a record (its
+// an operation means is transitions' business; this is where rows are read and written. What lies beside a record (its
 // request, its checkpoint) goes with it by the schema's triggers (003_requests).
 
 #include <cstddef>
@@ -29,11 +29,11 @@ class SqliteRecords {
     StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
 
     /// The notes of withdrawals within the window, inside a transaction.
-    StoreResult<Invalidations> withdrawn(std::int64_t now_ms);
+    StoreResult<Invalidations> invalidations(std::int64_t now_ms);
 
  private:
     SqliteRecords(SqliteConnection& connection, SqliteStatements statements)
-        : connection_(&connection), sql_(std::move(statements)) {}
+        : db_(&connection), sql_(std::move(statements)) {}
 
     OperationResult run(const Claim& operation, std::int64_t now_ms);
     OperationResult run(const Complete& operation, std::int64_t now_ms);
@@ -47,23 +47,18 @@ class SqliteRecords {
 
     StoreResult<std::optional<SqliteRow>> find(const RecordId& id);
     StoreResult<Record> read_record(const RecordId& id, const SqliteRow& found, core::State state, std::int64_t now_ms);
-    std::optional<StoreError> keep_request(const Claim& operation, const StoredRecord& row);
-    /// Whether the record's request is still to be sent.
-    StoreResult<bool> request_waits(const SqliteRow& found);
-    OperationResult insert(const Claim& operation, const StoredRecord& row, const Claimed& claimed);
-    OperationResult replace(const SqliteRow& found, const StoredRecord& row, const Claimed& claimed);
+    /// Calls `write(row)` if the transition rules allow the owner to apply `operation` to the current row.
+    template <class OwnerOperation, class Write>
+    OperationResult fenced_write(const OwnerOperation& operation, Write write);
 
-    /// Runs a statement that returns no rows; the fault, if any.
-    std::optional<StoreError> write(SqliteStatement& statement);
-    std::optional<StoreError> remove_row(std::int64_t rowid);
-    std::optional<StoreError> remove_chunks(const RecordId& id);
-    /// At most `limit` of a record's pieces; how many there were to remove.
-    StoreResult<std::size_t> remove_some_chunks(const RecordId& id, std::size_t limit);
-    std::optional<StoreError> bury_row(const SqliteRow& row);
-    std::optional<StoreError> note_withdrawal(const Delete& operation, std::int64_t now_ms);
-    std::optional<StoreError> forget_old_withdrawals(std::int64_t now_ms);
+    // These functions return the result of their last statement.
+    StoreResult<std::size_t> store_request(const Claim& operation, std::int64_t created_ms);
+    /// Inserts `row`, or replaces `previous` and deletes the chunks of its earlier attempts.
+    StoreResult<std::size_t> store_attempt(const RecordId& id, const StoredRecord& row,
+                                           const std::optional<SqliteRow>& previous);
+    StoreResult<std::size_t> remove_with_chunks(const SqliteRow& row);
 
-    SqliteConnection* connection_;
+    SqliteConnection* db_;
     SqliteStatements sql_;
 };
 

@@ -22,11 +22,11 @@ std::string due_sql() {
 
 constexpr std::string_view response_sql = "SELECT head, body FROM records WHERE rowid = ?1";
 
-constexpr std::string_view keep_request_sql =
+constexpr std::string_view insert_request_sql =
     "INSERT OR REPLACE INTO requests (id, created_at, due_at, entity, sequence, acknowledged)"
     " VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
 
-constexpr std::string_view keep_contents_sql =
+constexpr std::string_view insert_contents_sql =
     "INSERT OR REPLACE INTO request_contents (id, head, body) VALUES (?1, ?2, ?3)";
 
 /// Triggers take it away when the outcome is known.
@@ -68,20 +68,20 @@ constexpr std::string_view get_chunk_sql =
     "SELECT c.bytes FROM records r JOIN chunks c ON c.id = r.id AND c.owner = r.owner"
     " WHERE r.id = ?1 AND r.attempt = ?2 AND r.created_at = ?4 AND r.state = 2 AND c.piece = ?3";
 
-constexpr std::string_view bury_sql =
+constexpr std::string_view make_tombstone_sql =
     "UPDATE records SET state = 4, due_at = ?2, remembered_until = ?2, completed_at = NULL, reason = '', chunks = 0,"
     " body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?1";
 
-/// As note_time() says.
-constexpr std::string_view note_withdrawal_sql =
+/// Two invalidations of one ID never get the same timestamp.
+constexpr std::string_view add_invalidation_sql =
     "INSERT INTO withdrawn (id, at, reason) VALUES (?1, ?2, ?3)"
     " ON CONFLICT (id) DO UPDATE SET at = max(excluded.at, at + 1), reason = excluded.reason";
 
-constexpr std::string_view withdrawn_sql =
+constexpr std::string_view invalidations_sql =
     "SELECT s.version, w.id, w.at FROM (SELECT max(version) AS version FROM schema_migrations) s"
     " LEFT JOIN withdrawn w ON w.at > ?1 LIMIT ?2";
 
-constexpr std::string_view forget_withdrawals_sql = "DELETE FROM withdrawn WHERE at <= ?1";
+constexpr std::string_view purge_invalidations_sql = "DELETE FROM withdrawn WHERE at <= ?1";
 
 static_assert(static_cast<int>(core::State::in_flight) == 0 && static_cast<int>(core::State::unknown) == 1 &&
                   static_cast<int>(core::State::completed) == 2 && static_cast<int>(core::State::not_replayable) == 3 &&
@@ -92,14 +92,14 @@ static_assert(static_cast<int>(core::State::in_flight) == 0 && static_cast<int>(
 
 StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connection) {
     SqliteStatements all;
-    auto fault = connection.prepare_all({
+    const auto prepared = connection.prepare_all({
         {&all.find, find_sql()},
         {&all.due, due_sql()},
         {&all.response, response_sql},
         {&all.insert, insert_sql},
         {&all.replace, replace_sql},
-        {&all.keep_request, keep_request_sql},
-        {&all.keep_contents, keep_contents_sql},
+        {&all.insert_request, insert_request_sql},
+        {&all.insert_contents, insert_contents_sql},
         {&all.request_waits, request_waits_sql},
         {&all.complete, complete_sql},
         {&all.mark_unknown, mark_unknown_sql},
@@ -110,12 +110,12 @@ StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connec
         {&all.remove_other_chunks, remove_other_chunks_sql},
         {&all.put_chunk, put_chunk_sql},
         {&all.get_chunk, get_chunk_sql},
-        {&all.bury, bury_sql},
-        {&all.note_withdrawal, note_withdrawal_sql},
-        {&all.withdrawn, withdrawn_sql},
-        {&all.forget_withdrawals, forget_withdrawals_sql},
+        {&all.make_tombstone, make_tombstone_sql},
+        {&all.add_invalidation, add_invalidation_sql},
+        {&all.invalidations, invalidations_sql},
+        {&all.purge_invalidations, purge_invalidations_sql},
     });
-    if (fault) return std::move(*fault);
+    if (!prepared) return prepared.error();
     return all;
 }
 

@@ -13,10 +13,10 @@ struct SqliteStatements {
     SqliteStatement find;      ///< a row by id
     SqliteStatement response;  ///< head and body by rowid
     SqliteStatement insert;
-    SqliteStatement replace;        ///< the same parameters as insert, with the rowid for the id
-    SqliteStatement keep_request;   ///< with its status, for a claim that begins a life
-    SqliteStatement keep_contents;  ///< of the same
-    SqliteStatement request_waits;  ///< a row when that of this life was not given up
+    SqliteStatement replace;          ///< the same parameters as insert, with the rowid for the id
+    SqliteStatement insert_request;   ///< with its status, for a claim that begins a life
+    SqliteStatement insert_contents;  ///< of the same
+    SqliteStatement request_waits;    ///< a row when that of this life was not given up
     SqliteStatement complete;
     SqliteStatement mark_unknown;
     SqliteStatement renew;
@@ -26,11 +26,12 @@ struct SqliteStatements {
     SqliteStatement remove_other_chunks;  ///< of a record, but for one owner's
     SqliteStatement put_chunk;
     SqliteStatement get_chunk;  ///< of the attempt that completed
-    SqliteStatement due;   ///< rows that removal should look at, the longest due first; behind each its request's bytes
-    SqliteStatement bury;  ///< makes a tombstone
-    SqliteStatement note_withdrawal;
-    SqliteStatement withdrawn;  ///< schema version and notes after a time; without notes one row with null for its id
-    SqliteStatement forget_withdrawals;  ///< up to a time
+    SqliteStatement due;  ///< rows that removal should look at, the longest due first; behind each its request's bytes
+    SqliteStatement make_tombstone;  ///< makes a tombstone
+    SqliteStatement add_invalidation;
+    SqliteStatement
+        invalidations;  ///< schema version and notes after a time; without notes one row with null for its id
+    SqliteStatement purge_invalidations;  ///< up to a time
 };
 
 }  // namespace oncegate::store

@@ -24,23 +24,23 @@ struct Reads {
 
 bool only_reads(const WriterJob& job) {
     if (job.kind == WriterJob::Kind::reap) return false;
-    if (job.errand && !std::visit(Reads{}, *job.errand)) return false;
+    if (job.command && !std::visit(Reads{}, *job.command)) return false;
     return std::all_of(job.batch.begin(), job.batch.end(),
                        [](const Operation& operation) { return std::visit(Reads{}, operation); });
 }
 
-void fail(WriterJob& job, const StoreError& fault) {
-    job.results.assign(job.batch.size(), OperationResult(fault));
-    job.answer = fault;
-    job.reaped = fault;
-    job.withdrawn = fault;
-    job.complaint = fault.detail;
+void fail(WriterJob& job, const StoreError& error) {
+    job.results.assign(job.batch.size(), OperationResult(error));
+    job.answer = error;
+    job.reaped = error;
+    job.invalidations = error;
+    job.status = error;
 }
 
 void finish(WriterJob& job) {
-    const auto bell = job.finished;
+    const auto event = job.finished;
     job.done.store(true, std::memory_order_release);
-    bell->ring();
+    event->notify();
 }
 
 }  // namespace
@@ -83,19 +83,18 @@ void Writer::run() {
 }
 
 void Writer::serve(Group& group) {
-    auto fault = ensure_open();
-    if (!fault) fault = run_transaction(group);
-    if (!fault) {
-        // What was committed to a file that nobody finds again is not recorded.
-        if (auto gone = missing(); !gone.empty()) {
-            fault = StoreError{StoreError::Kind::unreachable, StoreError::Certainty::uncertain, std::move(gone)};
-            close();
-        }
-    } else if (connection_ && connection_->trouble() == Trouble::broken) {
+    auto result = ensure_open();
+    if (result) result = run_transaction(group);
+    if (result) {
+        const auto present = check_identity();
+        if (present) return;
+        // A commit to an unlinked file is not durable.
+        result = maybe_applied(StoreError::Kind::unreachable, present.error().message);
+        close();
+    } else if (connection_ && connection_->error_class() == ErrorClass::broken) {
         close();
     }
-    if (!fault) return;
-    for (const auto& job : group) fail(*job, *fault);
+    for (const auto& job : group) fail(*job, result.error());
 }
 
 /// The jobs of the next transaction; under the lock. A step of removal has one to itself: its failure is not that of
@@ -137,76 +136,76 @@ void Writer::drop_late(Group& group) const {
     });
 }
 
-std::optional<StoreError> Writer::ensure_open() {
-    if (connection_) return std::nullopt;
-    if (auto complaint = file_->hold(milliseconds(0)); !complaint.empty())
-        return sqlite_fault(SQLITE_CANTOPEN, std::move(complaint));
+StoreResult<void> Writer::ensure_open() {
+    if (connection_) return {};
+    if (const auto locked = file_->hold(milliseconds(0)); !locked)
+        return sqlite_error(SQLITE_CANTOPEN, locked.error().message);
     auto opened = SqliteConnection::open(file_->path(), timeout_);
     if (!opened) return opened.error();
     auto connection = std::make_unique<SqliteConnection>(std::move(*opened));
     auto prepared = SqliteRecords::prepare(*connection);
     if (!prepared) {
-        auto fault = prepared.error();
-        fault.detail += " (has `oncegate migrate` been run?)";
-        return fault;
+        auto error = prepared.error();
+        error.detail += " (has `oncegate migrate` been run?)";
+        return error;
     }
-    auto errands = SqliteErrands::prepare(*connection);
-    if (!errands) return errands.error();
+    auto commands = SqliteCommands::prepare(*connection);
+    if (!commands) return commands.error();
     connection_ = std::move(connection);
     records_.emplace(std::move(*prepared));
-    errands_.emplace(std::move(*errands));
-    return std::nullopt;
+    commands_.emplace(std::move(*commands));
+    return {};
 }
 
 /// The last connection to go brings what is in the log into the database, also when the log has lost its name.
 void Writer::close() {
     records_.reset();
-    errands_.reset();
+    commands_.reset();
     connection_.reset();
     log_.reset();
 }
 
-std::string Writer::missing() const {
-    if (auto gone = file_->missing(); !gone.empty()) return gone;
+Result<void, Error> Writer::check_identity() const {
+    if (auto present = file_->check_identity(); !present) return present;
     if (!log_ || identity_of(file_->path() + "-wal") == log_) return {};
-    return file_->path() + "-wal was removed or replaced while in use";
+    return Error{file_->path() + "-wal was removed or replaced while in use"};
 }
 
-std::optional<StoreError> Writer::run_transaction(Group& group) {
+StoreResult<void> Writer::run_transaction(Group& group) {
     const bool reading = std::all_of(group.begin(), group.end(), [](const auto& job) { return only_reads(*job); });
     if (reading) {
-        if (const int code = connection_->run("BEGIN"); code != SQLITE_OK) return connection_->fault(code);
-    } else if (auto fault = begin_writing(group)) {
-        return answer_what_reads(group, *fault) == Answered::none ? fault : std::nullopt;
+        if (const int code = connection_->run("BEGIN"); code != SQLITE_OK) return connection_->error(code);
+    } else if (auto begun = begin_writing(group); !begun) {
+        return serve_reads(group, begun.error()) == Answered::none ? begun : StoreResult<void>();
     }
-    // Read under the lock, so that the clock goes with the order of transactions.
-    auto fault = run_jobs(group, now_());
-    if (!fault) {
-        fault = commit();
+    // The clock is read under the lock, so that timestamps follow the order of transactions.
+    auto result = run_jobs(group, now_());
+    if (result) {
+        result = commit();
     } else {
         connection_->run("ROLLBACK");
     }
-    if (!fault) {
+    if (result) {
         if (!log_) log_ = identity_of(file_->path() + "-wal");
-        return std::nullopt;
+        return {};
     }
-    const bool can_read = !reading && connection_->trouble() == Trouble::no_room;
-    return can_read && answer_what_reads(group, *fault) != Answered::none ? std::nullopt : fault;
+    const bool can_read = !reading && connection_->error_class() == ErrorClass::unwritable;
+    return can_read && serve_reads(group, result.error()) != Answered::none ? StoreResult<void>() : result;
 }
 
 /// IMMEDIATE takes the write lock at once: a transaction that read first and wrote later could fail in the middle.
 /// While another process has it, replays need not wait.
-std::optional<StoreError> Writer::begin_writing(Group& group) {
-    connection_->wait_for_others(milliseconds(0));
+StoreResult<void> Writer::begin_writing(Group& group) {
+    connection_->set_busy_timeout(milliseconds(0));
     int code = connection_->run("BEGIN IMMEDIATE");
-    connection_->wait_for_others(timeout_);
-    if (code == SQLITE_OK) return std::nullopt;
-    auto fault = connection_->fault(code);
-    if (connection_->trouble() != Trouble::busy || answer_what_reads(group, fault) == Answered::all) return fault;
-    connection_->wait_for_others(patience(group));
+    connection_->set_busy_timeout(timeout_);
+    if (code == SQLITE_OK) return {};
+    auto error = connection_->error(code);
+    if (connection_->error_class() != ErrorClass::busy || serve_reads(group, error) == Answered::all) return error;
+    connection_->set_busy_timeout(patience(group));
     code = connection_->run("BEGIN IMMEDIATE");
-    connection_->wait_for_others(timeout_);
-    return code == SQLITE_OK ? std::nullopt : std::optional(connection_->fault(code));
+    connection_->set_busy_timeout(timeout_);
+    return code == SQLITE_OK ? StoreResult<void>() : connection_->error(code);
 }
 
 /// How long a group may wait for another process: the answer must be there before its operations are given up.
@@ -218,24 +217,24 @@ milliseconds Writer::patience(const Group& group) const {
 }
 
 /// Nothing can be written. What needs no writing (replays, look-ups) is answered all the same; the rest gets `fault`.
-Writer::Answered Writer::answer_what_reads(Group& group, const StoreError& fault) {
-    const auto trouble = connection_->trouble();
-    if (trouble != Trouble::busy && trouble != Trouble::no_room) return Answered::none;
+Writer::Answered Writer::serve_reads(Group& group, const StoreError& error) {
+    const auto error_class = connection_->error_class();
+    if (error_class != ErrorClass::busy && error_class != ErrorClass::unwritable) return Answered::none;
     const bool begun = connection_->run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
     const auto now_ms = now_();
     std::size_t answered = 0;
     std::size_t refused = 0;
     for (const auto& job : group) {
-        fail(*job, fault);
-        if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::errand) ++refused;
+        fail(*job, error);
+        if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::command) ++refused;
         for (std::size_t index = 0; begun && index < job->batch.size(); ++index) {
             auto result = records_->apply(job->batch[index], now_ms);
-            const bool is_fault = std::holds_alternative<StoreError>(result);
-            ++(is_fault ? refused : answered);
-            if (!is_fault) job->results[index] = std::move(result);
+            const bool is_error = std::holds_alternative<StoreError>(result);
+            ++(is_error ? refused : answered);
+            if (!is_error) job->results[index] = std::move(result);
         }
-        if (!begun || !job->errand) continue;
-        auto answer = errands_->run(*job->errand, now_ms);
+        if (!begun || !job->command) continue;
+        auto answer = commands_->run(*job->command, now_ms);
         ++(answer ? answered : refused);
         if (answer) job->answer = std::move(answer);
     }
@@ -244,68 +243,68 @@ Writer::Answered Writer::answer_what_reads(Group& group, const StoreError& fault
     return refused == 0 ? Answered::all : answered == 0 ? Answered::none : Answered::some;
 }
 
-std::optional<StoreError> Writer::run_jobs(Group& group, std::int64_t now_ms) {
+StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
     for (const auto& job : group) {
-        if (auto fault = run_job(*job, now_ms)) return fault;
+        if (const auto result = run_job(*job, now_ms); !result) return result.error();
     }
-    return std::nullopt;
+    return {};
 }
 
-std::optional<StoreError> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
-    job.complaint.clear();
+StoreResult<void> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
+    job.status = StoreResult<void>();
     switch (job.kind) {
         case WriterJob::Kind::batch: return run_batch(job, now_ms);
-        case WriterJob::Kind::errand:
-            job.answer = errands_->run(*job.errand, now_ms);
-            if (!job.answer && concerns_all(job.answer.error())) return job.answer.error();
-            return std::nullopt;
-        case WriterJob::Kind::withdrawn:
-            job.withdrawn = records_->withdrawn(now_ms);
-            if (!job.withdrawn) return job.withdrawn.error();
-            return std::nullopt;
+        case WriterJob::Kind::command:
+            job.answer = commands_->run(*job.command, now_ms);
+            if (!job.answer && aborts_transaction(job.answer.error())) return job.answer.error();
+            return {};
+        case WriterJob::Kind::invalidations:
+            job.invalidations = records_->invalidations(now_ms);
+            if (!job.invalidations) return job.invalidations.error();
+            return {};
         case WriterJob::Kind::reap:
             job.reaped = reap(job.limit, now_ms);
             if (!job.reaped) return job.reaped.error();
-            return std::nullopt;
-        case WriterJob::Kind::probe: return std::nullopt;
+            return {};
+        case WriterJob::Kind::probe: return {};
     }
-    return std::nullopt;
+    return {};
 }
 
-std::optional<StoreError> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
+StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     job.results.clear();
     job.results.reserve(job.batch.size());
     for (const auto& operation : job.batch) {
         job.results.push_back(records_->apply(operation, now_ms));
-        const auto* fault = std::get_if<StoreError>(&job.results.back());
-        if (fault != nullptr && concerns_all(*fault)) return *fault;
+        const auto* error = std::get_if<StoreError>(&job.results.back());
+        if (error != nullptr && aborts_transaction(*error)) return *error;
     }
-    return std::nullopt;
+    return {};
 }
 
 /// Whether the transaction cannot go on after this fault.
-bool Writer::concerns_all(const StoreError& fault) const {
-    const bool of_one = fault.kind == StoreError::Kind::refused || fault.kind == StoreError::Kind::unreadable;
+bool Writer::aborts_transaction(const StoreError& error) const {
+    const bool of_one = error.kind == StoreError::Kind::refused || error.kind == StoreError::Kind::unreadable;
     return !of_one || !connection_->in_transaction();
 }
 
 StoreResult<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
     auto reaped = records_->reap(limit, now_ms);
     if (!reaped) return reaped;
-    const auto turns = errands_->forget_turns(limit, now_ms);
+    const auto turns = commands_->purge_entity_locks(limit, now_ms);
     if (!turns) return turns.error();
     reaped->more = reaped->more || *turns == limit;
     return reaped;
 }
 
-std::optional<StoreError> Writer::commit() {
+StoreResult<void> Writer::commit() {
     const int code = connection_->run("COMMIT");
-    if (code == SQLITE_OK) return std::nullopt;
-    auto fault = connection_->fault(code);
+    if (code == SQLITE_OK) return {};
+    auto error = connection_->error(code);
     // A write or fsync of the log that failed may have reached the disk all the same.
-    if (fault.kind != StoreError::Kind::timeout) fault.certainty = StoreError::Certainty::uncertain;
+    if (error.kind != StoreError::Kind::timeout) error.certainty = StoreError::Certainty::uncertain;
     if (connection_->in_transaction()) connection_->run("ROLLBACK");
-    return fault;
+    return error;
 }
 
 }  // namespace oncegate::store

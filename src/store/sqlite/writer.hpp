@@ -1,6 +1,6 @@
 #pragma once
 // The one thread that talks to an SQLite file. What several io_contexts hand in while a transaction is being committed
-// becomes the next transaction together (group commit); an errand too, since it either does all it says or nothing.
+// becomes the next transaction together (group commit); a command too, since it either does all it says or nothing.
 
 #include <atomic>
 #include <chrono>
@@ -24,18 +24,18 @@ namespace oncegate::store {
 
 /// What a backend wants done. Filled in by the backend, answered by the writer; `done` says whose turn it is.
 struct WriterJob {
-    enum class Kind : std::uint8_t { batch, errand, reap, probe, withdrawn };
+    enum class Kind : std::uint8_t { batch, command, reap, probe, invalidations };
 
     Kind kind = Kind::batch;
     Batch batch;
-    std::optional<Command> errand;
+    std::optional<Command> command;
     std::size_t limit = 0;
     std::vector<OperationResult> results;  ///< batch: one for each operation
     StoreResult<CommandResult> answer = CommandResult();
     StoreResult<Reaped> reaped = Reaped();
-    StoreResult<Invalidations> withdrawn = Invalidations();
-    std::string complaint;  ///< probe: empty when the file can be used
-    std::shared_ptr<Doorbell> finished;
+    StoreResult<Invalidations> invalidations = Invalidations();
+    StoreResult<void> status;  ///< the result of a probe
+    std::shared_ptr<EventFd> finished;
     std::chrono::steady_clock::time_point submitted_at;
     std::atomic<bool> done = false;  ///< after it is set the writer touches the job no more
 };
@@ -62,20 +62,20 @@ class Writer {
     void shut_down();
     void drop_late(Group& group) const;
     void serve(Group& group);
-    std::optional<StoreError> ensure_open();
+    StoreResult<void> ensure_open();
     void close();
-    std::optional<StoreError> run_transaction(Group& group);
-    std::optional<StoreError> begin_writing(Group& group);
-    std::optional<StoreError> run_jobs(Group& group, std::int64_t now_ms);
-    std::optional<StoreError> run_job(WriterJob& job, std::int64_t now_ms);
-    std::optional<StoreError> run_batch(WriterJob& job, std::int64_t now_ms);
+    StoreResult<void> run_transaction(Group& group);
+    StoreResult<void> begin_writing(Group& group);
+    StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
+    StoreResult<void> run_job(WriterJob& job, std::int64_t now_ms);
+    StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
     StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
-    bool concerns_all(const StoreError& fault) const;
-    std::optional<StoreError> commit();
+    bool aborts_transaction(const StoreError& error) const;
+    StoreResult<void> commit();
     enum class Answered : std::uint8_t { all, some, none };
-    Answered answer_what_reads(Group& group, const StoreError& fault);
+    Answered serve_reads(Group& group, const StoreError& error);
     milliseconds patience(const Group& group) const;
-    std::string missing() const;
+    Result<void, Error> check_identity() const;
 
     const std::shared_ptr<SqliteFile> file_;
     const milliseconds timeout_;
@@ -84,7 +84,7 @@ class Writer {
     // Only the writer's thread. What has statements must go before the connection.
     std::unique_ptr<SqliteConnection> connection_;
     std::optional<SqliteRecords> records_;
-    std::optional<SqliteErrands> errands_;
+    std::optional<SqliteCommands> commands_;
     std::optional<FileIdentity> log_;  ///< the log that transactions of this connection are in
 
     std::mutex mutex_;

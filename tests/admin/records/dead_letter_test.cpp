@@ -31,11 +31,11 @@ void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "
     desk.proxy.lose(hold);
     store::Reschedule end{hold.id, hold.created_ms, std::nullopt, std::move(reason), store::Reschedule::Tries::go_on};
     end.maybe_executed = maybe_executed;
-    const auto ended = test::run(desk.proxy.io, desk.proxy.store->ask(std::move(end)));
+    const auto ended = test::run(desk.proxy.io, desk.proxy.store->execute(std::move(end)));
     REQUIRE(*ended == store::WriteResult::applied);
 }
 
-std::size_t due(Desk& desk) { return test::run(desk.proxy.io, desk.proxy.store->ask(store::DequeueDue{}))->size(); }
+std::size_t due(Desk& desk) { return test::run(desk.proxy.io, desk.proxy.store->execute(store::DequeueDue{}))->size(); }
 
 }  // namespace
 
@@ -109,7 +109,7 @@ TEST_CASE("a kept request goes with its record, whoever settles that", "[R67]") 
     REQUIRE(desk.ask("POST", "/v1/records/" + id_of(1) + what, body).status == 200);
     core::RecordId id{};
     id.fill(1);
-    CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->ask(store::FindRequest{id})));
+    CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->execute(store::FindRequest{id})));
     CHECK(listed(desk, "state=undelivered").empty());
 }
 

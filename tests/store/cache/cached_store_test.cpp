@@ -36,8 +36,8 @@ class Replica {
     /// One round of what poll_invalidations() does.
     void hear() {
         const auto asked = Clock::now();
-        const auto seen = client.withdrawn();
-        if (seen.has_value()) cache.heard(*seen, asked, Clock::now());
+        const auto seen = client.invalidations();
+        if (seen.has_value()) cache.apply_invalidations(*seen, asked, Clock::now());
     }
 
     ResponseCache cache;
@@ -95,7 +95,7 @@ TEST_CASE("whoever withdraws a record has it no more from then on") {
     complete(replica.client, id_of(1), "done");
     found(replica.client.lookup(id_of(1)));
     REQUIRE(replica.client.store->peek(id_of(1)) != nullptr);
-    REQUIRE(changed(replica.client.withdraw(id_of(1))) == WriteResult::applied);
+    REQUIRE(changed(replica.client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK(replica.client.store->peek(id_of(1)) == nullptr);
     complete(replica.client, id_of(1), "again");
     found(replica.client.lookup(id_of(1)));
@@ -112,7 +112,7 @@ TEST_CASE("a withdrawal that may have been applied counts as one") {
     store::StoreError broken;
     broken.certainty = GENERATE(store::StoreError::Certainty::uncertain, store::StoreError::Certainty::not_applied);
     database.fail_next(broken, MemoryDatabase::When::before_applying, "withdraw");
-    CHECK(replica.client.withdraw(id_of(1)).has_error());
+    CHECK(replica.client.delete_record(id_of(1)).has_error());
     const bool known = replica.client.store->peek(id_of(1)) != nullptr;
     CHECK(known == (broken.certainty == store::StoreError::Certainty::not_applied));
 }
@@ -127,7 +127,7 @@ TEST_CASE("another replica has a withdrawn record no more once it has heard of t
     complete(mine.client, id_of(2), "done");
     found(other.client.lookup(id_of(1)));
     found(other.client.lookup(id_of(2)));
-    REQUIRE(changed(mine.client.withdraw(id_of(1))) == WriteResult::applied);
+    REQUIRE(changed(mine.client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK(other.client.store->peek(id_of(1)) != nullptr);  // it cannot know yet
     other.hear();
     CHECK(other.client.store->peek(id_of(1)) == nullptr);
@@ -145,8 +145,8 @@ TEST_CASE("an answer that was on its way while its record was withdrawn is not t
     // The other replica's question is answered by the store, and the answer is held up on its way.
     const auto asked = Clock::now();
     const auto answer = found(other.client.lookup(id_of(1)));
-    other.cache.withdrawn(id_of(1), Clock::now());  // forgets what the look-up put in
-    REQUIRE(changed(mine.client.withdraw(id_of(1))) == WriteResult::applied);
+    other.cache.invalidate(id_of(1), Clock::now());  // forgets what the look-up put in
+    REQUIRE(changed(mine.client.delete_record(id_of(1))) == WriteResult::applied);
     other.hear();
     other.cache.keep(std::make_shared<const store::Record>(answer), asked, Clock::now());
     CHECK(other.client.store->peek(id_of(1)) == nullptr);
@@ -177,7 +177,7 @@ TEST_CASE("with the store out of reach memory answers for max_age and no longer"
 /// Which life of a key was given out when, and when which was withdrawn.
 class History {
  public:
-    void withdrawn(std::uint32_t key, int life) {
+    void invalidate(std::uint32_t key, int life) {
         const std::lock_guard lock(mutex_);
         ended_.try_emplace({key, life}, Clock::now());
         ++withdrawals_;
@@ -189,7 +189,7 @@ class History {
         const auto end = ended_.find({key, life});
         if (end != ended_.end() && at >= end->second + max_age) ++too_late_;
     }
-    int withdrawals() const { return counted(withdrawals_); }
+    int invalidations() const { return counted(withdrawals_); }
     int given() const { return counted(given_); }
     int too_late() const { return counted(too_late_); }
 
@@ -215,10 +215,10 @@ Task<void> withdraw_at_random(store::Store& store, History& history, int rounds,
     const auto deadline = Clock::now() + 60s;
     for (int round = 0; round < rounds; ++round) {
         const auto key = std::uniform_int_distribution<std::uint32_t>(0, keys - 1)(random);
-        store::Delete withdraw{id_of(key), "test"};
-        const auto changed = co_await store.withdraw(std::move(withdraw));
+        store::Delete delete_record{id_of(key), "test"};
+        const auto changed = co_await store.delete_record(std::move(delete_record));
         if (changed.has_error()) ++faults;
-        history.withdrawn(key, lives[key]);
+        history.invalidate(key, lives[key]);
         auto claim = claim_of(id_of(key));
         const auto hold = hold_of(claim);
         const auto claimed = co_await store.claim(std::move(claim));
@@ -284,7 +284,7 @@ TEST_CASE("no replica answers from a record that another withdrew more than max_
         over = true;
     }
     CHECK(faults == 0);
-    CHECK(history.withdrawals() == 150);
+    CHECK(history.invalidations() == 150);
     CHECK(history.given() > 1'000);
     CHECK(history.too_late() == 0);
 }

@@ -46,7 +46,7 @@ class OneKeyStore {
     }
 
     /// Ends the present life. `late`: for how long the transaction had its time before it was committed.
-    void withdraw(Instant now, milliseconds late = 0ms) {
+    void delete_record(Instant now, milliseconds late = 0ms) {
         at_ms_ = std::max(store_ms(now - late), at_ms_ + 1);
         ended_.push_back(now);
     }
@@ -55,7 +55,8 @@ class OneKeyStore {
         Invalidations seen;
         seen.now_ms = store_ms(now);
         seen.schema_version = 1;
-        if (!ended_.empty() && at_ms_ > seen.now_ms - withdrawal_window.count()) seen.listed.push_back({id(), at_ms_});
+        if (!ended_.empty() && at_ms_ > seen.now_ms - invalidation_window.count())
+            seen.listed.push_back({id(), at_ms_});
         return seen;
     }
 
@@ -98,7 +99,7 @@ TEST_CASE("whatever the order of fill and feed and withdrawal a record does not 
     do {
         ++histories;
         ResponseCache cache({1U << 20, max_age});
-        cache.heard(OneKeyStore().list(epoch), epoch, epoch);
+        cache.apply_invalidations(OneKeyStore().list(epoch), epoch, epoch);
         OneKeyStore store;
         int fill = 0;
         int feed = 0;
@@ -109,7 +110,7 @@ TEST_CASE("whatever the order of fill and feed and withdrawal a record does not 
         auto now = epoch;
         for (const auto party : order) {
             now += tick;
-            if (party == 2) store.withdraw(now);
+            if (party == 2) store.delete_record(now);
             if (party == 0) {
                 const int step = fill++ % 3;
                 if (step == 0) filled_at = now;
@@ -120,7 +121,7 @@ TEST_CASE("whatever the order of fill and feed and withdrawal a record does not 
                 const int step = feed++ % 3;
                 if (step == 0) asked_at = now;
                 if (step == 1) heard = store.list(now);
-                if (step == 2) cache.heard(heard, asked_at, now);
+                if (step == 2) cache.apply_invalidations(heard, asked_at, now);
             }
             check_promise(cache, store, now, max_age, given);
         }
@@ -154,7 +155,7 @@ TEST_CASE("over long histories with delays of all sizes a record does not outliv
             if (random() % 2'000 == 0) now += between(1s, 90s);  // the process was stopped
             if (seed % 2 == 1 && random() % 500 == 0) store.set_clock(between(-120s, 120s));
             if (now >= next_withdrawal) {
-                store.withdraw(now, seed % 2 == 0 ? between(0ms, 29'000ms) : 0ms);
+                store.delete_record(now, seed % 2 == 0 ? between(0ms, 29'000ms) : 0ms);
                 next_withdrawal = now + between(1ms, 40s);
             }
             if (fills.size() < 3 && random() % 4 == 0) {
@@ -172,7 +173,7 @@ TEST_CASE("over long histories with delays of all sizes a record does not outliv
                 seen = store.list(now);
                 listed = true;
             } else if (listed && now >= feed_heard) {
-                cache.heard(seen, feed_asked, now);
+                cache.apply_invalidations(seen, feed_asked, now);
                 feed_asked = now + max_age / 3;
                 feed_read = feed_asked + between(0ms, random() % 16 == 0 ? 50'000ms : 100ms);
                 feed_heard = feed_read + between(0ms, random() % 16 == 0 ? 50'000ms : 100ms);
@@ -225,8 +226,8 @@ TEST_CASE("many threads may use the cache at once") {
         seen.too_many = random() % 50 == 0;
         if (seen.listed.size() == 50) seen.listed.clear();
         seen.listed.push_back({record_of(pick(random, 200))->id, round});
-        cache.heard(seen, asked, Clock::now());
-        cache.withdrawn(record_of(pick(random, 200))->id, Clock::now());
+        cache.apply_invalidations(seen, asked, Clock::now());
+        cache.invalidate(record_of(pick(random, 200))->id, Clock::now());
         if (cache.counts().bytes > 1U << 20) ++wrong;
         std::this_thread::yield();
     }

@@ -48,7 +48,7 @@ Invalidations nothing_withdrawn() {
     return seen;
 }
 
-Invalidations withdrawn(std::uint32_t number, std::int64_t at_ms) {
+Invalidations invalidations(std::uint32_t number, std::int64_t at_ms) {
     auto seen = nothing_withdrawn();
     seen.listed.push_back({id_of(number), at_ms});
     return seen;
@@ -57,7 +57,7 @@ Invalidations withdrawn(std::uint32_t number, std::int64_t at_ms) {
 /// A cache that knows at `start` that nothing was withdrawn.
 struct Informed {
     explicit Informed(std::size_t bytes = 64U << 20, milliseconds max_age = 2s) : cache({bytes, max_age}) {
-        cache.heard(nothing_withdrawn(), start, start);
+        cache.apply_invalidations(nothing_withdrawn(), start, start);
     }
     ResponseCache cache;
 };
@@ -124,13 +124,13 @@ TEST_CASE("nothing is given out before the withdrawals are known nor when they w
     CHECK(cache.find(id_of(1), start) == nullptr);
     CHECK(cache.counts().stale == 1);
 
-    cache.heard(nothing_withdrawn(), start, start + 1s);
+    cache.apply_invalidations(nothing_withdrawn(), start, start + 1s);
     cache.keep(shared(completed(1)), start + 1s, start + 1s);
     CHECK(cache.find(id_of(1), start + 2s - 1ns) != nullptr);  // counted from the question, not from the answer
     CHECK(cache.find(id_of(1), start + 2s) == nullptr);
     CHECK(cache.counts().records == 1);  // it is silent, and has forgotten nothing
 
-    cache.heard(nothing_withdrawn(), start + 3s, start + 3s);
+    cache.apply_invalidations(nothing_withdrawn(), start + 3s, start + 3s);
     CHECK(cache.find(id_of(1), start + 3s) != nullptr);
 }
 
@@ -139,7 +139,7 @@ TEST_CASE("a withdrawn record goes and what was asked for before is not taken ba
     auto& cache = informed.cache;
     cache.keep(shared(completed(1)), start, start);
     cache.keep(shared(completed(2)), start, start);
-    cache.heard(withdrawn(1, 5), start + 100ms, start + 200ms);
+    cache.apply_invalidations(invalidations(1, 5), start + 100ms, start + 200ms);
     CHECK(cache.find(id_of(1), start + 200ms) == nullptr);
     CHECK(cache.find(id_of(2), start + 200ms) != nullptr);
 
@@ -149,17 +149,17 @@ TEST_CASE("a withdrawn record goes and what was asked for before is not taken ba
     cache.keep(next_life, start + 200ms, start + 300ms);
     CHECK(cache.find(id_of(1), start + 300ms) == next_life);
 
-    cache.heard(withdrawn(1, 5), start + 400ms, start + 500ms);  // the same note is still listed
+    cache.apply_invalidations(invalidations(1, 5), start + 400ms, start + 500ms);  // the same note is still listed
     CHECK(cache.find(id_of(1), start + 500ms) == next_life);
-    cache.heard(withdrawn(1, 6), start + 600ms, start + 700ms);  // withdrawn once more
+    cache.apply_invalidations(invalidations(1, 6), start + 600ms, start + 700ms);  // withdrawn once more
     CHECK(cache.find(id_of(1), start + 700ms) == nullptr);
 }
 
 TEST_CASE("a late fill is refused for as long as it could live") {
     Informed informed(64U << 20, 1h);
     auto& cache = informed.cache;
-    cache.heard(withdrawn(1, 5), start + 1s, start + 1s);
-    cache.heard(nothing_withdrawn(), start + 30s, start + 30s);
+    cache.apply_invalidations(invalidations(1, 5), start + 1s, start + 1s);
+    cache.apply_invalidations(nothing_withdrawn(), start + 30s, start + 30s);
     cache.keep(shared(completed(1)), start + 1s - 1ns, start + 31s - 2ns);
     CHECK(cache.find(id_of(1), start + 31s - 2ns) == nullptr);
     CHECK(cache.counts().records == 0);
@@ -168,10 +168,10 @@ TEST_CASE("a late fill is refused for as long as it could live") {
 TEST_CASE("a note that is listed for its whole window takes nothing that was read after it") {
     Informed informed;
     auto& cache = informed.cache;
-    cache.heard(withdrawn(1, 5), start, start + 1ms);
+    cache.apply_invalidations(invalidations(1, 5), start, start + 1ms);
     for (auto now = start + 1s; now < start + 60s; now += 1s) {
         cache.keep(shared(completed(1)), now, now);
-        cache.heard(withdrawn(1, 5), now, now);
+        cache.apply_invalidations(invalidations(1, 5), now, now);
         CHECK(cache.find(id_of(1), now) != nullptr);
     }
 }
@@ -184,7 +184,7 @@ TEST_CASE("everything goes when more was withdrawn than is listed or the schema 
     SECTION("too many") { seen.too_many = true; }
     SECTION("migrated") { seen.schema_version = 2; }
     SECTION("by the store's clock notes may have come and gone") { seen.now_ms += 30'001; }
-    cache.heard(seen, start + 1s, start + 2s);
+    cache.apply_invalidations(seen, start + 1s, start + 2s);
     CHECK(cache.find(id_of(1), start + 2s) == nullptr);
     CHECK(cache.counts().records == 0);
     CHECK(cache.counts().bytes == 0);
@@ -198,7 +198,7 @@ TEST_CASE("what this process withdraws itself is gone at once") {
     Informed informed;
     auto& cache = informed.cache;
     cache.keep(shared(completed(1)), start, start);
-    cache.withdrawn(id_of(1), start + 1s);
+    cache.invalidate(id_of(1), start + 1s);
     CHECK(cache.find(id_of(1), start + 1s) == nullptr);
     cache.keep(shared(completed(1)), start + 1s - 1ns, start + 1s);
     CHECK(cache.find(id_of(1), start + 1s) == nullptr);
@@ -257,7 +257,7 @@ TEST_CASE("whatever is put in the bytes stay within the bound and add up") {
         auto record = shared(completed(pick(1'000), pick(pick(8) == 0 ? 300'000 : 3'000)));
         const auto asked = start + std::chrono::microseconds(step);
         cache.keep(std::move(record), asked, asked);
-        if (pick(16) == 0) cache.withdrawn(id_of(pick(1'000)), asked);
+        if (pick(16) == 0) cache.invalidate(id_of(pick(1'000)), asked);
         REQUIRE(cache.counts().bytes <= bound);
     }
     std::size_t bytes = 0;

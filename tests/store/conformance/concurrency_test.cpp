@@ -152,7 +152,7 @@ TEST_CASE("child process claims every id", "[.child]") {
     std::size_t faults = 0;
     const auto ids = static_cast<std::uint32_t>(std::stoul(variable("ONCEGATE_CHILD_IDS")));
     // Ready; the parent lets both go at the same moment.
-    REQUIRE(run(client.io, client.store->probe()).empty());
+    REQUIRE(run(client.io, client.store->probe()).has_value());
     std::ofstream(variable("ONCEGATE_CHILD_OUTPUT") + ".ready") << "ready\n";
     char go = 0;
     REQUIRE(::read(0, &go, 1) == 1);

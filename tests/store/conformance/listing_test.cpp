@@ -204,7 +204,7 @@ TEST_CASE("a walk that takes away what it finds misses nothing") {
     if (GENERATE(true, false)) wanted.beginning = prefix(9);
     wanted.limit = 4;
     walk(client, wanted, [&](const ListRecords::Page& page) {
-        for (const auto& record : page.records) CHECK(changed(client.withdraw(record.id)) == WriteResult::applied);
+        for (const auto& record : page.records) CHECK(changed(client.delete_record(record.id)) == WriteResult::applied);
     });
     for (std::uint32_t number = 0; number < 35; ++number) CHECK(is_absent(client.lookup(id_in(9, number))));
 }

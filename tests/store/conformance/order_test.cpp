@@ -26,8 +26,10 @@ class Message {
         claimed(client.claim(claim));
     }
 
-    Turn take_turn(const store::RecordId& of = entity) { return client_.ask(LockEntity{of, sequence_, claim.id, 24h}); }
-    void note_delivered(store::milliseconds remember = 24h) {
+    Turn lock_entity(const store::RecordId& of = entity) {
+        return client_.ask(LockEntity{of, sequence_, claim.id, 24h});
+    }
+    void advance_sequence(store::milliseconds remember = 24h) {
         CHECK(client_.ask(AdvanceSequence{entity, sequence_, remember}) == WriteResult::applied);
     }
     void complete() {
@@ -46,10 +48,10 @@ TEST_CASE("one message of an entity is delivered at a time") {
     Client client(sut->database());
     Message first(client, 1, "1");
     Message second(client, 2, "2");
-    CHECK(first.take_turn() == Turn::taken);
-    CHECK(second.take_turn() == Turn::busy);
-    CHECK(first.take_turn() == Turn::taken);  // its own still
-    CHECK(second.take_turn(id_of(1'000'001)) == Turn::taken);
+    CHECK(first.lock_entity() == Turn::taken);
+    CHECK(second.lock_entity() == Turn::busy);
+    CHECK(first.lock_entity() == Turn::taken);  // its own still
+    CHECK(second.lock_entity(id_of(1'000'001)) == Turn::taken);
 
     SECTION("until it is completed") { first.complete(); }
     SECTION("until it is released") { REQUIRE(changed(client.release(hold_of(first.claim))) == WriteResult::applied); }
@@ -60,8 +62,8 @@ TEST_CASE("one message of an entity is delivered at a time") {
         REQUIRE(changed(client.renew(hold_of(second.claim), 1h)) == WriteResult::applied);
         sut->advance(61s);
     }
-    CHECK(second.take_turn() == Turn::taken);
-    CHECK(first.take_turn() == Turn::busy);
+    CHECK(second.lock_entity() == Turn::taken);
+    CHECK(first.lock_entity() == Turn::busy);
 }
 
 TEST_CASE("a turn is held for as long as its lease is renewed") {
@@ -73,34 +75,34 @@ TEST_CASE("a turn is held for as long as its lease is renewed") {
     REQUIRE(changed(client.renew(hold_of(first.claim), 3h)) == WriteResult::applied);
     sut->advance(2h);
     if (GENERATE(false, true)) gone_in_the_end(client);
-    CHECK(second.take_turn() == Turn::busy);
+    CHECK(second.lock_entity() == Turn::busy);
 }
 
 TEST_CASE("what is older than the message delivered last is overtaken") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message delivered(client, 1, "15");
-    REQUIRE(delivered.take_turn() == Turn::taken);
-    delivered.note_delivered();
+    REQUIRE(delivered.lock_entity() == Turn::taken);
+    delivered.advance_sequence();
     const bool is_completed = GENERATE(true, false);
     if (is_completed) delivered.complete();
 
-    CHECK(Message(client, 2, "14").take_turn() == Turn::overtaken);
-    CHECK(Message(client, 3, "").take_turn() == Turn::overtaken);
-    CHECK(Message(client, 4, "100").take_turn() == Turn::overtaken);  // byte by byte
-    CHECK(Message(client, 5, "15").take_turn() == (is_completed ? Turn::taken : Turn::busy));
-    CHECK(Message(client, 6, "14").take_turn(id_of(1'000'001)) == Turn::taken);
+    CHECK(Message(client, 2, "14").lock_entity() == Turn::overtaken);
+    CHECK(Message(client, 3, "").lock_entity() == Turn::overtaken);
+    CHECK(Message(client, 4, "100").lock_entity() == Turn::overtaken);  // byte by byte
+    CHECK(Message(client, 5, "15").lock_entity() == (is_completed ? Turn::taken : Turn::busy));
+    CHECK(Message(client, 6, "14").lock_entity(id_of(1'000'001)) == Turn::taken);
 }
 
 TEST_CASE("sequences are any bytes and compared as such") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message high(client, 1, "\xff");
-    REQUIRE(high.take_turn() == Turn::taken);
-    high.note_delivered();
+    REQUIRE(high.lock_entity() == Turn::taken);
+    high.advance_sequence();
     high.complete();
-    CHECK(Message(client, 2, "\x7f").take_turn() == Turn::overtaken);
-    CHECK(Message(client, 3, std::string("\xff\0", 2)).take_turn() == Turn::taken);
+    CHECK(Message(client, 2, "\x7f").lock_entity() == Turn::overtaken);
+    CHECK(Message(client, 3, std::string("\xff\0", 2)).lock_entity() == Turn::taken);
 }
 
 TEST_CASE("a late word of an older delivery takes nothing back") {
@@ -108,9 +110,9 @@ TEST_CASE("a late word of an older delivery takes nothing back") {
     Client client(sut->database());
     Message older(client, 1, "1");
     Message newer(client, 2, "3");
-    newer.note_delivered();
-    older.note_delivered();
-    CHECK(Message(client, 3, "2").take_turn() == Turn::overtaken);
+    newer.advance_sequence();
+    older.advance_sequence();
+    CHECK(Message(client, 3, "2").lock_entity() == Turn::overtaken);
 }
 
 TEST_CASE("a crash between a delivery and its record's completion forgets nothing", "[R66]") {
@@ -118,31 +120,31 @@ TEST_CASE("a crash between a delivery and its record's completion forgets nothin
     {
         Client client(sut->database());
         Message delivered(client, 1, "2");
-        REQUIRE(delivered.take_turn() == Turn::taken);
-        delivered.note_delivered();
+        REQUIRE(delivered.lock_entity() == Turn::taken);
+        delivered.advance_sequence();
     }
     sut->advance(61s);
     Client next(sut->database());
     CHECK(found(next.lookup(id_of(1))).state == State::unknown);
-    CHECK(Message(next, 2, "1").take_turn() == Turn::overtaken);
+    CHECK(Message(next, 2, "1").lock_entity() == Turn::overtaken);
     auto again = claim_of(id_of(1));
     again.take_over_unknown = true;
     REQUIRE(claimed(next.claim(again)).attempt == 2);
     CHECK(next.ask(LockEntity{entity, "2", id_of(1), 24h}) == Turn::taken);
     REQUIRE(changed(next.complete(completion_of(hold_of(again, 2), "done"))) == WriteResult::applied);
-    CHECK(Message(next, 3, "3").take_turn() == Turn::taken);
+    CHECK(Message(next, 3, "3").lock_entity() == Turn::taken);
 }
 
 TEST_CASE("what was delivered is remembered for its time and then removed", "[R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    Message(client, 1, "2").note_delivered(24h);
+    Message(client, 1, "2").advance_sequence(24h);
     sut->advance(23h);
     gone_in_the_end(client);
-    CHECK(Message(client, 2, "1").take_turn() == Turn::overtaken);
+    CHECK(Message(client, 2, "1").lock_entity() == Turn::overtaken);
     sut->advance(2h);
     if (GENERATE(true, false)) gone_in_the_end(client);
-    CHECK(Message(client, 3, "1").take_turn() == Turn::taken);
+    CHECK(Message(client, 3, "1").lock_entity() == Turn::taken);
 }
 
 TEST_CASE("of many messages that ask at once for their entity's turn one gets it", "[R56]") {

@@ -166,11 +166,11 @@ TEST_CASE("an operator who takes the record away takes its request too") {
     Client client(sut->database());
     const auto claim = keeping(claim_of(id_of(1)));
     claimed(client.claim(claim));
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::stale);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::stale);
     CHECK(client.ask(FindRequest{id_of(1)}));
     REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
     give_up(client, id_of(1));
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK_FALSE(client.ask(FindRequest{id_of(1)}));
     CHECK(client.ask(ListDeadLetters{}).empty());
 }

@@ -103,7 +103,7 @@ TEST_CASE("a checkpoint is of one life of its key", "[R92][R106]") {
     SECTION("expired") {}
     SECTION("taken away") {
         REQUIRE(changed(client.mark_unknown(first.hold, "reset")) == WriteResult::applied);
-        REQUIRE(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+        REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
         CHECK(point_of(client, first.hold).empty());
     }
     sut->advance(25h);

@@ -20,14 +20,14 @@ store::Claim completed_key(Client& client, const store::RecordId& id, std::strin
 }
 
 store::Invalidations listed(Client& client) {
-    auto seen = client.withdrawn();
+    auto seen = client.invalidations();
     if (!seen) FAIL("fault: " << seen.error().detail);
     return std::move(*seen);
 }
 
 /// When `id` was withdrawn last, as far as that is listed.
 std::optional<std::int64_t> note_of(const store::Invalidations& seen, const store::RecordId& id) {
-    const auto same = [&](const store::Withdrawal& note) { return note.id == id; };
+    const auto same = [&](const store::Invalidation& note) { return note.id == id; };
     CHECK(std::count_if(seen.listed.begin(), seen.listed.end(), same) <= 1);
     const auto note = std::find_if(seen.listed.begin(), seen.listed.end(), same);
     if (note == seen.listed.end()) return std::nullopt;
@@ -39,7 +39,7 @@ TEST_CASE("a withdrawn record is gone and its key is free for any request") {
     Client client(sut->database());
     completed_key(client, id_of(1));
     const auto other = completed_key(client, id_of(2));
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK(is_absent(client.lookup(id_of(1))));
     const auto next = claimed(client.claim(claim_of(id_of(1), "another request")));
     CHECK(next.attempt == 1);
@@ -58,7 +58,7 @@ TEST_CASE("whatever its state a record can be withdrawn unless its owner still h
     claim.tombstone = 1h;
     claimed(client.claim(claim));
     SECTION("in flight it stays") {
-        CHECK(changed(client.withdraw(id_of(1))) == WriteResult::stale);
+        CHECK(changed(client.delete_record(id_of(1))) == WriteResult::stale);
         CHECK(found(client.lookup(id_of(1))).state == State::in_flight);
         CHECK_FALSE(note_of(listed(client), id_of(1)));
         CHECK(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
@@ -78,7 +78,7 @@ TEST_CASE("whatever its state a record can be withdrawn unless its owner still h
         client.reap(100);  // removal may fail beside somebody who turns the generations; what counts is how it is seen
         REQUIRE(found(client.lookup(id_of(1))).state == State::tombstone);
     }
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK(is_absent(client.lookup(id_of(1))));
     CHECK(note_of(listed(client), id_of(1)));
     CHECK(changed(client.complete(completion_of(hold_of(claim), "late"))) == WriteResult::stale);
@@ -95,36 +95,36 @@ TEST_CASE("a withdrawal that spares waiting requests leaves one that is still to
         REQUIRE(changed(client.mark_unknown(hold, "the receiver was busy")) == WriteResult::applied);
     else
         sut->advance(2min);  // its owner was never heard of again
-    const auto withdraw = [&](std::uint32_t number, bool spares_waiting = true) {
+    const auto delete_record = [&](std::uint32_t number, bool spares_waiting = true) {
         store::Delete withdrawal{id_of(number), "the customer left"};
         withdrawal.spares_waiting = spares_waiting;
-        return changed(run(client.io, client.store->withdraw(std::move(withdrawal))));
+        return changed(run(client.io, client.store->delete_record(std::move(withdrawal))));
     };
     SECTION("it waits") {
-        CHECK(withdraw(1) == WriteResult::stale);
+        CHECK(delete_record(1) == WriteResult::stale);
         CHECK_FALSE(note_of(listed(client), id_of(1)));
         CHECK(found(client.lookup(id_of(1))).state == State::unknown);
         CHECK(client.ask(store::FindRequest{id_of(1)}));
-        CHECK(withdraw(1, false) == WriteResult::applied);
+        CHECK(delete_record(1, false) == WriteResult::applied);
     }
     SECTION("it was given up") {
         REQUIRE(client.ask(store::Reschedule{id_of(1), 0, std::nullopt, "refused"}) == WriteResult::applied);
-        CHECK(withdraw(1) == WriteResult::applied);
+        CHECK(delete_record(1) == WriteResult::applied);
     }
     SECTION("its outcome is known") {
         REQUIRE(changed(client.complete(completion_of(hold, "done"))) == WriteResult::applied);
-        CHECK(withdraw(1) == WriteResult::applied);
+        CHECK(delete_record(1) == WriteResult::applied);
     }
     CHECK(is_absent(client.lookup(id_of(1))));
     CHECK_FALSE(client.ask(store::FindRequest{id_of(1)}));
     CHECK(note_of(listed(client), id_of(1)));
-    CHECK(withdraw(2) == WriteResult::applied);  // there is none
+    CHECK(delete_record(2) == WriteResult::applied);  // there is none
 }
 
 TEST_CASE("withdrawing what is not there is noted too") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     CHECK(note_of(listed(client), id_of(1)));
 }
 
@@ -141,7 +141,7 @@ TEST_CASE("the pieces of a withdrawn record's body go with it") {
     response->body_bytes = 15;
     complete.response = response;
     REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
-    CHECK(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    CHECK(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     gone_in_the_end(client);
     CHECK(sut->chunks() == 0);
 }
@@ -153,14 +153,14 @@ TEST_CASE("every other client of the store is told what was withdrawn within the
     completed_key(client, id_of(1));
     completed_key(client, id_of(2));
     CHECK(listed(other).listed.empty());
-    REQUIRE(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     const auto first = note_of(listed(other), id_of(1));
     REQUIRE(first);
     CHECK_FALSE(note_of(listed(other), id_of(2)));
     CHECK_FALSE(listed(other).too_many);
 
     sut->advance(30s);
-    REQUIRE(changed(client.withdraw(id_of(2))) == WriteResult::applied);
+    REQUIRE(changed(client.delete_record(id_of(2))) == WriteResult::applied);
     CHECK(note_of(listed(other), id_of(1)) == first);
     CHECK(note_of(listed(other), id_of(2)) > *first);
     CHECK(listed(other).now_ms >= *first + 30'000);
@@ -180,7 +180,7 @@ TEST_CASE("two withdrawals of one id never bear the same time") {
     std::int64_t last = 0;
     for (int round = 0; round < 20; ++round) {
         completed_key(client, id_of(1));
-        REQUIRE(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+        REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
         const auto at_ms = note_of(listed(client), id_of(1));
         REQUIRE(at_ms);
         CHECK(*at_ms > last);
@@ -196,7 +196,7 @@ TEST_CASE("many withdrawals share a batch and more than can be listed are not") 
         std::uint32_t applied = 0;
         std::uint32_t open = count;
         for (std::uint32_t number = first; number < first + count; ++number) {
-            boost::asio::co_spawn(client.io, client.store->withdraw(store::Delete{id_of(number), "erased"}),
+            boost::asio::co_spawn(client.io, client.store->delete_record(store::Delete{id_of(number), "erased"}),
                                   [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                                       --open;
                                       if (outcome.has_value() && *outcome == WriteResult::applied) ++applied;

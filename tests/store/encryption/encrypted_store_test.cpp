@@ -409,7 +409,7 @@ TEST_CASE("a request that was moved to another record or altered is not given ou
     SECTION("its body taken away") { lies->body.clear(); }
     SECTION("its body altered") { lies->body.back() = static_cast<char>(lies->body.back() ^ 1); }
     SECTION("its body exchanged for its head") { lies->body = lies->head.substr(1); }
-    REQUIRE(changed(both.raw.withdraw(id_of(1))) == WriteResult::applied);
+    REQUIRE(changed(both.raw.delete_record(id_of(1))) == WriteResult::applied);
     auto planted = claim_of(id);
     planted.request = lies;
     lies->after = store::milliseconds(0);

@@ -65,7 +65,7 @@ TEST_CASE("a server killed in mid-batch leaves neither an operation without an a
           "[R57][R70]") {
     PostgresServer server;
     const auto database = open(server, 5s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     for (std::uint32_t round = 0; round < 3; ++round) {
         std::vector<Answer> answers;
@@ -95,7 +95,7 @@ TEST_CASE("a server killed in mid-batch leaves neither an operation without an a
 TEST_CASE("completions under a kill are all or nothing and agree with their answers", "[R57][R72]") {
     PostgresServer server;
     const auto database = open(server, 5s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     std::vector<store::Claim> claims;
     for (std::uint32_t number = 0; number < 600; ++number) claims.push_back(claim_of(id_of(number)));
@@ -135,7 +135,7 @@ TEST_CASE("completions under a kill are all or nothing and agree with their answ
 TEST_CASE("while the database is down operations fail at once and it is found again by itself", "[R70]") {
     PostgresServer server;
     const auto database = open(server, 5s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     server.stop();
@@ -159,7 +159,7 @@ TEST_CASE("while the database is down operations fail at once and it is found ag
 TEST_CASE("a restart between two operations costs none of them", "[R70]") {
     PostgresServer server;
     const auto database = open(server, 5s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     server.stop();
@@ -171,7 +171,7 @@ TEST_CASE("a server that hangs is a timeout within the limit", "[R70]") {
     PostgresServer server;
     const auto database = open(server, 500ms);
     const auto setup = open(server, 20s);  // Migration and verification must not be subject to the short timeout.
-    REQUIRE(setup->migrate().empty());
+    REQUIRE(setup->migrate().has_value());
     Client client(*database);
     until_back(client, 1);
     server.pause();
@@ -206,7 +206,7 @@ TEST_CASE("a server that hangs is a timeout within the limit", "[R70]") {
 TEST_CASE("a large batch against a server that hangs does not block the thread", "[R70]") {
     PostgresServer server;
     const auto database = open(server, 1500ms);  // The first claim must connect and commit within this time.
-    REQUIRE(open(server, 20s)->migrate().empty());
+    REQUIRE(open(server, 20s)->migrate().has_value());
     Client client(*database);
     const auto claim = claim_of(id_of(1));
     claimed(client.claim(claim));
@@ -224,7 +224,7 @@ TEST_CASE("a connection that an administrator ends is replaced", "[R70]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 5s, schema);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     server.query("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'oncegate'");
@@ -244,7 +244,7 @@ TEST_CASE("a table that was small when a statement was planned is not scanned wh
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     const auto scans = [&](const char* kind) {
         return std::stol(server.query("SELECT sum(" + std::string(kind) +
                                       ") FROM pg_stat_user_tables WHERE schemaname = '" + schema +
@@ -270,10 +270,10 @@ TEST_CASE("an unreachable server is named without its password") {
     store::DatabaseOptions options;
     options.url = "postgresql://user:s3cret@127.0.0.1:1/db";
     const auto database = store::open_database(options);
-    const auto complaint = database->check();
+    const auto complaint = test::message_of(database->check());
     CHECK_FALSE(complaint.empty());
     CHECK(complaint.find("s3cret") == std::string::npos);
-    CHECK(database->migrate().find("s3cret") == std::string::npos);
+    CHECK(test::message_of(database->migrate()).find("s3cret") == std::string::npos);
     Client client(*database);
     const auto outcome = client.claim(claim_of(id_of(1)));
     REQUIRE(outcome.has_error());
@@ -288,7 +288,7 @@ TEST_CASE("the second of two hosts serves when the first does not", "[R70]") {
     const std::string url =
         "postgresql://postgres@127.0.0.1:1,localhost:" + port + "/postgres?target_session_attrs=read-write";
     const auto database = open(server, 5s, schema, url);
-    CHECK(database->migrate().empty());
+    CHECK(database->migrate().has_value());
     Client client(*database);
     CHECK(claimed(client.claim(claim_of(id_of(1)))).attempt == 1);
 }
@@ -297,7 +297,7 @@ TEST_CASE("a server that has become read-only is left alone", "[R70]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 5s, schema, server.url() + "?target_session_attrs=read-write");
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     server.query("ALTER DATABASE postgres SET default_transaction_read_only = on");
@@ -312,7 +312,7 @@ TEST_CASE("a server that has become read-only is left alone", "[R70]") {
 TEST_CASE("commits are durable whatever the role's setting says", "[R57]") {
     PostgresServer server({"synchronous_commit = off", "wal_writer_delay = 10s"});
     const auto database = open(server, 5s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     server.query("SELECT pg_switch_wal()");
     Client client(*database);
     for (std::uint32_t number = 0; number < 20; ++number) claimed(client.claim(claim_of(id_of(number))));
@@ -326,7 +326,7 @@ TEST_CASE("one record too large for the database fails alone") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     server.query("ALTER TABLE " + schema + ".responses_0 ADD CHECK (length(body) < 1000)");
     Client client(*database);
     std::vector<store::Claim> claims;
@@ -360,7 +360,7 @@ TEST_CASE("one record too large for the database fails alone") {
 TEST_CASE("in a storm of retries a batch is one look, and a new key among them is granted all the same") {
     auto& server = PostgresServer::shared();
     const auto database = open(server, 20s, new_schema());
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     boost::asio::io_context io;
     const auto backend = database->connect(io.get_executor());
     constexpr std::uint32_t keys = 8;
@@ -392,7 +392,7 @@ TEST_CASE("a step of removal that takes too long does not make claims fail", "[R
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 4s, schema);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     const store::PgConn other(PQconnectdb(server.url().c_str()));
@@ -411,7 +411,7 @@ TEST_CASE("clearing away an earlier attempt's pieces late leaves a newer one's",
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     store::Claim claims[] = {claim_of(id_of(1)), claim_of(id_of(1))};
     for (std::uint32_t number = 0; number < 2; ++number) {
@@ -421,13 +421,13 @@ TEST_CASE("clearing away an earlier attempt's pieces late leaves a newer one's",
         REQUIRE(changed(client.put_chunk(hold, 0, "piece")) == WriteResult::applied);
         if (number == 0) REQUIRE(changed(client.mark_unknown(hold, "reset")) == WriteResult::applied);
     }
-    const store::PgStatements statements(store::PgNaming{schema, "clock_timestamp()"}, {});
+    const store::PgStatements statements(store::SchemaOptions{schema, "clock_timestamp()"}, {});
     const auto clear_as = [&](const store::Claim& claim) {
         const auto id = base::to_hex(claim.id);
         store::RecordId padded{};
         std::copy(claim.owner.begin(), claim.owner.end(), padded.begin());
         const auto owner = base::to_hex(padded).substr(0, 2 * claim.owner.size());
-        server.query("PREPARE late (bytea[], bytea[]) AS " + statements.drop_old_pieces + "; EXECUTE late (ARRAY['\\x" +
+        server.query("PREPARE late (bytea[], bytea[]) AS " + statements.drop_old_chunks + "; EXECUTE late (ARRAY['\\x" +
                      id + "'::bytea], ARRAY['\\x" + owner + "'::bytea])");
         return server.query("SELECT count(*) FROM " + schema + ".chunks");
     };
@@ -439,7 +439,7 @@ TEST_CASE("clearing away an earlier attempt's pieces late leaves a newer one's",
 TEST_CASE("many instances that take over and complete the same keys do not deadlock", "[R56]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
-    REQUIRE(open(server, 20s, schema)->migrate().empty());
+    REQUIRE(open(server, 20s, schema)->migrate().has_value());
     const auto before = server.query("SELECT deadlocks FROM pg_stat_database WHERE datname = 'postgres'");
     std::atomic<int> faults = 0;
     {

@@ -18,22 +18,22 @@ using Row = test::PgRow;
 /// The generations that the batches below know of: the current one in slot 2, an older one in slot 1.
 constexpr std::int64_t known_number = 7;
 
-PgViews& views() {
-    static PgViews made{PgNaming{}};
+StatementCache& views() {
+    static StatementCache made{SchemaOptions{}};
     return made;
 }
 
-std::shared_ptr<const PgView> view() {
-    PgGenerations generations;
-    generations.number = known_number;
-    generations.current = 2;
-    generations.older = {1};
-    generations.slots = 8;
-    return views().learn(generations);
+std::shared_ptr<const PartitionSnapshot> view() {
+    PartitionSet partitions;
+    partitions.number = known_number;
+    partitions.current = 2;
+    partitions.older = {1};
+    partitions.slots = 8;
+    return views().learn(partitions);
 }
 
 const PgStatements& statements() { return *view()->statements; }
-const PgSlotStatements& here() { return statements().slots.at(2); }
+const PartitionStatements& here() { return statements().slots.at(2); }
 
 RecordId id_of(std::uint8_t number) {
     RecordId id{};
@@ -79,7 +79,7 @@ Row verify_row(std::uint8_t number, std::uint8_t owner, State state, std::int16_
 Row nothing_found(std::int64_t number_now = known_number) { return {pg_int8(number_now)}; }
 
 /// A row of `lookup`: an unknown record of the claim's own fingerprint, within its lifetime.
-Row unknown_row(std::uint8_t number, PgSlot slot) {
+Row unknown_row(std::uint8_t number, PartitionId slot) {
     constexpr std::int64_t now = 1'800'000'000'000;
     StoredRecord stored;
     stored.state = State::unknown;
@@ -168,9 +168,9 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
     retries.next_round();
     retries.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 1)})));
     REQUIRE_FALSE(retries.has_work());
-    REQUIRE(next_order(retries.results(), PgClaimOrder::try_first) == PgClaimOrder::look_first);
+    REQUIRE(next_strategy(retries.results(), ClaimStrategy::try_first) == ClaimStrategy::look_first);
 
-    PgBatch mixed(batch, view(), PgClaimOrder::look_first);
+    PgBatch mixed(batch, view(), ClaimStrategy::look_first);
     auto queries = mixed.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().lookup);
@@ -181,7 +181,7 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
     mixed.take(known(rows(3, {claimed_row(2), claimed_row(4)})));
     REQUIRE_FALSE(mixed.has_work());
     const auto results = mixed.results();
-    CHECK(next_order(results, PgClaimOrder::look_first) == PgClaimOrder::try_first);
+    CHECK(next_strategy(results, ClaimStrategy::look_first) == ClaimStrategy::try_first);
     for (const std::size_t place : {0, 2})
         CHECK(std::holds_alternative<Record>(std::get<ClaimOutcome>(results[place])));
     for (const std::size_t place : {1, 3})
@@ -189,17 +189,17 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
 }
 
 TEST_CASE("a few retries neither begin a storm nor end it") {
-    const auto before = GENERATE(PgClaimOrder::try_first, PgClaimOrder::look_first);
+    const auto before = GENERATE(ClaimStrategy::try_first, ClaimStrategy::look_first);
     const Batch batch = {claim_of(1), claim_of(2), claim_of(3)};
     PgBatch run(batch, view(), before);
-    if (before == PgClaimOrder::try_first) {
+    if (before == ClaimStrategy::try_first) {
         run.next_round();
         run.take(known(rows(3, {})));
     }
     run.next_round();
     run.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 2)})));
     REQUIRE_FALSE(run.has_work());
-    CHECK(next_order(run.results(), before) == before);
+    CHECK(next_strategy(run.results(), before) == before);
 }
 
 TEST_CASE("a claim whose record comes and goes is given up in the end") {
@@ -231,7 +231,7 @@ TEST_CASE("a claim that took over clears away what the earlier attempt wrote and
     run.take(known(rows(3, {claimed_row(1, 2)})));
     queries = run.next_round();
     REQUIRE(queries.size() == 1);
-    CHECK(queries[0].sql == &statements().drop_old_pieces);
+    CHECK(queries[0].sql == &statements().drop_old_chunks);
     SECTION("done") { run.take(known(rows(0, {}))); }
     SECTION("failed") { run.take(known(failed_with("XX000"))); }
     SECTION("connection lost") {
@@ -285,7 +285,7 @@ TEST_CASE("what was not found in generations of before is looked for in those of
     REQUIRE(run.next_round().size() == 3);
     run.take(known(rows(3, {}), rows(1, {}), rows(20, {nothing_found(8)})));
     CHECK(run.wants_view());
-    PgGenerations later;
+    PartitionSet later;
     later.number = 8;
     later.current = 3;
     later.older = {2, 1};

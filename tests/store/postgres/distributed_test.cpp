@@ -40,8 +40,8 @@ std::string table_in(const std::string& part) {
 }
 
 std::vector<test::DataPathStatement> statements() {
-    static PgViews views{PgNaming{}};
-    views.learn(PgGenerations{1, 0, {}, 1});
+    static StatementCache views{SchemaOptions{}};
+    views.learn(PartitionSet{1, 0, {}, 1});
     return test::data_path_of(views, 2);
 }
 

@@ -22,8 +22,8 @@ using Kind = ModelStatement::Kind;
 
 constexpr auto now_ms = ModelDatabase::now_ms;
 
-PgViews& views() {
-    static PgViews made{PgNaming{}};
+StatementCache& views() {
+    static StatementCache made{SchemaOptions{}};
     return made;
 }
 
@@ -55,7 +55,7 @@ const std::vector<Batch>& script_of(std::size_t which) {
 struct Instance {
     std::size_t which = 0;
     std::size_t step = 0;  ///< of its script
-    std::shared_ptr<const PgView> view;
+    std::shared_ptr<const PartitionSnapshot> view;
     std::optional<PgBatch> batch;
     const std::string* next = nullptr;  ///< the text that the batch sends next: what it does follows from that
     std::optional<ModelStatement> statement;
@@ -68,22 +68,22 @@ struct Instance {
 
     /// Puts the question of this step, for the first time or again.
     void ask();
-    void learn(const PgGenerations& generations);
+    void learn(const PartitionSet& partitions);
     void hear(PgReply reply);
     /// False when it is told more than anybody can know.
     bool lose_connection();
 
  private:
-    void look_ahead();
+    void find_scan_bound();
     void conclude();
 };
 
 std::string Instance::name() const {
     std::string name = std::to_string(step) + (has_claimed ? "c" : "") + (has_completed ? "d" : "");
     if (is_over()) return name;
-    if (statement) return name + name_of(*statement) + "/" + std::to_string(view->generations.number);
+    if (statement) return name + name_of(*statement) + "/" + std::to_string(view->partitions.number);
     return name + std::to_string(reinterpret_cast<std::uintptr_t>(next)) + (batch->wants_view() ? "v" : "") +
-           std::to_string(view->generations.number);
+           std::to_string(view->partitions.number);
 }
 
 void Instance::ask() {
@@ -91,18 +91,18 @@ void Instance::ask() {
     batch.reset();
     if (is_over()) return;
     batch.emplace(script_of(which)[step], view);
-    look_ahead();
+    find_scan_bound();
 }
 
-void Instance::look_ahead() {
+void Instance::find_scan_bound() {
     auto copy = *batch;
     next = copy.next_round().at(0).sql;
 }
 
-void Instance::learn(const PgGenerations& generations) {
-    view = views().learn(generations);
+void Instance::learn(const PartitionSet& partitions) {
+    view = views().learn(partitions);
     batch->use(view);
-    look_ahead();
+    find_scan_bound();
 }
 
 void Instance::hear(PgReply reply) {
@@ -111,7 +111,7 @@ void Instance::hear(PgReply reply) {
     PgReplies replies;
     replies.known.push_back(std::move(reply));
     batch->take(replies);
-    if (batch->has_work()) return look_ahead();
+    if (batch->has_work()) return find_scan_bound();
     conclude();
 }
 
@@ -143,7 +143,7 @@ bool Instance::lose_connection() {
 /// Who looks after the generations. When he is lost the next one knows nothing of what he has walked through.
 struct Keeper {
     std::optional<ModelStatement> statement;
-    std::optional<std::pair<PgSlot, std::int64_t>> walked;  ///< through this slot, when it held this generation
+    std::optional<std::pair<PartitionId, std::int64_t>> walked;  ///< through this slot, when it held this generation
 };
 
 /// How a state came about.
@@ -155,7 +155,7 @@ struct Event {
 struct World {
     ModelTables tables;
     std::array<Instance, 2> instances;
-    Keeper keeper;
+    Keeper maintenance;
     int losses_left = 1;  ///< connections that may yet be lost
     std::shared_ptr<const Event> last;
 
@@ -168,14 +168,14 @@ struct World {
 
 std::string World::name() const {
     auto name = name_of(tables) + std::to_string(losses_left) + instances[0].name() + "|" + instances[1].name();
-    if (keeper.statement) name += name_of(*keeper.statement);
-    if (keeper.walked) name += "walked " + std::to_string(keeper.walked->second);
+    if (maintenance.statement) name += name_of(*maintenance.statement);
+    if (maintenance.walked) name += "walked " + std::to_string(maintenance.walked->second);
     return name;
 }
 
 ModelDatabase::Others World::statements() const {
     ModelDatabase::Others all;
-    for (const auto* one : {&instances[0].statement, &instances[1].statement, &keeper.statement})
+    for (const auto* one : {&instances[0].statement, &instances[1].statement, &maintenance.statement})
         if (*one) all.push_back(&**one);
     return all;
 }
@@ -267,24 +267,24 @@ class Exploration {
     /// What reads alone sees one moment, and has its answer at once.
     void send(const World& world, Instance& one) const {
         const auto& texts = *one.view->statements;
-        const auto& generations = one.view->generations;
+        const auto& partitions = one.view->partitions;
         if (one.next == &texts.lookup || one.next == &texts.verify) return one.hear(found(world, one));
-        if (one.next == &texts.drop_old_pieces) return one.hear(test::rows(0, {}));
+        if (one.next == &texts.drop_old_chunks) return one.hear(test::rows(0, {}));
         const auto* operation = &script_of(one.which)[one.step].front();
         auto kind = Kind::claim;
-        auto where = generations.current;
+        auto where = partitions.current;
         for (const auto& [slot, here] : texts.slots) {
             if (one.next != &here.take && one.next != &here.complete) continue;
             kind = one.next == &here.take ? Kind::take : Kind::complete;
             where = slot;
         }
-        one.statement = database_.begin(world.tables, kind, operation, generations, where);
+        one.statement = database_.begin(world.tables, kind, operation, partitions, where);
     }
 
     static PgReply found(const World& world, const Instance& one) {
         const auto number = test::generations_in(world.tables).number;
-        auto slots = one.view->generations.older;
-        slots.push_back(one.view->generations.current);
+        auto slots = one.view->partitions.older;
+        slots.push_back(one.view->partitions.current);
         test::PgRow found = {pg_int8(number)};
         for (const auto slot : slots) {
             const auto& row = world.tables.at(static_cast<std::size_t>(slot)).row;
@@ -310,20 +310,20 @@ class Exploration {
         reach(std::move(world), step);
     }
 
-    /// When he turns the generations and which he empties is his own affair (next_upkeep): any time will do.
+    /// When he turns the generations and which he empties is his own affair (next_maintenance_step): any time will do.
     void step_of_keeper(const World& world) {
         auto next = world;
-        auto& keeper = next.keeper;
-        if (world.keeper.statement) {
-            const auto& carried = *world.keeper.statement;
+        auto& maintenance = next.maintenance;
+        if (world.maintenance.statement) {
+            const auto& carried = *world.maintenance.statement;
             database_.commit(next.tables, carried);
             const auto number = world.tables.at(static_cast<std::size_t>(carried.slot)).number;
-            if (carried.is_open) keeper.walked = {carried.slot, number};
-            keeper.statement.reset();
+            if (carried.is_open) maintenance.walked = {carried.slot, number};
+            maintenance.statement.reset();
             reach(std::move(next), "the keeper has carried");
-        } else if (world.keeper.walked) {
-            const auto [slot, number] = *world.keeper.walked;
-            keeper.walked.reset();
+        } else if (world.maintenance.walked) {
+            const auto [slot, number] = *world.maintenance.walked;
+            maintenance.walked.reset();
             if (ModelDatabase::empty(next.tables, world.statements(), slot, number))
                 reach(std::move(next), "the keeper has emptied a slot");
         } else {
@@ -331,23 +331,23 @@ class Exploration {
         }
         if (world.losses_left == 0) return;
         auto without = world;
-        without.keeper = Keeper();
+        without.maintenance = Keeper();
         --without.losses_left;
         reach(std::move(without), "the keeper is lost");
     }
 
     void begin_upkeep(const World& world) {
-        const auto generations = test::generations_in(world.tables);
+        const auto partitions = test::generations_in(world.tables);
         auto turned = world;
-        if (generations.number <= static_cast<std::int64_t>(slots_) &&
-            database_.turn(turned.tables, world.statements()))
+        if (partitions.number <= static_cast<std::int64_t>(slots_) && database_.turn(turned.tables, world.statements()))
             reach(std::move(turned), "the generations have turned");
-        for (const auto slot : generations.older) {
+        for (const auto slot : partitions.older) {
             auto next = world;
             if (omitted_ == Omitted::walk)
-                next.keeper.walked = {slot, world.tables.at(static_cast<std::size_t>(slot)).number};
+                next.maintenance.walked = {slot, world.tables.at(static_cast<std::size_t>(slot)).number};
             else
-                next.keeper.statement = database_.begin(world.tables, Kind::carry, nullptr, generations, slot);
+                next.maintenance.statement =
+                    database_.begin(world.tables, Kind::move_live_rows, nullptr, partitions, slot);
             reach(std::move(next), "the keeper begins a walk");
         }
     }

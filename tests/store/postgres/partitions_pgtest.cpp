@@ -130,17 +130,17 @@ TEST_CASE("a freed key is free and a withdrawn one gone in whatever generation t
     Turned store;
     auto& client = store.client;
     const auto freed = claim_of(id_of(1));
-    const auto withdrawn = claim_of(id_of(2));
+    const auto invalidations = claim_of(id_of(2));
     claimed(client.claim(freed));
-    claimed(client.claim(withdrawn));
-    REQUIRE(changed(client.complete(completion_of(hold_of(withdrawn), "done"))) == WriteResult::applied);
+    claimed(client.claim(invalidations));
+    REQUIRE(changed(client.complete(completion_of(hold_of(invalidations), "done"))) == WriteResult::applied);
     REQUIRE(store.turn() == "t");
     REQUIRE(store.turn() == "t");
     CHECK(changed(client.release(hold_of(freed))) == WriteResult::applied);
-    store::Delete withdraw;
-    withdraw.id = id_of(2);
-    withdraw.reason = "the wrong answer was recorded";
-    CHECK(changed(run(client.io, client.store->withdraw(withdraw))) == WriteResult::applied);
+    store::Delete delete_record;
+    delete_record.id = id_of(2);
+    delete_record.reason = "the wrong answer was recorded";
+    CHECK(changed(run(client.io, client.store->delete_record(delete_record))) == WriteResult::applied);
     CHECK(store.count("records") == 0);
     CHECK(store.count("responses") == 0);
     CHECK(store.count("withdrawn") == 1);
@@ -156,8 +156,8 @@ TEST_CASE("a turn waits for claims under way and gives up rather than make other
         const auto status = PQresultStatus(result.get());
         REQUIRE((status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK));
     };
-    const store::PgStatements statements(store::PgNaming{store.sut->schema(), "clock_timestamp()"},
-                                         store::PgGenerations{1, 0, {}, 8});
+    const store::PgStatements statements(store::SchemaOptions{store.sut->schema(), "clock_timestamp()"},
+                                         store::PartitionSet{1, 0, {}, 8});
     say("PREPARE claim (bytea[], bytea[], text[], bytea[], int8[], int8[], int8[], int2[], int8, text[]) AS " +
         statements.claim);
     say("BEGIN");
@@ -188,8 +188,8 @@ TEST_CASE("a session that would not see what was committed while it waited claim
     options.schema = store.sut->schema();
     options.timeout = 20s;
     const auto database = store::open_database(options);
-    CHECK(database->check().find("read committed") != std::string::npos);
-    CHECK(database->migrate().find("read committed") != std::string::npos);
+    CHECK(test::message_of(database->check()).find("read committed") != std::string::npos);
+    CHECK(test::message_of(database->migrate()).find("read committed") != std::string::npos);
     Client client(*database);
     const auto outcome = client.claim(claim_of(id_of(1)));
     REQUIRE(outcome.has_error());
@@ -319,9 +319,9 @@ TEST_CASE("one of many instances looks after the generations and another when it
     store.sut->advance(6h);  // both would turn now: the first has not been heard of
     other.reap(100);
     CHECK(store.query("SELECT max(number) FROM " + store.table("generations")) == "2");
-    const auto keeper = store.query("SELECT name FROM " + store.table("keeper"));
+    const auto maintenance = store.query("SELECT name FROM " + store.table("keeper"));
     client.reap(100);
-    CHECK(store.query("SELECT name FROM " + store.table("keeper")) == keeper);
+    CHECK(store.query("SELECT name FROM " + store.table("keeper")) == maintenance);
 }
 
 TEST_CASE("records of the schema before generations are there after the migration") {
@@ -356,8 +356,8 @@ TEST_CASE("records of the schema before generations are there after the migratio
     options.url = server.url();
     options.schema = schema;
     const auto database = store::open_database(options);
-    REQUIRE(database->migrate().empty());
-    REQUIRE(database->check().empty());
+    REQUIRE(database->migrate().has_value());
+    REQUIRE(database->check().has_value());
     Client client(*database);
     const auto record = standing(client.claim(claim_of(id_of(1))));
     CHECK(record.state == State::completed);

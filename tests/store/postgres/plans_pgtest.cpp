@@ -112,7 +112,7 @@ std::string fault_in(const std::string& plan, Access access) {
 }
 
 /// The faulty plans of all statements, by the statements' names.
-std::string faults(Planner& planner, const store::PgViews& views) {
+std::string faults(Planner& planner, const store::StatementCache& views) {
     std::string text;
     for (const std::size_t operations : {1U, 128U}) {
         for (const auto& [name, query, access] : data_path_of(views, operations)) {
@@ -143,10 +143,10 @@ void fill(const std::string& schema, int slot) {
         key + ", now() - n * interval '1 second', ''" + many);
 }
 
-void check_plans(const std::string& schema, const store::PgViews& views) {
+void check_plans(const std::string& schema, const store::StatementCache& views) {
     Planner planner(PostgresServer::shared().url());
     // Each generation begins with tables of which nobody has counted the rows yet; one slot does so once.
-    if (views.latest()->generations.turns()) CHECK(faults(planner, views) == "");
+    if (views.latest()->partitions.rotates()) CHECK(faults(planner, views) == "");
     PostgresServer::shared().query("ANALYZE");
     CHECK(faults(planner, views) == "");
 
@@ -166,16 +166,16 @@ TEST_CASE("no statement scans a table of records with three generations in it") 
             PostgresServer::shared().query("SELECT " + sut->schema() + ".turn_generation(" + std::to_string(slot + 1) +
                                            ", now())");
     }
-    store::PgViews views(store::PgNaming{sut->schema(), "clock_timestamp()"});
-    views.learn(store::PgGenerations{3, 2, {1, 0}, 8});
+    store::StatementCache views(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
+    views.learn(store::PartitionSet{3, 2, {1, 0}, 8});
     check_plans(sut->schema(), views);
 }
 
 TEST_CASE("no statement scans a table of records where there is one slot") {
     const auto sut = make_store(Kind::distributed);
     fill(sut->schema(), 0);
-    store::PgViews views(store::PgNaming{sut->schema(), "clock_timestamp()"});
-    views.learn(store::PgGenerations{1, 0, {}, 1});
+    store::StatementCache views(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
+    views.learn(store::PartitionSet{1, 0, {}, 1});
     check_plans(sut->schema(), views);
 }
 

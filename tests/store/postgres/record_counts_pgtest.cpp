@@ -28,11 +28,11 @@ void fill(const StoreUnderTest& sut) {
 }
 
 /// Steps of upkeep until there is nothing left to do; what the last of them says.
-std::optional<store::RecordCounts> census(Client& client) {
+std::optional<store::RecordCounts> counts(Client& client) {
     for (;;) {
         const auto step = client.reap(100);
         if (!step) FAIL("fault: " << step.error().detail);
-        if (!step->more) return step->census;
+        if (!step->more) return step->counts;
     }
 }
 
@@ -55,7 +55,7 @@ TEST_CASE("a few unknown outcomes among many completed records are counted and n
     send_in_vain(client, 3);
     REQUIRE(client.ask(store::Reschedule{id_of(3), 0, std::nullopt, "given up"}) == WriteResult::applied);
 
-    const auto counted = census(client);
+    const auto counted = counts(client);
     REQUIRE(counted);
     CHECK(counted->unknown == 3);
     CHECK(counted->in_flight == 2);
@@ -69,17 +69,17 @@ TEST_CASE("whoever looks after the generations next counts anew and the one befo
     const auto other_database = sut->open();
     Client other(*other_database);
     fill(*sut);
-    REQUIRE(census(client));
-    CHECK_FALSE(census(other));
-    REQUIRE(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+    REQUIRE(counts(client));
+    CHECK_FALSE(counts(other));
+    REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     send_in_vain(client, 1);
     REQUIRE(client.ask(store::Reschedule{id_of(1), 0, std::nullopt, "given up"}) == WriteResult::applied);
 
     sut->advance(11s);  // the first has not been heard of
-    const auto counted = census(other);
+    const auto counted = counts(other);
     REQUIRE(counted);
     CHECK(counted->unknown == 3);
-    CHECK_FALSE(census(client));
+    CHECK_FALSE(counts(client));
 }
 
 TEST_CASE("records are counted while somebody keeps an expired generation from being emptied") {
@@ -94,14 +94,14 @@ TEST_CASE("records are counted while somebody keeps an expired generation from b
     const auto reading = "BEGIN; SELECT count(*) FROM " + sut->schema() + ".records";
     const store::PgResult read(PQexec(backup.get(), reading.c_str()));
     REQUIRE(PQresultStatus(read.get()) == PGRES_TUPLES_OK);
-    census(client);
+    counts(client);
 
     const auto next = claim_of(id_of(2));
     claimed(client.claim(next));
     REQUIRE(changed(client.mark_unknown(hold_of(next), "reset")) == WriteResult::applied);
     sut->advance(10min);
     client.reap(100);  // in vain again
-    const auto counted = census(client);
+    const auto counted = counts(client);
     REQUIRE(counted);
     CHECK(counted->unknown == 1);
 }

@@ -105,6 +105,7 @@ TEST_CASE("an upstream's answer is recorded in the very commit of its business c
     CHECK(fields[1] == http::FieldView{"Set-Cookie", "a"});
     CHECK(fields[2] == http::FieldView{"Set-Cookie", "b"});
     CHECK(fields[3].name == "Date");  // R79
+    CHECK(store.upstream.value("SELECT committed_owner = owner FROM " + store.schema + ".records") == "t");
     CHECK(store.upstream.value("SELECT count(*) FROM " + store.schema + ".pending") == "0");
 
     // Whatever the proxy saw of this attempt, the committed answer stands.
@@ -283,7 +284,8 @@ TEST_CASE("a checkpoint of one attempt is the next one's recovery point") {
     const auto next = store.take_over(claim);
     CHECK(reach(claim, 1, "CHARGE_CREATED") == refused);
     CHECK(point(next, 2) == "RIDE_CREATED {\"ride\": 7}");
-    const auto from_proxy = run(store.client.io, store.client.store->ask(store::GetCheckpoint{claim.id, created_ms}));
+    const auto from_proxy =
+        run(store.client.io, store.client.store->execute(store::GetCheckpoint{claim.id, created_ms}));
     REQUIRE(from_proxy.has_value());
     REQUIRE(*from_proxy);
     CHECK((*from_proxy)->name == "RIDE_CREATED");

@@ -39,7 +39,7 @@ void until_claimed(Client& client, std::uint32_t number) {
 TEST_CASE("a claim whose session was made to give up waiting for the standby is not granted", "[R57]") {
     PostgresServer server;
     const auto database = open(server.url(), 20s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     until_claimed(client, 1);
     wait_for_standby(server, "nobody");
@@ -60,7 +60,7 @@ TEST_CASE("a claim whose session was made to give up waiting for the standby is 
 TEST_CASE("sessions that go on waiting in the server are few however long it lasts", "[R70]") {
     PostgresServer server;
     const auto database = open(server.url(), 500ms);  // Each session must connect and reach its commit in this time.
-    REQUIRE(open(server.url(), 5s)->migrate().empty());
+    REQUIRE(open(server.url(), 5s)->migrate().has_value());
     Client client(*database);
     until_claimed(client, 1);
     wait_for_standby(server, "nobody");
@@ -84,7 +84,7 @@ TEST_CASE("sessions that go on waiting in the server are few however long it las
 TEST_CASE("where commits hang the next server of the list is tried", "[R70]") {
     PostgresServer replaced;  // a primary that was replaced and does not know: its standby follows another one now
     PostgresServer current;
-    for (const auto* server : {&replaced, &current}) REQUIRE(open(server->url(), 5s)->migrate().empty());
+    for (const auto* server : {&replaced, &current}) REQUIRE(open(server->url(), 5s)->migrate().has_value());
     wait_for_standby(replaced, "gone");
     const auto url = "postgresql://postgres@127.0.0.1:" + std::to_string(replaced.port()) +
                      ",127.0.0.1:" + std::to_string(current.port()) + "/postgres";

@@ -46,7 +46,7 @@ TEST_CASE("the file and its companions are for their owner alone") {
     const Folder folder;
     const auto old_mask = ::umask(0);
     const auto database = open(folder.path / "a.db");
-    CHECK(database->migrate().empty());
+    CHECK(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     ::umask(old_mask);
@@ -58,9 +58,9 @@ TEST_CASE("the file and its companions are for their owner alone") {
 TEST_CASE("a missing folder is named") {
     const Folder folder;
     const auto database = open(folder.path / "none" / "a.db");
-    const auto complaint = database->migrate();
+    const auto complaint = test::message_of(database->migrate());
     CHECK(complaint.find((folder.path / "none").string() + " does not exist") != std::string::npos);
-    CHECK(database->check() == complaint);
+    CHECK(test::message_of(database->check()) == complaint);
     Client client(*database);
     const auto outcome = client.claim(claim_of(id_of(1)));
     REQUIRE(outcome.has_error());
@@ -71,13 +71,13 @@ TEST_CASE("a missing folder is named") {
 TEST_CASE("migrating is needed once and does no harm twice") {
     const Folder folder;
     const auto database = open(folder.path / "a.db");
-    CHECK(database->check() == "the store has no schema yet: run `oncegate migrate`");
+    CHECK(test::message_of(database->check()) == "the store has no schema yet: run `oncegate migrate`");
     Client client(*database);
     CHECK(client.claim(claim_of(id_of(1))).has_error());
-    CHECK(database->migrate().empty());
-    CHECK(database->check().empty());
+    CHECK(database->migrate().has_value());
+    CHECK(database->check().has_value());
     claimed(client.claim(claim_of(id_of(1))));
-    CHECK(database->migrate().empty());
+    CHECK(database->migrate().has_value());
     CHECK(found(client.lookup(id_of(1))).attempt == 1);
 }
 
@@ -87,37 +87,37 @@ TEST_CASE("several processes may migrate at once") {
     {
         std::vector<std::jthread> threads;
         for (auto& complaint : complaints) {
-            threads.emplace_back([&] { complaint = open(folder.path / "a.db", 20s)->migrate(); });
+            threads.emplace_back([&] { complaint = test::message_of(open(folder.path / "a.db", 20s)->migrate()); });
         }
     }
     for (const auto& complaint : complaints) CHECK(complaint.empty());
-    CHECK(open(folder.path / "a.db")->check().empty());
+    CHECK(open(folder.path / "a.db")->check().has_value());
 }
 
 TEST_CASE("the printed migration is what migrate runs") {
     const Folder folder;
     const auto database = open(folder.path / "a.db");
-    REQUIRE(store::prepare_file(folder.path / "a.db").empty());
+    REQUIRE(store::prepare_file(folder.path / "a.db").has_value());
     auto connection = store::SqliteConnection::open(folder.path / "a.db", 2s);
     REQUIRE(connection.has_value());
     CHECK(connection->run(database->migration_sql().c_str()) == SQLITE_OK);
-    CHECK(database->check().empty());
+    CHECK(database->check().has_value());
 }
 
 TEST_CASE("a schema of a newer program is not touched") {
     const Folder folder;
     const auto database = open(folder.path / "a.db");
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     auto connection = store::SqliteConnection::open(folder.path / "a.db", 2s);
     REQUIRE(connection->run("INSERT INTO schema_migrations VALUES (999, 'future', 0)") == SQLITE_OK);
-    CHECK(database->check().find("newer oncegate") != std::string::npos);
-    CHECK(database->migrate().find("newer oncegate") != std::string::npos);
+    CHECK(test::message_of(database->check()).find("newer oncegate") != std::string::npos);
+    CHECK(test::message_of(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
 TEST_CASE("a file that another process keeps busy is a fault within the time and not for longer", "[R70]") {
     const Folder folder;
     const auto database = open(folder.path / "a.db", 1s);  // The timeout also applies to the claims that must succeed.
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     auto other = store::SqliteConnection::open(folder.path / "a.db", 2s);
@@ -158,7 +158,7 @@ TEST_CASE("what waits for the file longer than the time is not done late", "[R57
     StoppedClock clock;
     const auto path = (folder.path / "a.db").string();
     const auto database = store::open_sqlite_database(path, 1s, [&] { return clock.now_ms(); });
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client slow(*database);
     bool granted = false;
     boost::asio::co_spawn(slow.io, slow.store->claim(claim_of(id_of(1))),
@@ -188,7 +188,7 @@ TEST_CASE("what was granted is there for whoever opens the file next", "[R57]") 
     const Folder folder;
     {
         const auto database = open(folder.path / "a.db");
-        REQUIRE(database->migrate().empty());
+        REQUIRE(database->migrate().has_value());
         Client client(*database);
         claimed(client.claim(claim_of(id_of(1))));
     }
@@ -200,7 +200,7 @@ TEST_CASE("what was granted is there for whoever opens the file next", "[R57]") 
 TEST_CASE("a record that cannot be read fails its own operation and no other") {
     const Folder folder;
     const auto database = open(folder.path / "a.db");
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     for (std::uint32_t number = 0; number < 2; ++number) {
         const auto claim = claim_of(id_of(number));

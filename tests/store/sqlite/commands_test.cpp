@@ -1,5 +1,5 @@
-// What is particular to errands on the embedded store: they need no room where they only read, and leave nothing in the
-// file when the record goes that they were about.
+// What is particular to commands on the embedded store: they need no room where they only read, and leave nothing in
+// the file when the record goes that they were about.
 #include <sys/resource.h>
 
 #include <csignal>
@@ -55,12 +55,12 @@ TEST_CASE("errands that only read are answered while nothing can be written", "[
     } else {
         REQUIRE(other->run("BEGIN IMMEDIATE") == SQLITE_OK);
     }
-    const auto put = run(client.io, client.store->ask(Reschedule{id_of(1), 0, 1h, "again"}));
-    const auto status = run(client.io, client.store->ask(store::FindRequest{id_of(1)}));
-    const auto given_up = run(client.io, client.store->ask(store::ListDeadLetters{}));
-    const auto point = run(client.io, client.store->ask(store::GetCheckpoint{id_of(1), begun.created_ms}));
-    const auto page = run(client.io, client.store->ask(store::ListRecords{}));
-    const auto due = run(client.io, client.store->ask(DequeueDue{}));
+    const auto put = run(client.io, client.store->execute(Reschedule{id_of(1), 0, 1h, "again"}));
+    const auto status = run(client.io, client.store->execute(store::FindRequest{id_of(1)}));
+    const auto given_up = run(client.io, client.store->execute(store::ListDeadLetters{}));
+    const auto point = run(client.io, client.store->execute(store::GetCheckpoint{id_of(1), begun.created_ms}));
+    const auto page = run(client.io, client.store->execute(store::ListRecords{}));
+    const auto due = run(client.io, client.store->execute(DequeueDue{}));
     full.reset();
     if (!is_full) REQUIRE(other->run("ROLLBACK") == SQLITE_OK);
 
@@ -111,7 +111,7 @@ TEST_CASE("what lies beside a record goes with it however it ends") {
     }
     SECTION("taken away") {
         sut->advance(1h);
-        REQUIRE(changed(client.withdraw(id_of(1))) == WriteResult::applied);
+        REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
     }
     SECTION("replaced by another life without any") {
         sut->advance(4h);

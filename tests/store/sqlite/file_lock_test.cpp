@@ -49,11 +49,11 @@ TEST_CASE("whoever begins a database is told where it is", "[R57]") {
     fs::current_path(folder.path);
     auto database = open("a.db");
     fs::current_path(before);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     CHECK(database->begun() == (fs::canonical(folder.path) / "a.db").string());
     database.reset();
     database = open(folder.path / "a.db");
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     CHECK(database->begun().empty());
 }
 
@@ -61,11 +61,11 @@ TEST_CASE("a second holder of the file is refused and told who has it", "[R57]")
     const Folder folder;
     const auto file = folder.path / "a.db";
     auto first = open(file);
-    REQUIRE(first->migrate().empty());
+    REQUIRE(first->migrate().has_value());
     const auto second = open(file, 50ms);
     const auto holder = file.string() + " is in use by process " + std::to_string(::getpid()) + " on ";
-    says(second->migrate(), holder);
-    says(second->check(), holder);
+    says(test::message_of(second->migrate()), holder);
+    says(test::message_of(second->check()), holder);
     {
         Client client(*second);
         const auto outcome = client.claim(claim_of(id_of(1)));
@@ -75,12 +75,12 @@ TEST_CASE("a second holder of the file is refused and told who has it", "[R57]")
         first.reset();
         claimed(client.claim(claim_of(id_of(1))));
     }
-    CHECK(second->check().empty());
+    CHECK(second->check().has_value());
 }
 
 TEST_CASE("every commit is on the disk before it is one", "[R57]") {
     const Folder folder;
-    REQUIRE(store::prepare_file(folder.path / "a.db").empty());
+    REQUIRE(store::prepare_file(folder.path / "a.db").has_value());
     auto connection = store::SqliteConnection::open(folder.path / "a.db", 2s);
     REQUIRE(connection.has_value());
     auto level = connection->prepare("PRAGMA synchronous");
@@ -94,9 +94,9 @@ TEST_CASE("every commit is on the disk before it is one", "[R57]") {
 TEST_CASE("another name of the same file is the same file") {
     const Folder folder;
     const auto first = open(folder.path / "a.db");
-    REQUIRE(first->migrate().empty());
+    REQUIRE(first->migrate().has_value());
     fs::create_symlink(folder.path / "a.db", folder.path / "b.db");
-    says(open(folder.path / "b.db", 50ms)->check(), "is in use by");
+    says(test::message_of(open(folder.path / "b.db", 50ms)->check()), "is in use by");
 }
 
 TEST_CASE("whoever waits for the file gets it when its holder is killed") {
@@ -107,7 +107,7 @@ TEST_CASE("whoever waits for the file gets it when its holder is killed") {
     const auto child = ::fork();
     if (child == 0) {
         store::SqliteFile held(file);
-        const bool got = held.hold(0ms).empty();
+        const bool got = held.hold(0ms).has_value();
         if (::write(ready[1], got ? "y" : "n", 1) != 1) ::_exit(1);
         for (;;) ::pause();
     }
@@ -115,9 +115,9 @@ TEST_CASE("whoever waits for the file gets it when its holder is killed") {
     REQUIRE(::read(ready[0], &got, 1) == 1);
     CHECK(got == 'y');
     store::SqliteFile waiting(file);
-    says(waiting.hold(0ms), "process " + std::to_string(child));
+    says(test::message_of(waiting.hold(0ms)), "process " + std::to_string(child));
     ::kill(child, SIGKILL);
-    CHECK(waiting.hold(20s).empty());
+    CHECK(waiting.hold(20s).has_value());
     ::waitpid(child, nullptr, 0);
     ::close(ready[0]);
     ::close(ready[1]);
@@ -126,30 +126,31 @@ TEST_CASE("whoever waits for the file gets it when its holder is killed") {
 TEST_CASE("a file that everybody may read is refused and the words say what to do") {
     const Folder folder;
     const auto file = folder.path / "a.db";
-    REQUIRE(open(file)->migrate().empty());
+    REQUIRE(open(file)->migrate().has_value());
     ::chmod(file.c_str(), 0644);
-    const auto complaint = open(file)->check();
+    const auto complaint = test::message_of(open(file)->check());
     says(complaint, "mode 0644");
     says(complaint, "chmod 0600");
     ::chmod(file.c_str(), 0640);  // a group for backups is the operator's choice
-    CHECK(open(file)->check().empty());
+    CHECK(open(file)->check().has_value());
 }
 
 TEST_CASE("what is not a database file is named") {
     const Folder folder;
     fs::create_directory(folder.path / "folder.db");
-    says(open(folder.path / "folder.db")->check(), (folder.path / "folder.db").string() + ": it is a folder");
+    says(test::message_of(open(folder.path / "folder.db")->check()),
+         (folder.path / "folder.db").string() + ": it is a folder");
     const auto garbage = folder.path / "garbage.db";
-    REQUIRE(store::prepare_file(garbage).empty());
+    REQUIRE(store::prepare_file(garbage).has_value());
     std::ofstream(garbage) << std::string(8192, 'x');
-    says(open(garbage)->check(), garbage.string() + ": file is not a database");
-    says(open(garbage)->migrate(), garbage.string() + ": file is not a database");
+    says(test::message_of(open(garbage)->check()), garbage.string() + ": file is not a database");
+    says(test::message_of(open(garbage)->migrate()), garbage.string() + ": file is not a database");
 }
 
 TEST_CASE("a damaged database is said to be damaged and nothing is granted") {
     const Folder folder;
     const auto file = folder.path / "a.db";
-    REQUIRE(open(file)->migrate().empty());
+    REQUIRE(open(file)->migrate().has_value());
     fs::resize_file(file, 4096);
     const auto database = open(file);
     Client client(*database);
@@ -162,7 +163,7 @@ TEST_CASE("a file that this process may not write is named", "[R57]") {
     if (::geteuid() != 0) return;  // only root can become somebody else
     const Folder folder;
     const auto file = folder.path / "a.db";
-    REQUIRE(open(file)->migrate().empty());
+    REQUIRE(open(file)->migrate().has_value());
     ::chmod(folder.path.c_str(), 0777);
     ::chmod(file.c_str(), 0640);
     fs::remove(file.string() + "-lock");
@@ -170,7 +171,7 @@ TEST_CASE("a file that this process may not write is named", "[R57]") {
     const auto child = ::fork();
     if (child == 0) {
         if (::setgid(65534) != 0 || ::setuid(65534) != 0) ::_exit(3);
-        const auto complaint = open(file)->check();
+        const auto complaint = test::message_of(open(file)->check());
         ::_exit(complaint.find("a.db: this process may not write it") != std::string::npos ? 0 : 1);
     }
     int status = 0;
@@ -182,19 +183,19 @@ TEST_CASE("nothing is recorded in a file that was taken away", "[R57]") {
     const Folder folder;
     const auto file = folder.path / "a.db";
     const auto database = open(file);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     const bool replaced = GENERATE(false, true);
     fs::rename(file, folder.path / "away.db");
-    if (replaced) REQUIRE(store::prepare_file(file).empty());
+    if (replaced) REQUIRE(store::prepare_file(file).has_value());
     for (std::uint32_t number = 2; number < 4; ++number) {
         const auto outcome = client.claim(claim_of(id_of(number)));
         REQUIRE(outcome.has_error());
         CHECK(outcome.error().kind == StoreError::Kind::unreachable);
         says(outcome.error().detail, "was removed or replaced while in use");
     }
-    says(database->migrate(), "was removed or replaced");
+    says(test::message_of(database->migrate()), "was removed or replaced");
     CHECK(fs::exists(file) == replaced);
     fs::rename(folder.path / "away.db", file);
     CHECK(standing(client.claim(claim_of(id_of(1)))).state == core::State::in_flight);
@@ -204,7 +205,7 @@ TEST_CASE("what was granted survives the loss of the log's name", "[R57]") {
     const Folder folder;
     const auto file = folder.path / "a.db";
     const auto database = open(file);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     claimed(client.claim(claim_of(id_of(1))));
     fs::remove(file.string() + "-wal");
@@ -219,7 +220,7 @@ TEST_CASE("replays go on while another process is writing", "[R70]") {
     const Folder folder;
     const auto file = folder.path / "a.db";
     const auto database = open(file, 10s);
-    REQUIRE(database->migrate().empty());
+    REQUIRE(database->migrate().has_value());
     Client client(*database);
     const auto claim = claim_of(id_of(1));
     claimed(client.claim(claim));

@@ -13,7 +13,7 @@ namespace oncegate::test {
 namespace asio = boost::asio;
 using core::State;
 using store::OperationResult;
-using store::Step;
+using store::Transition;
 using store::WriteResult;
 
 struct MemoryDatabase::Waiter {
@@ -31,10 +31,11 @@ class MemoryBackend final : public store::Backend {
         co_return database_.apply(batch);
     }
 
-    Task<std::string> probe() override {
+    Task<store::StoreResult<void>> probe() override {
         co_await wait_while_held();
         const std::lock_guard lock(database_.mutex_);
-        co_return database_.outage_ ? database_.outage_->detail : std::string();
+        if (database_.outage_) co_return *database_.outage_;
+        co_return store::StoreResult<void>();
     }
 
     Task<store::StoreResult<store::Reaped>> reap(std::size_t limit) override {
@@ -42,14 +43,14 @@ class MemoryBackend final : public store::Backend {
         co_return database_.reap(limit);
     }
 
-    Task<store::StoreResult<store::Invalidations>> withdrawn() override {
+    Task<store::StoreResult<store::Invalidations>> invalidations() override {
         co_await wait_while_held();
-        co_return database_.withdrawn();
+        co_return database_.invalidations();
     }
 
-    Task<store::StoreResult<store::CommandResult>> run(store::Command errand) override {
+    Task<store::StoreResult<store::CommandResult>> run(store::Command command) override {
         co_await wait_while_held();
-        co_return database_.do_errand(errand);
+        co_return database_.do_errand(command);
     }
 
  private:
@@ -163,10 +164,10 @@ std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
     return results;
 }
 
-store::StoreResult<store::CommandResult> MemoryDatabase::do_errand(const store::Command& errand) {
+store::StoreResult<store::CommandResult> MemoryDatabase::do_errand(const store::Command& command) {
     const std::lock_guard lock(mutex_);
     return apply_or_fail<store::StoreResult<store::CommandResult>>(
-        name_of(errand), [&] { return std::visit([this](const auto& what) { return run(what); }, errand); });
+        name_of(command), [&] { return std::visit([this](const auto& what) { return run(what); }, command); });
 }
 
 template <class Answer, class Apply>
@@ -204,14 +205,14 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
     auto* row = find(operation.id);
     auto fingerprint = store::encode_fingerprint(operation.fingerprint);
     const auto* before = row == nullptr ? nullptr : &row->record;
-    const auto granted = store::grant(before, operation, fingerprint, now_ms_);
-    if (granted == store::Grant::standing) {
-        const auto state = store::judge(*before, now_ms_).value_or(State::tombstone);
+    const auto granted = store::decide_claim(before, operation, fingerprint, now_ms_);
+    if (granted == store::ClaimDecision::existing) {
+        const auto state = store::effective_state(*before, now_ms_).value_or(State::tombstone);
         return store::ClaimOutcome(read(operation.id, *row, state));
     }
-    if (granted == store::Grant::repeat) return store::ClaimOutcome(store::claimed_of(granted, *before));
+    if (granted == store::ClaimDecision::repeat) return store::ClaimOutcome(store::claimed_of(granted, *before));
     // Whoever takes over finds what the first attempt left.
-    Row next = granted == store::Grant::take_over ? *row : Row();
+    Row next = granted == store::ClaimDecision::take_over ? *row : Row();
     next.record = store::begin_attempt(before, granted, operation, std::move(fingerprint), now_ms_);
     if (operation.request && next.record.attempt == 1) {
         next.kept = Kept{operation.request, now_ms_ + operation.request->after.count(), 0, false, {}};
@@ -225,8 +226,8 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
 
 OperationResult MemoryDatabase::run(const store::Complete& operation) {
     auto* row = find(operation.hold.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return store::change_of(step);
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (step != Transition::write) return store::write_result(step);
     row->record.state = operation.state;
     row->record.completed_ms = now_ms_;
     row->record.reason = store::stored_reason(operation);
@@ -239,8 +240,8 @@ OperationResult MemoryDatabase::run(const store::Complete& operation) {
 
 OperationResult MemoryDatabase::run(const store::Release& operation) {
     auto* row = find(operation.hold.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return store::change_of(step);
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (step != Transition::write) return store::write_result(step);
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.hold.id; });
     rows_.erase(operation.hold.id);
     return WriteResult::applied;
@@ -248,24 +249,24 @@ OperationResult MemoryDatabase::run(const store::Release& operation) {
 
 OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
     auto* row = find(operation.hold.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return store::change_of(step);
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (step != Transition::write) return store::write_result(step);
     row->record = store::marked_unknown(row->record, operation, now_ms_);
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::Renew& operation) {
     auto* row = find(operation.hold.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return store::change_of(step);
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (step != Transition::write) return store::write_result(step);
     row->record.lease_until_ms = now_ms_ + operation.lease.count();
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
     const auto* row = find(operation.hold.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Step::write) return WriteResult::stale;
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (step != Transition::write) return WriteResult::stale;
     chunks_[{operation.hold.id, operation.hold.owner, operation.index}] = operation.bytes;
     return WriteResult::applied;
 }
@@ -273,7 +274,7 @@ OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
 OperationResult MemoryDatabase::run(const store::Lookup& operation) {
     const auto* row = find(operation.id);
     if (row == nullptr) return std::optional<store::Record>();
-    const auto state = store::judge(row->record, now_ms_);
+    const auto state = store::effective_state(row->record, now_ms_);
     if (!state) return std::optional<store::Record>();
     return std::optional<store::Record>(read(operation.id, *row, *state));
 }
@@ -290,18 +291,18 @@ OperationResult MemoryDatabase::run(const store::GetChunk& operation) {
 
 OperationResult MemoryDatabase::run(const store::Delete& operation) {
     const auto* row = find(operation.id);
-    const auto step = store::step_of(operation, row == nullptr ? nullptr : &row->record, now_ms_);
-    if (step == Step::stale) return WriteResult::stale;
+    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
+    if (step == Transition::stale) return WriteResult::stale;
     if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->given_up) return WriteResult::stale;
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_.erase(operation.id);
     const auto note = withdrawn_.find(operation.id);
     const auto earlier = note == withdrawn_.end() ? std::nullopt : std::optional(note->second);
-    withdrawn_[operation.id] = store::note_time(earlier, now_ms_);
+    withdrawn_[operation.id] = earlier ? std::max(now_ms_, *earlier + 1) : now_ms_;
     return WriteResult::applied;
 }
 
-store::StoreResult<store::Invalidations> MemoryDatabase::withdrawn() {
+store::StoreResult<store::Invalidations> MemoryDatabase::invalidations() {
     const std::lock_guard lock(mutex_);
     ++tried_["withdrawn"];
     if (outage_) return *outage_;
@@ -309,9 +310,9 @@ store::StoreResult<store::Invalidations> MemoryDatabase::withdrawn() {
     seen.now_ms = now_ms_;
     seen.schema_version = schema_version_;
     for (const auto& [id, at_ms] : withdrawn_) {
-        if (at_ms > now_ms_ - store::withdrawal_window.count()) seen.listed.push_back({id, at_ms});
+        if (at_ms > now_ms_ - store::invalidation_window.count()) seen.listed.push_back({id, at_ms});
     }
-    seen.too_many = seen.listed.size() > store::withdrawals_listed_max;
+    seen.too_many = seen.listed.size() > store::invalidations_listed_max;
     if (seen.too_many) seen.listed.clear();
     return seen;
 }
@@ -320,7 +321,7 @@ store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
     const std::lock_guard lock(mutex_);
     if (outage_) return *outage_;
     std::erase_if(withdrawn_,
-                  [&](const auto& note) { return note.second <= now_ms_ - store::withdrawal_window.count(); });
+                  [&](const auto& note) { return note.second <= now_ms_ - store::invalidation_window.count(); });
     store::Reaped reaped;
     std::size_t chunks = 0;
     std::size_t bytes = 0;
@@ -341,12 +342,12 @@ store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
         }
         Row tombstone;
         tombstone.record = std::move(current->second.record);
-        tombstone.record.remembered_ms = store::forgotten_at(tombstone.record);
+        tombstone.record.remembered_ms = store::purge_at(tombstone.record);
         tombstone.record.completed_ms.reset();
         tombstone.record.state = State::tombstone;
         current->second = std::move(tombstone);
     }
-    reaped.more = forget_turns(limit) == limit || reaped.more;
+    reaped.more = purge_entity_locks(limit) == limit || reaped.more;
     return reaped;
 }
 

@@ -18,8 +18,8 @@
 
 namespace oncegate::test {
 
-/// "take_due", "postpone" and so on.
-std::string_view name_of(const store::Command& errand);
+/// "dequeue_due", "postpone" and so on.
+std::string_view name_of(const store::Command& command);
 
 class MemoryDatabase final : public store::Database {
  public:
@@ -31,19 +31,20 @@ class MemoryDatabase final : public store::Database {
 
     std::unique_ptr<store::Backend> connect(Executor executor) override;
     std::size_t connections_per_thread() const override { return 1; }
-    std::string migrate() override { return {}; }
+    Result<void, Error> migrate() override { return {}; }
     std::string migration_sql() const override { return {}; }
-    std::string check() override { return {}; }
+    Result<void, Error> check() override { return {}; }
     std::string log_secret() override { return {}; }
 
     /// The store's clock.
     std::int64_t now_ms() const;
     void advance(store::milliseconds by);
 
-    /// What withdrawn() says of the schema from now on.
+    /// What invalidations() says of the schema from now on.
     void set_schema_version(std::int64_t version);
 
-    /// The next `times` operations or errands called `operation` ("claim", "take_due", ...; empty: any) get this fault.
+    /// The next `times` operations or commands called `operation` ("claim", "dequeue_due", ...; empty: any) get this
+    /// fault.
     void fail_next(store::StoreError fault, When when, std::string_view operation = {}, std::size_t times = 1);
 
     /// Every operation gets this fault until recover(). Nothing is applied.
@@ -54,7 +55,7 @@ class MemoryDatabase final : public store::Database {
     void hold();
     void let_go();
 
-    /// How many operations or errands called `operation` have been tried, faults included.
+    /// How many operations or commands called `operation` have been tried, faults included.
     std::size_t tried(std::string_view operation) const;
     /// How many batches have been applied.
     std::size_t batches() const;
@@ -103,12 +104,12 @@ class MemoryDatabase final : public store::Database {
 
     std::vector<store::OperationResult> apply(const store::Batch& batch);
     store::OperationResult apply_one(const store::Operation& operation);
-    store::StoreResult<store::CommandResult> do_errand(const store::Command& errand);
+    store::StoreResult<store::CommandResult> do_errand(const store::Command& command);
     /// What `apply` returns, unless a fault was ordered for operations called `name`.
     template <class Answer, class Apply>
     Answer apply_or_fail(std::string_view name, Apply apply);
     store::StoreResult<store::Reaped> reap(std::size_t limit);
-    store::StoreResult<store::Invalidations> withdrawn();
+    store::StoreResult<store::Invalidations> invalidations();
     store::Record read(const store::RecordId& id, const Row& row, core::State state) const;
     Row* find(const store::RecordId& id);
     /// The row when a request is kept beside it, and counts still.
@@ -117,7 +118,7 @@ class MemoryDatabase final : public store::Database {
     std::vector<std::pair<std::int64_t, store::RecordId>> due_between(std::int64_t from_ms, std::int64_t until_ms);
     store::DeliveryStatus status_of(const store::RecordId& id, const Row& row) const;
     bool is_running(const store::RecordId& id);
-    std::size_t forget_turns(std::size_t limit);
+    std::size_t purge_entity_locks(std::size_t limit);
 
     store::OperationResult run(const store::Claim& operation);
     store::OperationResult run(const store::Complete& operation);
@@ -129,17 +130,17 @@ class MemoryDatabase final : public store::Database {
     store::OperationResult run(const store::GetChunk& operation);
     store::OperationResult run(const store::Delete& operation);
 
-    store::CommandResult run(const store::DequeueDue& errand);
-    store::CommandResult run(const store::FindScanBound& errand);
-    store::CommandResult run(const store::Reschedule& errand);
-    store::CommandResult run(const store::DropRequest& errand);
-    store::CommandResult run(const store::FindRequest& errand);
-    store::CommandResult run(const store::ListDeadLetters& errand);
-    store::CommandResult run(const store::LockEntity& errand);
-    store::CommandResult run(const store::AdvanceSequence& errand);
-    store::CommandResult run(const store::PutCheckpoint& errand);
-    store::CommandResult run(const store::GetCheckpoint& errand);
-    store::CommandResult run(const store::ListRecords& errand);
+    store::CommandResult run(const store::DequeueDue& command);
+    store::CommandResult run(const store::FindScanBound& command);
+    store::CommandResult run(const store::Reschedule& command);
+    store::CommandResult run(const store::DropRequest& command);
+    store::CommandResult run(const store::FindRequest& command);
+    store::CommandResult run(const store::ListDeadLetters& command);
+    store::CommandResult run(const store::LockEntity& command);
+    store::CommandResult run(const store::AdvanceSequence& command);
+    store::CommandResult run(const store::PutCheckpoint& command);
+    store::CommandResult run(const store::GetCheckpoint& command);
+    store::CommandResult run(const store::ListRecords& command);
 
     mutable std::mutex mutex_;
     std::int64_t now_ms_ = 1'700'000'000'000;

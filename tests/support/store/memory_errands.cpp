@@ -1,4 +1,4 @@
-// Errands on the store in memory, by the same rules as records.
+// Commands on the store in memory, by the same rules as records.
 #include <algorithm>
 #include <utility>
 
@@ -36,7 +36,7 @@ std::shared_ptr<const core::StoredResponse> without_body(const core::StoredRespo
 
 }  // namespace
 
-std::string_view name_of(const store::Command& errand) { return std::visit(NameOf{}, errand); }
+std::string_view name_of(const store::Command& command) { return std::visit(NameOf{}, command); }
 
 MemoryDatabase::Row* MemoryDatabase::find_kept(const store::RecordId& id) {
     auto* row = find(id);
@@ -69,61 +69,62 @@ std::vector<std::pair<std::int64_t, store::RecordId>> MemoryDatabase::due_betwee
     return due;
 }
 
-CommandResult MemoryDatabase::run(const store::FindScanBound& errand) {
-    const auto due = due_between(errand.from_ms, now_ms_);
-    return due.size() > errand.places ? store::FindScanBound::Answer(due[errand.places].first) : std::nullopt;
+CommandResult MemoryDatabase::run(const store::FindScanBound& command) {
+    const auto due = due_between(command.from_ms, now_ms_);
+    return due.size() > command.places ? store::FindScanBound::Output(due[command.places].first) : std::nullopt;
 }
 
-CommandResult MemoryDatabase::run(const store::DequeueDue& errand) {
-    auto due = due_between(errand.from_ms, std::min(now_ms_, errand.until_ms.value_or(now_ms_)));
+CommandResult MemoryDatabase::run(const store::DequeueDue& command) {
+    auto due = due_between(command.from_ms, std::min(now_ms_, command.until_ms.value_or(now_ms_)));
     std::erase_if(due, [&](const auto& one) {
-        const auto& except = errand.except;
+        const auto& except = command.except;
         return std::find(except.begin(), except.end(), rows_.at(one.second).record.route) != except.end();
     });
-    due.resize(std::min(due.size(), errand.limit));
+    due.resize(std::min(due.size(), command.limit));
     std::vector<store::DueRequest> taken;
     for (const auto& [due_ms, id] : due) {
         auto& row = rows_.at(id);
-        row.kept->due_ms = now_ms_ + errand.hold_for.count();
+        row.kept->due_ms = now_ms_ + command.hold_for.count();
         ++row.kept->tries;
         taken.push_back({id, row.record.created_ms, row.record.route, row.kept->tries, *row.kept->request});
     }
     return taken;
 }
 
-CommandResult MemoryDatabase::run(const store::Reschedule& errand) {
-    auto* row = find_kept(errand.id);
-    const bool is_that_life = row != nullptr && (errand.created_ms == 0 || errand.created_ms == row->record.created_ms);
+CommandResult MemoryDatabase::run(const store::Reschedule& command) {
+    auto* row = find_kept(command.id);
+    const bool is_that_life =
+        row != nullptr && (command.created_ms == 0 || command.created_ms == row->record.created_ms);
     if (!is_that_life) return WriteResult::stale;
-    if (errand.attempt != 0 && errand.attempt != row->record.attempt) return WriteResult::stale;
-    if (errand.unless_given_up && row->kept->given_up) return WriteResult::stale;
-    row->kept->given_up = !errand.after;
-    row->record.awaits_delivery = errand.after && row->kept->request->acknowledged;
-    if (errand.after) row->kept->due_ms = now_ms_ + errand.after->count();
-    if (errand.tries == store::Reschedule::Tries::begin_anew) row->kept->tries = 0;
-    row->kept->reason = store::stored_reason(errand);
-    row->kept->maybe_executed = errand.maybe_executed;
-    row->kept->missing_route_count = errand.missing_route_count;
+    if (command.attempt != 0 && command.attempt != row->record.attempt) return WriteResult::stale;
+    if (command.unless_given_up && row->kept->given_up) return WriteResult::stale;
+    row->kept->given_up = !command.after;
+    row->record.awaits_delivery = command.after && row->kept->request->acknowledged;
+    if (command.after) row->kept->due_ms = now_ms_ + command.after->count();
+    if (command.tries == store::Reschedule::Tries::begin_anew) row->kept->tries = 0;
+    row->kept->reason = store::stored_reason(command);
+    row->kept->maybe_executed = command.maybe_executed;
+    row->kept->missing_route_count = command.missing_route_count;
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::DropRequest& errand) {
-    auto* row = find(errand.id);
-    if (row == nullptr || row->record.created_ms != errand.created_ms) return WriteResult::applied;
+CommandResult MemoryDatabase::run(const store::DropRequest& command) {
+    auto* row = find(command.id);
+    if (row == nullptr || row->record.created_ms != command.created_ms) return WriteResult::applied;
     row->kept.reset();
     row->record.awaits_delivery = false;
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::FindRequest& errand) {
-    const auto* row = find_kept(errand.id);
-    return row == nullptr ? std::nullopt : std::optional(status_of(errand.id, *row));
+CommandResult MemoryDatabase::run(const store::FindRequest& command) {
+    const auto* row = find_kept(command.id);
+    return row == nullptr ? std::nullopt : std::optional(status_of(command.id, *row));
 }
 
-CommandResult MemoryDatabase::run(const store::ListDeadLetters& errand) {
+CommandResult MemoryDatabase::run(const store::ListDeadLetters& command) {
     std::vector<store::DeliveryStatus> listed;
-    auto next = errand.after ? rows_.upper_bound(*errand.after) : rows_.begin();
-    for (; next != rows_.end() && listed.size() < errand.limit; ++next) {
+    auto next = command.after ? rows_.upper_bound(*command.after) : rows_.begin();
+    for (; next != rows_.end() && listed.size() < command.limit; ++next) {
         const auto* row = find_kept(next->first);
         if (row != nullptr && row->kept->given_up) listed.push_back(status_of(next->first, *row));
     }
@@ -132,27 +133,27 @@ CommandResult MemoryDatabase::run(const store::ListDeadLetters& errand) {
 
 bool MemoryDatabase::is_running(const store::RecordId& id) {
     const auto* row = find(id);
-    return row != nullptr && store::judge(row->record, now_ms_) == State::in_flight;
+    return row != nullptr && store::effective_state(row->record, now_ms_) == State::in_flight;
 }
 
-CommandResult MemoryDatabase::run(const store::LockEntity& errand) {
-    auto& turn = turns_[errand.entity];
+CommandResult MemoryDatabase::run(const store::LockEntity& command) {
+    auto& turn = turns_[command.entity];
     if (turn.expires_ms <= now_ms_) turn.sequence.clear();
-    if (turn.sequence > errand.sequence) return store::LockEntity::Turn::overtaken;
-    if (turn.holder != errand.id && is_running(turn.holder)) return store::LockEntity::Turn::busy;
-    turn.holder = errand.id;
-    turn.expires_ms = std::max(turn.expires_ms, now_ms_ + errand.remember.count());
+    if (turn.sequence > command.sequence) return store::LockEntity::Turn::overtaken;
+    if (turn.holder != command.id && is_running(turn.holder)) return store::LockEntity::Turn::busy;
+    turn.holder = command.id;
+    turn.expires_ms = std::max(turn.expires_ms, now_ms_ + command.remember.count());
     return store::LockEntity::Turn::taken;
 }
 
-CommandResult MemoryDatabase::run(const store::AdvanceSequence& errand) {
-    auto& turn = turns_[errand.entity];
-    turn.sequence = std::max(turn.sequence, errand.sequence);
-    turn.expires_ms = std::max(turn.expires_ms, now_ms_ + errand.remember.count());
+CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
+    auto& turn = turns_[command.entity];
+    turn.sequence = std::max(turn.sequence, command.sequence);
+    turn.expires_ms = std::max(turn.expires_ms, now_ms_ + command.remember.count());
     return WriteResult::applied;
 }
 
-std::size_t MemoryDatabase::forget_turns(std::size_t limit) {
+std::size_t MemoryDatabase::purge_entity_locks(std::size_t limit) {
     std::size_t forgotten = 0;
     for (auto next = turns_.begin(); next != turns_.end() && forgotten < limit;) {
         const auto current = next++;
@@ -163,33 +164,33 @@ std::size_t MemoryDatabase::forget_turns(std::size_t limit) {
     return forgotten;
 }
 
-CommandResult MemoryDatabase::run(const store::PutCheckpoint& errand) {
-    auto* row = find(errand.hold.id);
-    if (!store::is_open_for(errand.hold, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
-    row->checkpoint = errand.checkpoint;
+CommandResult MemoryDatabase::run(const store::PutCheckpoint& command) {
+    auto* row = find(command.hold.id);
+    if (!store::is_open_for(command.hold, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
+    row->checkpoint = command.checkpoint;
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::GetCheckpoint& errand) {
-    const auto* row = find(errand.id);
-    const bool is_that_life = row != nullptr && row->record.created_ms == errand.created_ms;
+CommandResult MemoryDatabase::run(const store::GetCheckpoint& command) {
+    const auto* row = find(command.id);
+    const bool is_that_life = row != nullptr && row->record.created_ms == command.created_ms;
     return is_that_life ? row->checkpoint : std::nullopt;
 }
 
 /// In the order of their ids: which comes first is for people to see, and nothing to rely on.
-CommandResult MemoryDatabase::run(const store::ListRecords& errand) {
+CommandResult MemoryDatabase::run(const store::ListRecords& command) {
     constexpr std::size_t rows_a_page = 10;  // few, so that every caller meets pages that are empty
     store::ListRecords::Page page;
     std::size_t looked_at = 0;
     for (const auto& [id, row] : rows_) {
         const auto place = base::to_hex(id);
-        if (place <= errand.cursor) continue;
-        if (looked_at++ == rows_a_page || page.records.size() >= errand.limit) return page;
+        if (place <= command.cursor) continue;
+        if (looked_at++ == rows_a_page || page.records.size() >= command.limit) return page;
         page.next = place;
-        const auto state = store::judge(row.record, now_ms_);
-        if (!state || !errand.wants(*state)) continue;
-        if (!errand.route.empty() && row.record.route != errand.route) continue;
-        if (!std::equal(errand.beginning.begin(), errand.beginning.end(), id.begin())) continue;
+        const auto state = store::effective_state(row.record, now_ms_);
+        if (!state || !command.wants(*state)) continue;
+        if (!command.route.empty() && row.record.route != command.route) continue;
+        if (!std::equal(command.beginning.begin(), command.beginning.end(), id.begin())) continue;
         auto record = read(id, row, *state);
         if (record.response) record.response = without_body(*record.response);
         page.records.push_back(std::move(record));

@@ -1,6 +1,7 @@
 #pragma once
 // Every statement that the program sends once it serves, each with the parameters of a batch: for tests that hold all
-// of them to something. A member that is added to PgStatements or PgSlotStatements does not compile until it is listed.
+// of them to something. A member that is added to PgStatements or PartitionStatements does not compile until it is
+// listed.
 
 #include <string>
 #include <vector>
@@ -25,6 +26,6 @@ struct DataPathStatement {
 
 /// The statements of `views`' latest view, as a batch of so many operations sends them. Those that a schema of this
 /// shape never needs are empty texts and left out. `views` must outlive the result.
-std::vector<DataPathStatement> data_path_of(const store::PgViews& views, std::size_t operations);
+std::vector<DataPathStatement> data_path_of(const store::StatementCache& views, std::size_t operations);
 
 }  // namespace oncegate::test

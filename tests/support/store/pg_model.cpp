@@ -12,19 +12,19 @@ using Row = ModelDatabase::Row;
 constexpr auto now_ms = ModelDatabase::now_ms;
 
 template <class Tables>
-auto& slot_in(Tables& tables, store::PgSlot slot) {
+auto& slot_in(Tables& tables, store::PartitionId slot) {
     return tables.at(static_cast<std::size_t>(slot));
 }
 
 Row claimed(const Row& row, const store::Claim& claim) {
     const auto fingerprint = store::encode_fingerprint(claim.fingerprint);
-    const auto granted = grant(row ? &*row : nullptr, claim, fingerprint, now_ms);
-    if (granted == store::Grant::standing || granted == store::Grant::repeat) return std::nullopt;
+    const auto granted = decide_claim(row ? &*row : nullptr, claim, fingerprint, now_ms);
+    if (granted == store::ClaimDecision::existing || granted == store::ClaimDecision::repeat) return std::nullopt;
     return begin_attempt(row ? &*row : nullptr, granted, claim, fingerprint, now_ms);
 }
 
 Row completed(store::StoredRecord row, const store::Complete& complete) {
-    if (step_of(complete, &row) != store::Step::write) return std::nullopt;
+    if (transition_for(complete, &row) != store::Transition::write) return std::nullopt;
     row.state = core::State::completed;
     return row;
 }
@@ -39,7 +39,7 @@ Row changed(const Row& row, const ModelStatement& statement) {
     if (!row || !statement.is_there) return std::nullopt;
     if (statement.kind == QueryKind::take) return claimed(row, std::get<store::Claim>(*statement.operation));
     if (statement.kind == QueryKind::complete) return completed(*row, std::get<store::Complete>(*statement.operation));
-    return judge(*row, now_ms) ? row : std::nullopt;
+    return effective_state(*row, now_ms) ? row : std::nullopt;
 }
 
 std::string name_of(const Row& row) {
@@ -50,14 +50,14 @@ std::string name_of(const Row& row) {
 
 }  // namespace
 
-store::PgGenerations generations_in(const ModelTables& tables) {
-    std::vector<store::PgGenerationRow> rows;
+store::PartitionSet generations_in(const ModelTables& tables) {
+    std::vector<store::PartitionRow> rows;
     for (std::size_t slot = 0; slot < tables.size(); ++slot)
-        rows.push_back({static_cast<store::PgSlot>(slot), tables[slot].number});
-    return *store::generations_of(std::move(rows));
+        rows.push_back({static_cast<store::PartitionId>(slot), tables[slot].number});
+    return *store::make_partition_set(std::move(rows));
 }
 
-bool ModelStatement::uses(store::PgSlot which) const {
+bool ModelStatement::uses(store::PartitionId which) const {
     const auto& older = made_for.older;
     const bool looks_there = kind == QueryKind::claim && std::find(older.begin(), older.end(), which) != older.end();
     return is_locked && (which == slot || which == made_for.current || looks_there);
@@ -76,10 +76,10 @@ std::string name_of(const ModelStatement& statement) {
 }
 
 ModelStatement ModelDatabase::begin(const ModelTables& tables, QueryKind kind, const store::Operation* operation,
-                                    const store::PgGenerations& made_for, store::PgSlot slot) const {
+                                    const store::PartitionSet& made_for, store::PartitionId slot) const {
     ModelStatement statement{kind, operation, made_for, slot};
     statement.is_open = omitted_ == Omitted::number || generations_in(tables).number == made_for.number;
-    const auto is_there = [&](store::PgSlot where) { return slot_in(tables, where).row.has_value(); };
+    const auto is_there = [&](store::PartitionId where) { return slot_in(tables, where).row.has_value(); };
     statement.is_there =
         kind == QueryKind::claim ? std::any_of(made_for.older.begin(), made_for.older.end(), is_there) : is_there(slot);
     statement.is_locked = omitted_ != Omitted::young_snapshot;
@@ -90,7 +90,7 @@ Row ModelDatabase::commit(ModelTables& tables, const ModelStatement& statement) 
     auto& here = slot_in(tables, statement.slot).row;
     auto row = statement.is_open ? changed(here, statement) : std::nullopt;
     if (!row) return row;
-    const bool stays = omitted_ == Omitted::leaving && statement.kind != QueryKind::carry;
+    const bool stays = omitted_ == Omitted::leaving && statement.kind != QueryKind::move_live_rows;
     if (!stays) here.reset();
     (stays ? here : slot_in(tables, statement.made_for.current).row) = row;
     return row;
@@ -105,7 +105,7 @@ bool ModelDatabase::turn(ModelTables& tables, const Others& others) const {
     return true;
 }
 
-bool ModelDatabase::empty(ModelTables& tables, const Others& others, store::PgSlot slot, std::int64_t number) {
+bool ModelDatabase::empty(ModelTables& tables, const Others& others, store::PartitionId slot, std::int64_t number) {
     if (std::any_of(others.begin(), others.end(), [&](const auto* other) { return other->uses(slot); })) return false;
     if (slot_in(tables, slot).number == number && generations_in(tables).number != number)
         slot_in(tables, slot) = ModelSlot();

@@ -1,6 +1,6 @@
 #pragma once
 // A model of the database behind one key: what a snapshot sees, whom a lock keeps out, and what each statement that
-// changes records does, as pg_sql_*.cpp and the migrations say it. It decides by the real rules of record_rules. Each
+// changes records does, as pg_sql_*.cpp and the migrations say it. It decides by the real rules of transitions. Each
 // rule of the generations can be left out, to see what it is for.
 
 #include <optional>
@@ -30,23 +30,23 @@ struct ModelSlot {
 /// What is committed, by slot.
 using ModelTables = std::vector<ModelSlot>;
 
-store::PgGenerations generations_in(const ModelTables& tables);
+store::PartitionSet generations_in(const ModelTables& tables);
 
 /// A statement under way, which is a transaction: it has its snapshot and its locks, and then it commits. What it has
 /// changed before only makes others wait, who go on as if they had come after the commit; so the two are one step.
 struct ModelStatement {
-    enum class Kind { claim, take, complete, carry };
+    enum class Kind { claim, take, complete, move_live_rows };
 
     Kind kind;
     const store::Operation* operation;  ///< none for `carry`
-    store::PgGenerations made_for;      ///< those that its text and its number name
-    store::PgSlot slot;                 ///< where the record is that it changes; for a claim the current one
+    store::PartitionSet made_for;       ///< those that its text and its number name
+    store::PartitionId slot;            ///< where the record is that it changes; for a claim the current one
 
     bool is_open = false;    ///< its snapshot says that the generations are still those
     bool is_there = false;   ///< and that the key has a record where the statement looks for one
     bool is_locked = false;  ///< it holds the tables that it names
 
-    bool uses(store::PgSlot which) const;
+    bool uses(store::PartitionId which) const;
 };
 
 /// A text that is the same for equal values, and differs for others.
@@ -62,13 +62,13 @@ class ModelDatabase {
     explicit ModelDatabase(Omitted omitted) : omitted_(omitted) {}
 
     ModelStatement begin(const ModelTables& tables, ModelStatement::Kind kind, const store::Operation* operation,
-                         const store::PgGenerations& made_for, store::PgSlot slot) const;
+                         const store::PartitionSet& made_for, store::PartitionId slot) const;
     /// The record as the statement leaves it; none when it changes nothing.
     Row commit(ModelTables& tables, const ModelStatement& statement) const;
 
     /// turn_generation() and empty_generation(), which have their tables alone; false while others have them.
     bool turn(ModelTables& tables, const Others& others) const;
-    static bool empty(ModelTables& tables, const Others& others, store::PgSlot slot, std::int64_t number);
+    static bool empty(ModelTables& tables, const Others& others, store::PartitionId slot, std::int64_t number);
 
  private:
     Omitted omitted_;

@@ -35,7 +35,7 @@ std::string time_of(std::int64_t ms) {
     return store::pg_int8((ms - year_2000_ms) * 1000);
 }
 
-PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PgSlot slot, const store::RecordId& id,
+PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId slot, const store::RecordId& id,
                  const store::StoredRecord& stored) {
     PgRow row = {store::pg_int8(number),
                  time_of(now_ms),

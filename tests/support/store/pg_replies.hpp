@@ -20,7 +20,7 @@ std::string int2(std::int16_t value);
 std::string time_of(std::int64_t ms);
 
 /// A row of `lookup`: what is stored, where, and under which number of the generations and at what time it was read.
-PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PgSlot slot, const store::RecordId& id,
+PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId slot, const store::RecordId& id,
                  const store::StoredRecord& stored);
 
 }  // namespace oncegate::test

@@ -32,7 +32,8 @@ class PostgresStoreUnderTest final : public StoreUnderTest {
         auto& server = PostgresServer::shared();
         database_ = open();
         if (shape == PostgresShape::one_slot) server.query(distributed_tables(schema_));
-        if (const auto complaint = database_->migrate(); !complaint.empty()) throw std::runtime_error(complaint);
+        if (const auto complaint = test::message_of(database_->migrate()); !complaint.empty())
+            throw std::runtime_error(complaint);
         server.query("CREATE TABLE " + schema_ + ".test_clock AS SELECT interval '0' AS shift");
         if (shape == PostgresShape::turning_generations) turning_.emplace(url(), schema_, clock_sql());
     }

@@ -8,7 +8,7 @@
 namespace oncegate::test {
 
 enum class PostgresShape {
-    generations,
+    partitions,
     turning_generations,  ///< with a TurningThread
     one_slot,             ///< the tables of deploy/distributed
 };

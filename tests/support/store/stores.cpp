@@ -35,7 +35,8 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
         if (::mkdtemp(pattern.data()) == nullptr) throw std::runtime_error("mkdtemp");
         folder_ = pattern;
         database_ = open();
-        if (const auto complaint = database_->migrate(); !complaint.empty()) throw std::runtime_error(complaint);
+        if (const auto complaint = test::message_of(database_->migrate()); !complaint.empty())
+            throw std::runtime_error(complaint);
     }
     ~SqliteStoreUnderTest() override {
         database_.reset();
@@ -73,7 +74,7 @@ std::unique_ptr<StoreUnderTest> make_store(Kind kind) {
     switch (kind) {
         case Kind::memory: return std::make_unique<MemoryStoreUnderTest>();
         case Kind::sqlite: return std::make_unique<SqliteStoreUnderTest>();
-        case Kind::postgres: return make_postgres_store(PostgresShape::generations);
+        case Kind::postgres: return make_postgres_store(PostgresShape::partitions);
         case Kind::turning: return make_postgres_store(PostgresShape::turning_generations);
         case Kind::distributed: return make_postgres_store(PostgresShape::one_slot);
     }

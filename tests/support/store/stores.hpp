@@ -43,7 +43,7 @@ enum class Kind {
 /// One meaning for all of them.
 inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres, Kind::turning, Kind::distributed};
 
-/// Those that remove expired records one by one; the others do it by generations (tests/store/generations_*).
+/// Those that remove expired records one by one; the others do it by generations (tests/store/partitions_*).
 inline const auto removing_singly = {Kind::memory, Kind::sqlite, Kind::distributed};
 
 std::unique_ptr<StoreUnderTest> make_store(Kind kind);
@@ -98,15 +98,15 @@ class Client {
     store::StoreResult<std::optional<std::string>> get_chunk(const store::Record& record, std::uint32_t index) {
         return run(io, store->get_chunk(store::GetChunk{record.id, record.attempt, index, record.created_ms}));
     }
-    store::StoreResult<store::WriteResult> withdraw(const store::RecordId& id) {
-        return run(io, store->withdraw(store::Delete{id, "the operator says so"}));
+    store::StoreResult<store::WriteResult> delete_record(const store::RecordId& id) {
+        return run(io, store->delete_record(store::Delete{id, "the operator says so"}));
     }
-    store::StoreResult<store::Invalidations> withdrawn() { return run(io, store->withdrawn()); }
+    store::StoreResult<store::Invalidations> invalidations() { return run(io, store->invalidations()); }
     store::StoreResult<store::Reaped> reap(std::size_t limit) { return run(io, store->reap(limit)); }
-    /// What the errand answers; a fault is thrown.
-    template <class OneErrand>
-    typename OneErrand::Answer ask(OneErrand errand) {
-        auto answer = run(io, store->ask(std::move(errand)));
+    /// What the command answers; a fault is thrown.
+    template <class CommandType>
+    typename CommandType::Output ask(CommandType command) {
+        auto answer = run(io, store->execute(std::move(command)));
         if (!answer) throw std::runtime_error("fault: " + answer.error().detail);
         return std::move(*answer);
     }
@@ -146,5 +146,8 @@ std::optional<std::string> piece(const store::StoreResult<std::optional<std::str
 std::size_t gone(const store::StoreResult<store::Reaped>& outcome);
 /// Steps of removal until nothing is left to remove; how many records went.
 std::size_t gone_in_the_end(Client& client);
+
+/// Returns the error message, or an empty string on success.
+inline std::string message_of(const Result<void, Error>& result) { return result ? "" : result.error().message; }
 
 }  // namespace oncegate::test

@@ -23,21 +23,21 @@ std::string TurningThread::ask(const std::string& sql) {
     return std::string(store::pg_bytes(result, 0, 0));
 }
 
-store::PgGenerations TurningThread::look() {
-    const store::PgResult result(PQexec(connection_.get(), store::generations_sql(naming_).c_str()));
-    std::vector<store::PgGenerationRow> rows;
+store::PartitionSet TurningThread::look() {
+    const store::PgResult result(PQexec(connection_.get(), store::partitions_sql(naming_).c_str()));
+    std::vector<store::PartitionRow> rows;
     for (int row = 0; row < PQntuples(result.get()); ++row)
         rows.push_back({std::stoi(std::string(store::pg_bytes(result, row, 0))),
                         std::stol(std::string(store::pg_bytes(result, row, 1)))});
-    return store::generations_of(std::move(rows)).value_or(store::PgGenerations());
+    return store::make_partition_set(std::move(rows)).value_or(store::PartitionSet());
 }
 
-void TurningThread::empty_oldest(const store::PgGenerations& generations) {
-    const auto slot = generations.older.back();
-    const store::PgStatements statements(naming_, generations);
+void TurningThread::empty_oldest(const store::PartitionSet& partitions) {
+    const auto slot = partitions.older.back();
+    const store::PgStatements statements(naming_, partitions);
     ask("DEALLOCATE ALL");
-    ask("PREPARE carry (int8, int8, int8) AS " + statements.slots.at(slot).carry);
-    const auto number = std::to_string(generations.number);
+    ask("PREPARE carry (int8, int8, int8) AS " + statements.slots.at(slot).move_live_rows);
+    const auto number = std::to_string(partitions.number);
     const auto all_pages = std::to_string(1 << 30);
     if (ask("EXECUTE carry (" + number + ", 0, " + all_pages + ")") != "t") return;
     const auto place = std::to_string(slot);
@@ -54,10 +54,10 @@ constexpr std::chrono::milliseconds pace{ONCEGATE_TURN_MS};
 void TurningThread::run() {
     while (!stops_) {
         std::unique_lock lock(step_mutex_);
-        const auto generations = look();
-        if (generations.older.size() + 1 == generations.slots) {
-            empty_oldest(generations);
-        } else if (ask("SELECT " + naming_.schema + ".turn_generation(" + std::to_string(generations.number) + ", " +
+        const auto partitions = look();
+        if (partitions.older.size() + 1 == partitions.slots) {
+            empty_oldest(partitions);
+        } else if (ask("SELECT " + naming_.schema + ".turn_generation(" + std::to_string(partitions.number) + ", " +
                        naming_.clock_sql + ")") == "t") {
             ++turns_;
         }

@@ -22,18 +22,18 @@ class TurningThread {
     /// Waits for the current step to finish. No further step starts while the caller holds the lock.
     std::unique_lock<std::mutex> pause() { return std::unique_lock(step_mutex_); }
 
-    std::size_t turns() const { return turns_; }
+    std::size_t rotates() const { return turns_; }
     std::size_t emptied() const { return emptied_; }
 
  private:
     void run();
-    void empty_oldest(const store::PgGenerations& generations);
-    store::PgGenerations look();
+    void empty_oldest(const store::PartitionSet& partitions);
+    store::PartitionSet look();
     /// The first value of the first row; empty on an error, which another's locks may cause.
     std::string ask(const std::string& sql);
 
     store::PgConn connection_;
-    store::PgNaming naming_;
+    store::SchemaOptions naming_;
     std::atomic<std::size_t> turns_ = 0;
     std::atomic<std::size_t> emptied_ = 0;
     std::atomic<bool> stops_ = false;

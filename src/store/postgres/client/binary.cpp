@@ -4,16 +4,10 @@
 #include <cstdlib>
 
 #include "base/text/utf8.hpp"
+#include "store/big_endian.hpp"
 
 namespace oncegate::store {
 namespace {
-
-template <class Integer>
-void put(std::string& out, Integer value) {
-    const auto bits = static_cast<std::uint64_t>(value);
-    for (int shift = static_cast<int>(sizeof(Integer) - 1) * 8; shift >= 0; shift -= 8)
-        out.push_back(static_cast<char>(static_cast<std::uint8_t>(bits >> shift)));
-}
 
 PgType element_of(PgType array) {
     switch (array) {
@@ -36,39 +30,39 @@ PgType element_of(PgType array) {
 PgArray::PgArray(PgType array, std::size_t elements, std::size_t bytes) : type_(array) {
     bytes_.reserve(20 + 4 * elements + bytes);
     // An array without elements has no dimensions: PostgreSQL refuses one that claims a dimension of length 0 as input.
-    put(bytes_, static_cast<std::int32_t>(elements == 0 ? 0 : 1));
-    put(bytes_, std::int32_t{1});  // there may be nulls
-    put(bytes_, static_cast<std::uint32_t>(element_of(array)));
+    append_big_endian(bytes_, static_cast<std::int32_t>(elements == 0 ? 0 : 1));
+    append_big_endian(bytes_, std::int32_t{1});  // there may be nulls
+    append_big_endian(bytes_, static_cast<std::uint32_t>(element_of(array)));
     if (elements == 0) return;
-    put(bytes_, static_cast<std::int32_t>(elements));
-    put(bytes_, std::int32_t{1});  // lower bound
+    append_big_endian(bytes_, static_cast<std::int32_t>(elements));
+    append_big_endian(bytes_, std::int32_t{1});  // lower bound
 }
 
 void PgArray::add(std::string_view element) {
-    put(bytes_, static_cast<std::int32_t>(element.size()));
+    append_big_endian(bytes_, static_cast<std::int32_t>(element.size()));
     bytes_.append(element);
 }
 
-void PgArray::add_null() { put(bytes_, std::int32_t{-1}); }
+void PgArray::add_null() { append_big_endian(bytes_, std::int32_t{-1}); }
 
 void PgArray::add(std::int16_t element) {
-    put(bytes_, std::int32_t{2});
-    put(bytes_, element);
+    append_big_endian(bytes_, std::int32_t{2});
+    append_big_endian(bytes_, element);
 }
 
 void PgArray::add(std::int32_t element) {
-    put(bytes_, std::int32_t{4});
-    put(bytes_, element);
+    append_big_endian(bytes_, std::int32_t{4});
+    append_big_endian(bytes_, element);
 }
 
 void PgArray::add(std::int64_t element) {
-    put(bytes_, std::int32_t{8});
-    put(bytes_, element);
+    append_big_endian(bytes_, std::int32_t{8});
+    append_big_endian(bytes_, element);
 }
 
 std::string pg_int8(std::int64_t value) {
     std::string bytes;
-    put(bytes, value);
+    append_big_endian(bytes, value);
     return bytes;
 }
 

@@ -1,6 +1,8 @@
 #include "store/postgres/client/connection.hpp"
 
+#include <fmt/format.h>
 #include <unistd.h>
+
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/this_coro.hpp>
@@ -36,9 +38,56 @@ std::size_t transaction_at(const std::vector<PgQuery>& queries, std::size_t begi
     return static_cast<std::size_t>(next - queries.begin()) - begin;
 }
 
+milliseconds left_until(PgDeadline deadline) {
+    return std::chrono::duration_cast<milliseconds>(deadline - steady_clock::now());
+}
+
+using Addresses = std::vector<std::string>;
+
+/// The addresses of a name. The look-up runs on Asio's own thread and cannot be stopped there; its answer is shared, so
+/// that it may come when nobody waits any more.
+Task<Addresses> resolve(std::string host, std::string port, PgDeadline deadline) {
+    const Executor executor = co_await asio::this_coro::executor;
+    const auto answer = std::make_shared<async::OneShot<Addresses>>(executor);
+    asio::ip::tcp::resolver resolver(executor);
+    resolver.async_resolve(host, port, [answer](const boost::system::error_code& error, auto found) {
+        Addresses addresses;
+        if (!error)
+            for (const auto& one : found) addresses.push_back(one.endpoint().address().to_string());
+        answer->set(std::move(addresses));
+    });
+    auto addresses = co_await answer->get_within(std::max(left_until(deadline), milliseconds(0)));
+    co_return addresses ? std::move(*addresses) : Addresses();
+}
+
+PgConn start(const PgKeywords& keywords) {
+    std::vector<const char*> names;
+    std::vector<const char*> values;
+    for (const auto& [name, value] : keywords) {
+        names.push_back(name.c_str());
+        values.push_back(value.c_str());
+    }
+    names.push_back(nullptr);
+    values.push_back(nullptr);
+    return PgConn(PQconnectStartParams(names.data(), values.data(), 0));
+}
+
+/// A session that is cancelled while its commit waits for a synchronous standby reports success, with a warning from
+/// this place (PostgreSQL 15, syncrep.c) that has no SQLSTATE of its own; texts are translated.
+constexpr std::string_view gives_up_standby = "SyncRepWaitForLSN";
+
+/// Every statement of ours finds its rows by an index, and must go on to when a table that was planned for has grown by
+/// millions: so a session plans each once, for any values, and never by what a table's size makes look cheap today. One
+/// row when the session is ours: a pooler tells a backend's number that is not the server's, and nothing may stay
+/// behind in sessions that others use too.
+const std::string plan_by_index =
+    "SELECT set_config('plan_cache_mode', 'force_generic_plan', false), set_config('enable_seqscan', 'off', false),"
+    " set_config('enable_hashjoin', 'off', false), set_config('enable_mergejoin', 'off', false),"
+    " set_config('jit', 'off', false) WHERE pg_backend_pid() = $1";
+
 }  // namespace
 
-bool PgConnection::still_there() {
+bool PgConnection::is_alive() {
     // Twice: the first read may bring the server's farewell, and only the second its end.
     auto* handle = handle_.get();
     return PQconsumeInput(handle) == 1 && PQconsumeInput(handle) == 1 && PQstatus(handle) == CONNECTION_OK;
@@ -61,14 +110,14 @@ Task<PgReplies> PgConnection::exchange(const std::vector<PgQuery>& queries, PgDe
         const auto begin = replies.known.size();
         const auto count = transaction_at(queries, begin);
         std::vector<PgReply> ours(count);
-        auto fault = co_await read_transaction(ours, std::span(commands_).subspan(begin, count), deadline);
+        auto result = co_await read_transaction(ours, std::span(commands_).subspan(begin, count), deadline);
         const auto failed =
             std::find_if(ours.begin(), ours.end(), [](const auto& reply) { return reply.error.has_value(); });
-        if (fault) {
+        if (!result) {
+            replies.broken = result.error();
             // A dying server's last words say more than that it has hung up.
-            if (failed != ours.end() && fault->kind == StoreError::Kind::unreachable)
-                fault->detail = failed->error->message;
-            replies.broken = std::move(fault);
+            if (failed != ours.end() && replies.broken->kind == StoreError::Kind::unreachable)
+                replies.broken->detail = failed->error->message;
             co_return replies;
         }
         for (std::size_t index = 0; index < count; ++index) {
@@ -134,8 +183,7 @@ std::optional<std::string> PgConnection::prepare(const PgQuery& query) {
     }
     // The process's number and the backend's make it unlikely that a pooler's session knows the name from somebody
     // else.
-    prepared.name = "oncegate_" + std::to_string(::getpid()) + "_" + std::to_string(PQbackendPID(handle_.get())) + "_" +
-                    std::to_string(++names_made_);
+    prepared.name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle_.get()), ++names_made_);
     prepared.uses = 1;
     prepared.made_at = now;
     std::vector<Oid> types;
@@ -161,15 +209,14 @@ void PgConnection::note_failure(const PgQuery& query, const PgReply& reply) {
 
 /// A command's results end with a null, the transaction with the sync; an error may come instead of rows or between the
 /// two (a commit that failed). A dying server sends no sync: then consuming input fails.
-Task<std::optional<StoreError>> PgConnection::read_transaction(std::span<PgReply> replies,
-                                                               std::span<const unsigned> commands,
-                                                               PgDeadline deadline) {
+Task<StoreResult<void>> PgConnection::read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
+                                                       PgDeadline deadline) {
     std::size_t at = 0;
     unsigned ended = 0;
     bool answered = false;
     while (true) {
-        auto fault = co_await wait_for_result(deadline);
-        if (fault) co_return fault;
+        auto ready = co_await wait_for_result(deadline);
+        if (!ready) co_return ready;
         PgResult result(PQgetResult(handle_.get()));
         if (!result) {
             if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return broken(StoreError::Kind::unreachable);
@@ -183,9 +230,9 @@ Task<std::optional<StoreError>> PgConnection::read_transaction(std::span<PgReply
         answered = true;
         const auto status = PQresultStatus(result.get());
         if (status == PGRES_PIPELINE_SYNC) {
-            if (!std::exchange(notices_->commit_stayed_local, false)) co_return std::nullopt;
-            co_return StoreError{StoreError::Kind::unreachable, StoreError::Certainty::uncertain,
-                                 "a commit did not reach the synchronous standby: its session was cancelled"};
+            if (!std::exchange(notices_->commit_stayed_local, false)) co_return StoreResult<void>();
+            co_return maybe_applied(StoreError::Kind::unreachable,
+                                    "a commit did not reach the synchronous standby: its session was cancelled");
         }
         if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
             replies[at].rows = std::move(result);
@@ -198,11 +245,11 @@ Task<std::optional<StoreError>> PgConnection::read_transaction(std::span<PgReply
 
 /// Until PQgetResult would not block. While libpq has something to send it must be fed too, or both sides could wait
 /// for the other.
-Task<std::optional<StoreError>> PgConnection::wait_for_result(PgDeadline deadline) {
+Task<StoreResult<void>> PgConnection::wait_for_result(PgDeadline deadline) {
     while (true) {
         const int unsent = PQflush(handle_.get());
         if (unsent < 0) co_return broken(StoreError::Kind::unreachable);
-        if (PQisBusy(handle_.get()) == 0) co_return std::nullopt;
+        if (PQisBusy(handle_.get()) == 0) co_return StoreResult<void>();
         const bool ready = co_await socket_.wait(unsent == 1 ? PgWait::read_or_write : PgWait::read, deadline);
         if (!ready) co_return broken(StoreError::Kind::timeout);
         if (PQconsumeInput(handle_.get()) != 1) co_return broken(StoreError::Kind::unreachable);
@@ -210,71 +257,10 @@ Task<std::optional<StoreError>> PgConnection::wait_for_result(PgDeadline deadlin
 }
 
 StoreError PgConnection::broken(StoreError::Kind kind) const {
-    StoreError fault;
-    fault.kind = kind;
-    fault.certainty = StoreError::Certainty::uncertain;
-    fault.detail = kind == StoreError::Kind::timeout ? "the database did not answer in time"
-                                                     : pg_message(PQerrorMessage(handle_.get()));
-    if (fault.detail.empty()) fault.detail = "the connection to the database is lost";
-    return fault;
+    if (kind == StoreError::Kind::timeout) return maybe_applied(kind, "the database did not answer in time");
+    const auto message = pg_message(PQerrorMessage(handle_.get()));
+    return maybe_applied(kind, message.empty() ? "the connection to the database is lost" : message);
 }
-
-namespace {
-
-using std::chrono::steady_clock;
-
-StoreError not_connected(StoreError::Kind kind, std::string detail) {
-    return StoreError{kind, StoreError::Certainty::not_applied, std::move(detail)};
-}
-
-milliseconds left_until(PgDeadline deadline) {
-    return std::chrono::duration_cast<milliseconds>(deadline - steady_clock::now());
-}
-
-using Addresses = std::vector<std::string>;
-
-/// The addresses of a name. The look-up runs on Asio's own thread and cannot be stopped there; its answer is shared, so
-/// that it may come when nobody waits any more.
-Task<Addresses> resolve(std::string host, std::string port, PgDeadline deadline) {
-    const Executor executor = co_await asio::this_coro::executor;
-    const auto answer = std::make_shared<async::OneShot<Addresses>>(executor);
-    asio::ip::tcp::resolver resolver(executor);
-    resolver.async_resolve(host, port, [answer](const boost::system::error_code& error, auto found) {
-        Addresses addresses;
-        if (!error)
-            for (const auto& one : found) addresses.push_back(one.endpoint().address().to_string());
-        answer->set(std::move(addresses));
-    });
-    auto addresses = co_await answer->get_within(std::max(left_until(deadline), milliseconds(0)));
-    co_return addresses ? std::move(*addresses) : Addresses();
-}
-
-PgConn start(const PgKeywords& keywords) {
-    std::vector<const char*> names;
-    std::vector<const char*> values;
-    for (const auto& [name, value] : keywords) {
-        names.push_back(name.c_str());
-        values.push_back(value.c_str());
-    }
-    names.push_back(nullptr);
-    values.push_back(nullptr);
-    return PgConn(PQconnectStartParams(names.data(), values.data(), 0));
-}
-
-/// A session that is cancelled while its commit waits for a synchronous standby reports success, with a warning from
-/// this place (PostgreSQL 15, syncrep.c) that has no SQLSTATE of its own; texts are translated.
-constexpr std::string_view gives_up_standby = "SyncRepWaitForLSN";
-
-/// Every statement of ours finds its rows by an index, and must go on to when a table that was planned for has grown by
-/// millions: so a session plans each once, for any values, and never by what a table's size makes look cheap today. One
-/// row when the session is ours: a pooler tells a backend's number that is not the server's, and nothing may stay
-/// behind in sessions that others use too.
-const std::string plan_by_index =
-    "SELECT set_config('plan_cache_mode', 'force_generic_plan', false), set_config('enable_seqscan', 'off', false),"
-    " set_config('enable_hashjoin', 'off', false), set_config('enable_mergejoin', 'off', false),"
-    " set_config('jit', 'off', false) WHERE pg_backend_pid() = $1";
-
-}  // namespace
 
 PgConnection::PgConnection(const Target& target, const Executor& executor)
     : server_(target.server),
@@ -318,7 +304,7 @@ Task<std::vector<PgConnection::Target>> PgConnection::resolve_all(const std::vec
 Task<StoreResult<PgConnection>> PgConnection::connect(const std::vector<PgServer>& servers, std::size_t first,
                                                       PgDeadline deadline) {
     const auto targets = co_await resolve_all(servers, first, deadline);
-    auto last = not_connected(StoreError::Kind::unreachable, "the store's host name cannot be resolved");
+    auto last = not_applied(StoreError::Kind::unreachable, "the store's host name cannot be resolved");
     for (std::size_t index = 0; index < targets.size(); ++index) {
         const auto now = steady_clock::now();
         if (now >= deadline) break;
@@ -334,40 +320,37 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
     const Executor executor = co_await asio::this_coro::executor;
     PgConnection connection(target, executor);
     auto* handle = connection.handle_.get();
-    if (handle == nullptr) co_return not_connected(StoreError::Kind::unreachable, "out of memory");
+    if (handle == nullptr) co_return not_applied(StoreError::Kind::unreachable, "out of memory");
     auto state = PQstatus(handle) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
     while (state == PGRES_POLLING_READING || state == PGRES_POLLING_WRITING) {
         // Every step may have opened another socket, possibly under the same number.
         if (!connection.socket_.watch(PQsocket(handle))) {
-            co_return not_connected(StoreError::Kind::unreachable, "no descriptor left to watch the connection");
+            co_return not_applied(StoreError::Kind::unreachable, "no descriptor left to watch the connection");
         }
         const auto wait = state == PGRES_POLLING_READING ? PgWait::read : PgWait::write;
         const bool ready = co_await connection.socket_.wait(wait, deadline);
         if (!ready)
-            co_return not_connected(StoreError::Kind::timeout, "the database did not answer the connection in time");
+            co_return not_applied(StoreError::Kind::timeout, "the database did not answer the connection in time");
         state = PQconnectPoll(handle);
     }
     if (state != PGRES_POLLING_OK)
-        co_return not_connected(StoreError::Kind::unreachable, pg_message(PQerrorMessage(handle)));
+        co_return not_applied(StoreError::Kind::unreachable, pg_message(PQerrorMessage(handle)));
     const bool usable = connection.socket_.watch(PQsocket(handle)) && PQsetnonblocking(handle, 1) == 0 &&
                         PQenterPipelineMode(handle) == 1;
-    if (!usable) co_return not_connected(StoreError::Kind::unreachable, "the connection cannot be used for a pipeline");
-    auto fault = co_await connection.settle_in(deadline);
-    if (fault) {
-        fault->certainty = StoreError::Certainty::not_applied;
-        co_return std::move(*fault);
-    }
+    if (!usable) co_return not_applied(StoreError::Kind::unreachable, "the connection cannot be used for a pipeline");
+    auto result = co_await connection.initialize(deadline);
+    if (!result) co_return not_applied(result.error().kind, result.error().detail);
     co_return std::move(connection);
 }
 
-Task<std::optional<StoreError>> PgConnection::settle_in(PgDeadline deadline) {
+Task<StoreResult<void>> PgConnection::initialize(PgDeadline deadline) {
     std::vector<PgQuery> queries;
-    queries.push_back(plain_query(plan_by_index, {PQbackendPID(handle_.get())}));
+    queries.push_back(PgQuery{&plan_by_index, {PgType::int8}, {pg_int8(PQbackendPID(handle_.get()))}});
     auto replies = co_await exchange(queries, deadline);
-    if (replies.broken) co_return std::move(replies.broken);
+    if (replies.broken) co_return *replies.broken;
     // A database that is no PostgreSQL may know none of these settings, and plans as it does.
     owns_session_ = !replies.known.front().error && PQntuples(replies.known.front().rows.get()) == 1;
-    co_return std::nullopt;
+    co_return StoreResult<void>();
 }
 
 }  // namespace oncegate::store

@@ -12,12 +12,12 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "store/operation.hpp"
 #include "store/postgres/client/conninfo.hpp"
 #include "store/postgres/client/error.hpp"
 #include "store/postgres/client/handles.hpp"
+#include "store/postgres/client/query.hpp"
 #include "store/postgres/client/socket.hpp"
-#include "store/postgres/sql/parameters.hpp"
-#include "store/store.hpp"
 
 namespace oncegate::store {
 
@@ -61,7 +61,7 @@ class PgConnection {
     Task<PgReplies> exchange(const std::vector<PgQuery>& queries, PgDeadline deadline);
 
     /// False when the server has hung up while nothing was asked of it.
-    bool still_there();
+    bool is_alive();
 
     /// Of a connection that was given up while it waited for an answer: whether its session has been asked something
     /// and has neither answered nor ended. False when not all could be sent: what the server has is no whole question.
@@ -84,16 +84,16 @@ class PgConnection {
                                                  PgDeadline deadline);
     static Task<StoreResult<PgConnection>> connect_one(const Target& target, PgDeadline deadline);
     /// Sets the session up, when it is the connection's own.
-    Task<std::optional<StoreError>> settle_in(PgDeadline deadline);
+    Task<StoreResult<void>> initialize(PgDeadline deadline);
     bool send(const std::vector<PgQuery>& queries);
     bool send_one(const PgQuery& query);
     bool sent(int accepted);
     /// The name to run the statement under, or nothing when it cannot be prepared.
     std::optional<std::string> prepare(const PgQuery& query);
     void note_failure(const PgQuery& query, const PgReply& reply);
-    Task<std::optional<StoreError>> read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
-                                                     PgDeadline deadline);
-    Task<std::optional<StoreError>> wait_for_result(PgDeadline deadline);
+    Task<StoreResult<void>> read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
+                                             PgDeadline deadline);
+    Task<StoreResult<void>> wait_for_result(PgDeadline deadline);
     StoreError broken(StoreError::Kind kind) const;
 
     std::size_t server_ = 0;

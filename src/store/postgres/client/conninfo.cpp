@@ -1,6 +1,8 @@
 #include "store/postgres/client/conninfo.hpp"
 
+#include <fmt/format.h>
 #include <libpq-fe.h>
+
 #include <algorithm>
 #include <array>
 #include <boost/asio/ip/address.hpp>
@@ -30,7 +32,7 @@ std::vector<std::string> split(std::string_view list) {
 std::string entry(const std::vector<std::string>& list, std::size_t index, std::size_t count, const char* name) {
     if (list.size() == 1) return list.front();
     if (list.size() != count)
-        throw std::invalid_argument(std::string("the store's URL lists another number of ") + name + " than of hosts");
+        throw std::invalid_argument(fmt::format("the store's URL lists another number of {} than of hosts", name));
     return list[index];
 }
 
@@ -118,19 +120,19 @@ std::vector<PgServer> pg_servers(const std::string& url) {
     return servers;
 }
 
-PgAddress::PgAddress(const std::string& url) { replace(url); }
+ConnectionInfo::ConnectionInfo(const std::string& url) { replace(url); }
 
-std::shared_ptr<const std::vector<PgServer>> PgAddress::servers() const {
+std::shared_ptr<const std::vector<PgServer>> ConnectionInfo::servers() const {
     const std::lock_guard lock(mutex_);
     return servers_;
 }
 
-PgKeywords PgAddress::keywords() const {
+PgKeywords ConnectionInfo::keywords() const {
     const std::lock_guard lock(mutex_);
     return keywords_;
 }
 
-void PgAddress::replace(const std::string& url) {
+void ConnectionInfo::replace(const std::string& url) {
     auto servers = std::make_shared<const std::vector<PgServer>>(pg_servers(url));
     auto keywords = pg_keywords(url);
     const std::lock_guard lock(mutex_);

@@ -31,10 +31,10 @@ bool same_but_for_password(const std::string& one, const std::string& other);
 /// Everything libpq needs for a blocking connection to whichever server serves (migrations).
 PgKeywords pg_keywords(const std::string& url);
 
-class PgAddress {
+class ConnectionInfo {
  public:
     /// Throws as pg_servers does.
-    explicit PgAddress(const std::string& url);
+    explicit ConnectionInfo(const std::string& url);
 
     /// For connections that are opened from now on; at least one.
     std::shared_ptr<const std::vector<PgServer>> servers() const;

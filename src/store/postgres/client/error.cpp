@@ -1,5 +1,7 @@
 #include "store/postgres/client/error.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 
@@ -25,18 +27,18 @@ bool concerns_one_operation(std::string_view sqlstate) {
 
 }  // namespace
 
-PgRemedy remedy_of(std::string_view sqlstate) {
-    if (is_one_of(sqlstate, conflicts) || is_one_of(sqlstate, prepared_elsewhere)) return PgRemedy::retry;
-    if (is_one_of(sqlstate, server_leaves) || sqlstate.starts_with("08")) return PgRemedy::reconnect;
-    if (concerns_one_operation(sqlstate)) return PgRemedy::run_singly;
-    return PgRemedy::give_up;
+RecoveryAction recovery_action(std::string_view sqlstate) {
+    if (is_one_of(sqlstate, conflicts) || is_one_of(sqlstate, prepared_elsewhere)) return RecoveryAction::retry;
+    if (is_one_of(sqlstate, server_leaves) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
+    if (concerns_one_operation(sqlstate)) return RecoveryAction::run_singly;
+    return RecoveryAction::give_up;
 }
 
-StoreError fault_of(const PgError& error) {
+StoreError to_store_error(const PgError& error) {
     StoreError fault;
     fault.certainty = StoreError::Certainty::not_applied;
     fault.detail = error.message;
-    if (!error.sqlstate.empty()) fault.detail += " (SQLSTATE " + error.sqlstate + ")";
+    if (!error.sqlstate.empty()) fault.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
     if (error.sqlstate == "42P01" || error.sqlstate == "3F000") fault.detail += "; has `oncegate migrate` been run?";
     if (is_one_of(error.sqlstate, out_of_time)) {
         fault.kind = StoreError::Kind::timeout;

@@ -10,7 +10,7 @@
 namespace oncegate::store {
 
 /// What to do about a statement that failed. Its transaction has been undone in any case.
-enum class PgRemedy : std::uint8_t {
+enum class RecoveryAction : std::uint8_t {
     retry,       ///< a deadlock, a serialisation conflict, or a prepared statement that is not there: the same again
     run_singly,  ///< something about one of its operations: find out which by running them one by one
     reconnect,   ///< this server will not do: it is going down, or is (now) read-only
@@ -22,9 +22,9 @@ struct PgError {
     std::string message;
 };
 
-PgRemedy remedy_of(std::string_view sqlstate);
+RecoveryAction recovery_action(std::string_view sqlstate);
 
 /// The fault of an operation whose transaction ended in `error`: undone, hence not applied.
-StoreError fault_of(const PgError& error);
+StoreError to_store_error(const PgError& error);
 
 }  // namespace oncegate::store

@@ -9,12 +9,12 @@ constexpr std::size_t sessions_max = 4;
 
 }  // namespace
 
-void PgHung::add(PgConnection connection) {
+void StalledConnections::add(PgConnection connection) {
     // One that could not send all is closed at once: its session ends by that, and must not get the rest later.
     if (connection.still_waits()) connections_.push_back(std::move(connection));
 }
 
-bool PgHung::full() {
+bool StalledConnections::full() {
     std::erase_if(connections_, [](PgConnection& connection) { return !connection.still_waits(); });
     return connections_.size() >= sessions_max;
 }

@@ -10,7 +10,7 @@
 namespace oncegate::store {
 
 /// Of one backend, on its thread.
-class PgHung {
+class StalledConnections {
  public:
     /// Takes one whose time has passed.
     void add(PgConnection connection);

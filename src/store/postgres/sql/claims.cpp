@@ -44,8 +44,9 @@ std::string with_requests(const PgSql& sql, const std::string& before, const std
            " SELECT id, attempt, created_at FROM ours";
 }
 
-std::string put_together(const PgSql& sql, const std::string& before, const std::string& claimed, Beside beside) {
-    return beside == Beside::request ? with_requests(sql, before, claimed) : before + " " + claimed;
+std::string put_together(const PgSql& sql, const std::string& before, const std::string& claimed,
+                         WithRequest with_request) {
+    return with_request == WithRequest::yes ? with_requests(sql, before, claimed) : before + " " + claimed;
 }
 
 constexpr const char* number = "$9";
@@ -74,10 +75,10 @@ std::string taken_row(const std::string& old) {
 
 }  // namespace
 
-std::string claim_sql(const PgSql& sql, Beside beside) {
+std::string claim_sql(const PgSql& sql, WithRequest with_request) {
     // Keys that are there already cost a look at an index and nothing else: nothing is locked, written or flushed for
     // them. What is to be said of them is decided by what `lookup` finds.
-    const auto& older = sql.generations().older;
+    const auto& older = sql.partitions().older;
     std::string known;
     for (const auto slot : older)
         known.append(known.empty() ? "" : " UNION ALL ")
@@ -87,7 +88,7 @@ std::string claim_sql(const PgSql& sql, Beside beside) {
     auto before = sql.gated_clock(number);
     if (!older.empty()) before.append(", known AS MATERIALIZED (").append(known).append(")");
     std::string text = "INSERT INTO ";
-    text.append(sql.records(sql.generations().current)).append(" AS r (").append(record_columns());
+    text.append(sql.records(sql.partitions().current)).append(" AS r (").append(record_columns());
     text.append(") SELECT c.now, c.now + ").append(interval_of("n.lease_ms"));
     text.append(", c.now + ").append(interval_of("n.ttl_ms"));
     text.append(", c.now + ").append(interval_of("(n.ttl_ms + n.tombstone_ms)"));
@@ -97,11 +98,11 @@ std::string claim_sql(const PgSql& sql, Beside beside) {
     text.append(" WHERE c.open");
     if (!older.empty()) text.append(" AND NOT EXISTS (SELECT FROM known k WHERE k.id = n.id)");
     text.append(" ORDER BY n.id ON CONFLICT (id) DO NOTHING RETURNING r.id, r.attempt, r.created_at");
-    return put_together(sql, before, text, beside);
+    return put_together(sql, before, text, with_request);
 }
 
-std::string take_sql(const PgSql& sql, PgSlot slot, Beside beside) {
-    const bool keeps = sql.generations().turns();  // as awaits_delivery() says
+std::string take_sql(const PgSql& sql, PartitionId slot, WithRequest with_request) {
+    const bool keeps = sql.partitions().rotates();  // as awaits_delivery() says
     const auto* waits =
         keeps ? "(r.state IN (0, 1) AND (r.id, r.created_at) IN (SELECT w.id, w.created_at FROM waiting w))" : "false";
     const auto taken_at = [&](const char* now) {
@@ -122,20 +123,20 @@ std::string take_sql(const PgSql& sql, PgSlot slot, Beside beside) {
     before.append(" JOIN ").append(sql.records(slot)).append(" r ON r.id = n.id WHERE c.open AND ");
     before.append(takes_now).append(" ORDER BY r.id").append(sql.lock("UPDATE", "r")).append(")");
     std::string text;
-    if (slot == sql.generations().current) {
+    if (slot == sql.partitions().current) {
         text.append("UPDATE ").append(sql.records(slot)).append(" r SET (").append(record_columns()).append(") = (");
         text.append(taken_row("r")).append(") FROM ripe h JOIN ").append(claims());
         text.append(" ON n.place = h.place WHERE r.id = h.id AND ");
         text.append(taken_at("h.now").second).append(" RETURNING r.id, r.attempt, r.created_at");
-        return put_together(sql, before, text, beside);
+        return put_together(sql, before, text, with_request);
     }
     before.append(", gone AS (DELETE FROM ").append(sql.records(slot));
     before.append(" r USING ripe h WHERE r.id = h.id RETURNING r.*)");
-    text.append("INSERT INTO ").append(sql.records(sql.generations().current)).append(" AS r (");
+    text.append("INSERT INTO ").append(sql.records(sql.partitions().current)).append(" AS r (");
     text.append(record_columns()).append(") SELECT ").append(taken_row("g"));
     text.append(" FROM gone g JOIN ripe h ON h.id = g.id JOIN ").append(claims());
     text.append(" ON n.place = h.place RETURNING r.id, r.attempt, r.created_at");
-    return put_together(sql, before, text, beside);
+    return put_together(sql, before, text, with_request);
 }
 
 }  // namespace oncegate::store

@@ -1,4 +1,4 @@
-// The SQL of errands (store/errand.hpp). Each works on one entity, one record or one page of them.
+// The SQL of commands (store/command.hpp). Each works on one entity, one record or one page of them.
 
 #include "store/postgres/sql/fragments.hpp"
 
@@ -9,7 +9,7 @@ constexpr const char* clock_now = "(SELECT now FROM clock)";
 
 /// The columns of record_column, of a record `r` with the head of its response and without the body. Each head is
 /// looked up by itself: a join could take it for cheaper to read all responses.
-std::string listed_columns(const PgSql& sql, PgSlot slot) {
+std::string listed_columns(const PgSql& sql, PartitionId slot) {
     return "0::int8, c.now, " + std::to_string(slot) +
            "::int2, r.id, r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_at, r.lease_until,"
            " r.expires_at, r.remembered_until, r.completed_at, r.reason, r.committed_owner = r.owner, r.trace_id, " +
@@ -32,14 +32,14 @@ std::string statuses(const PgSql& sql, const std::string& wanted) {
            kept(sql, clock_now) + " WHERE " + wanted;
 }
 
-/// What was delivered too long ago is forgotten then, whether removal has been there or not (R105).
+/// What was delivered too long ago is forgotten then, whether removal has been there or not.
 std::string sequence_of_turn(const std::string& now) {
     return "(CASE WHEN t.expires_at > " + now + " THEN t.sequence ELSE ''::bytea END)";
 }
 
 }  // namespace
 
-std::string take_due_sql(const PgSql& sql) {
+std::string dequeue_due_sql(const PgSql& sql) {
     const std::string now = clock_now;
     return sql.changing_clock() + ", due AS MATERIALIZED (SELECT q.id, r.route FROM " + kept(sql, now) +
            " WHERE q.due_at <= " + now + " AND q.due_at BETWEEN " + moment_of("$4::int8") + " AND " +
@@ -51,13 +51,13 @@ std::string take_due_sql(const PgSql& sql) {
            " RETURNING q.id, q.created_at, d.route, q.tries, q.entity, q.sequence, q.head, q.body";
 }
 
-std::string look_ahead_sql(const PgSql& sql) {
+std::string find_scan_bound_sql(const PgSql& sql) {
     return sql.reading_clock() + " SELECT q.due_at FROM " + sql.table("requests") +
            " q WHERE q.due_at >= " + moment_of("$1::int8") + " AND q.due_at <= " + clock_now +
            " AND NOT q.given_up ORDER BY q.due_at LIMIT 1 OFFSET $2::int8";
 }
 
-std::string postpone_sql(const PgSql& sql) {
+std::string reschedule_sql(const PgSql& sql) {
     // $3: milliseconds, or less than none to give it up. $5: whether the tries begin anew. $6: the attempt, or 0.
     // $7: whether what was given up stays so.
     const std::string now = clock_now;
@@ -78,11 +78,11 @@ std::string drop_request_sql(const PgSql& sql) {
 
 std::string find_request_sql(const PgSql& sql) { return statuses(sql, "q.id = $1::bytea"); }
 
-std::string list_given_up_sql(const PgSql& sql) {
+std::string list_dead_letters_sql(const PgSql& sql) {
     return statuses(sql, "q.id > $1::bytea AND q.given_up ORDER BY q.id LIMIT $2::int8");
 }
 
-std::string turn_of_sql(const PgSql& sql) {
+std::string get_entity_lock_sql(const PgSql& sql) {
     return "SELECT " + sequence_of_turn(sql.now()) + ", t.holder FROM " + sql.table("turns") +
            " t WHERE t.entity = $1::bytea";
 }
@@ -91,7 +91,7 @@ std::string is_running_sql(const PgSql& sql) {
     return sql.reading_clock() + " SELECT " + has_owner(sql, "$1::bytea", clock_now);
 }
 
-std::string take_turn_sql(const PgSql& sql) {
+std::string lock_entity_sql(const PgSql& sql) {
     // $4: who was seen to have the turn, and to be done with it. Somebody quicker has put another name there.
     const auto sequence = sequence_of_turn(clock_now);
     return sql.changing_clock() + " INSERT INTO " + sql.table("turns") +
@@ -102,7 +102,7 @@ std::string take_turn_sql(const PgSql& sql) {
            " <= $2::bytea AND t.holder IN ($3::bytea, $4::bytea) RETURNING t.entity";
 }
 
-std::string note_delivered_sql(const PgSql& sql) {
+std::string advance_sequence_sql(const PgSql& sql) {
     // Turns that nobody has, of entities of which nothing was heard for long, go here and there on the way.
     const std::string now = clock_now;
     const auto turns = sql.table("turns");
@@ -139,16 +139,16 @@ std::string get_checkpoint_sql(const PgSql& sql) {
            " k WHERE k.id = $1::bytea AND k.created_at = " + moment_of("$2::int8");
 }
 
-std::string pages_sql(const PgSql& sql, PgSlot slot) {
+std::string pages_sql(const PgSql& sql, PartitionId slot) {
     return "SELECT pg_relation_size('" + sql.records(slot) + "') / current_setting('block_size')::int8";
 }
 
-std::string list_by_id_sql(const PgSql& sql, PgSlot slot) {
+std::string list_by_id_sql(const PgSql& sql, PartitionId slot) {
     return sql.reading_clock() + " SELECT " + listed_columns(sql, slot) + ", ''::text FROM clock c, " +
            sql.records(slot) + " r WHERE r.id > $1::bytea AND r.id <= $2::bytea ORDER BY r.id" + " LIMIT $3::int8";
 }
 
-std::string list_by_place_sql(const PgSql& sql, PgSlot slot) {
+std::string list_by_place_sql(const PgSql& sql, PartitionId slot) {
     // $1: the first page to look at. $2: the place behind the last one. The youngest rows lie at the end. $3, $4: the
     // states as they are written, of which one is wanted. $5: the route, or an empty text.
     return sql.reading_clock() + " SELECT " + listed_columns(sql, slot) + ", r.ctid::text FROM clock c, " +

@@ -1,7 +1,5 @@
 #include "store/postgres/sql/fragments.hpp"
 
-#include <array>
-
 #include "store/postgres/client/binary.hpp"
 
 namespace oncegate::store {
@@ -30,31 +28,31 @@ std::string came_late(const std::string& row) {
 
 }  // namespace
 
-PgSql::PgSql(const PgNaming& naming, const PgGenerations& generations)
+PgSql::PgSql(const SchemaOptions& naming, const PartitionSet& partitions)
     : schema_(pg_identifier(naming.schema)),
       now_("date_trunc('milliseconds', " + naming.clock_sql + ")"),
-      generations_(generations) {}
+      partitions_(partitions) {}
 
 std::string PgSql::table(const char* name) const { return std::string(schema_).append(".").append(name); }
-std::string PgSql::records(PgSlot slot) const { return table("records_") + std::to_string(slot); }
-std::string PgSql::responses(PgSlot slot) const { return table("responses_") + std::to_string(slot); }
+std::string PgSql::records(PartitionId slot) const { return table("records_") + std::to_string(slot); }
+std::string PgSql::responses(PartitionId slot) const { return table("responses_") + std::to_string(slot); }
 
-std::vector<PgSlot> PgSql::live() const {
-    std::vector<PgSlot> slots = {generations_.current};
-    slots.insert(slots.end(), generations_.older.begin(), generations_.older.end());
+std::vector<PartitionId> PgSql::live() const {
+    std::vector<PartitionId> slots = {partitions_.current};
+    slots.insert(slots.end(), partitions_.older.begin(), partitions_.older.end());
     return slots;
 }
 
-std::vector<PgSlot> PgSql::all() const {
-    std::vector<PgSlot> slots;
-    for (PgSlot slot = 0; slot < static_cast<PgSlot>(generations_.slots); ++slot) slots.push_back(slot);
+std::vector<PartitionId> PgSql::all() const {
+    std::vector<PartitionId> slots;
+    for (PartitionId slot = 0; slot < static_cast<PartitionId>(partitions_.slots); ++slot) slots.push_back(slot);
     return slots;
 }
 
 std::string PgSql::number() const { return "(SELECT max(number) FROM " + table("generations") + ")"; }
 
 std::string PgSql::lock(const char* strength, const char* row) const {
-    if (!generations_.turns()) return {};
+    if (!partitions_.rotates()) return {};
     return std::string(" FOR ").append(strength).append(" OF ").append(row);
 }
 
@@ -70,10 +68,10 @@ std::string PgSql::gated_clock(const std::string& number_parameter) const {
     // The row that is asked for does not exist: what counts is the share lock on the table that FOR KEY SHARE takes and
     // holds until the commit. Turning takes the table alone. The statement's snapshot is younger than its locks, so a
     // claim that waited for a turn sees it, and one that did not is waited for.
-    const auto open = generations_.turns() ? number() + " = " + number_parameter + " AND " + sees_what_was_committed +
-                                                 " AND NOT EXISTS (SELECT FROM " + table("generations") +
-                                                 " WHERE number < 0 FOR KEY SHARE)"
-                                           : number_parameter + "::int8 IS NOT NULL";
+    const auto open = partitions_.rotates() ? number() + " = " + number_parameter + " AND " + sees_what_was_committed +
+                                                  " AND NOT EXISTS (SELECT FROM " + table("generations") +
+                                                  " WHERE number < 0 FOR KEY SHARE)"
+                                            : number_parameter + "::int8 IS NOT NULL";
     return "WITH clock AS MATERIALIZED (SELECT " + now_ + " AS now, " + durable + ", " + open + " AS open)";
 }
 
@@ -86,7 +84,7 @@ std::string expiry_of(const std::string& row) {
            " ELSE " + row + ".expires_at END)";
 }
 
-std::string forgotten_at(const std::string& row) {
+std::string purge_at(const std::string& row) {
     return after(expiry_of(row), row + ".remembered_until - " + row + ".expires_at");
 }
 
@@ -104,8 +102,8 @@ std::string is_running(const std::string& row, const std::string& now) {
 std::string takes(const std::string& row, const std::string& expired, const std::string& rules,
                   const std::string& fingerprint, const std::string& now) {
     return "(NOT " + is_running(row, now) + " AND (" +  //
-           "(" + expired + " AND (" + rules + " & 1 = 0 OR " + forgotten_at(row) + " <= " + now + ")) OR (NOT " +
-           expired + " AND " + row + ".state IN (0, 1) AND " + rules +  //
+           "(" + expired + " AND (" + rules + " & 1 = 0 OR " + purge_at(row) + " <= " + now + ")) OR (NOT " + expired +
+           " AND " + row + ".state IN (0, 1) AND " + rules +  //
            " & 2 <> 0 AND " + row + ".fingerprint = " + fingerprint + ")))";
 }
 
@@ -116,14 +114,9 @@ std::string batch_rows(std::initializer_list<std::pair<const char*, const char*>
     return text.append(" FROM unnest($1::bytea[]) WITH ORDINALITY AS i(id, place)) AS n");
 }
 
-std::string record_columns(const std::string& prefix) {
-    constexpr std::array columns = {"created_at",  "lease_until",  "expires_at", "remembered_until",
-                                    "due_at",      "completed_at", "body_bytes", "attempt",
-                                    "chunks",      "state",        "id",         "owner",
-                                    "fingerprint", "route",        "reason",     "trace_id"};
-    std::string list;
-    for (const auto* column : columns) list.append(list.empty() ? "" : ", ").append(prefix).append(column);
-    return list;
+std::string record_columns() {
+    return "created_at, lease_until, expires_at, remembered_until, due_at, completed_at, body_bytes, attempt, chunks,"
+           " state, id, owner, fingerprint, route, reason, trace_id";
 }
 
 std::string record_of_life(const PgSql& sql, const std::string& row, const std::string& now,
@@ -142,7 +135,7 @@ std::string record_of_life(const PgSql& sql, const std::string& row, const std::
 }
 
 std::string awaits_delivery(const PgSql& sql, const std::string& row) {
-    if (!sql.generations().turns()) return "false";  // a distributed database keeps no requests
+    if (!sql.partitions().rotates()) return "false";  // a distributed database keeps no requests
     return "(" + row + ".state IN (0, 1) AND (SELECT true FROM " + sql.table("requests") + " q WHERE q.id = " + row +
            ".id AND q.created_at = " + row + ".created_at AND " + kept_waiting + " LIMIT 1) IS NOT NULL)";
 }

@@ -1,29 +1,29 @@
 #pragma once
-// Pieces of SQL that several statements share (pure; for pg_statements*.cpp alone): the rules of record_rules said in
+// Pieces of SQL that several statements share (pure; for this folder alone): the rules of transitions said in
 // SQL, and the clauses that keep generations and durability right.
 
 #include <initializer_list>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "store/postgres/sql/partitions.hpp"
-#include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::store {
 
 class PgSql {
  public:
-    PgSql(const PgNaming& naming, const PgGenerations& generations);
+    PgSql(const SchemaOptions& naming, const PartitionSet& partitions);
 
-    std::string records(PgSlot slot) const;
-    std::string responses(PgSlot slot) const;
+    std::string records(PartitionId slot) const;
+    std::string responses(PartitionId slot) const;
     std::string table(const char* name) const;
     /// Every slot that holds a generation, the current one first.
-    std::vector<PgSlot> live() const;
+    std::vector<PartitionId> live() const;
     /// Every slot there is: what looks through all of them finds a record wherever it lies, whatever the generations
     /// have become since these texts were made.
-    std::vector<PgSlot> all() const;
-    const PgGenerations& generations() const { return generations_; }
+    std::vector<PartitionId> all() const;
+    const PartitionSet& partitions() const { return partitions_; }
 
     /// The store's time, cut to milliseconds, so that no comparison depends on digits that the program does not see.
     const std::string& now() const { return now_; }
@@ -46,20 +46,20 @@ class PgSql {
 
     /// What a CTE that locks the rows `r` keeps of them to find them again, as `at`; and the condition by which a
     /// change does, for its rows `r` and those of the CTE, `h`. A locked row stays where it is.
-    const char* place_of_row() const { return generations_.turns() ? "r.ctid AS at" : "r.id AS at"; }
-    const char* is_that_row() const { return generations_.turns() ? "r.ctid = h.at" : "r.id = h.at"; }
+    const char* place_of_row() const { return partitions_.rotates() ? "r.ctid AS at" : "r.id AS at"; }
+    const char* is_that_row() const { return partitions_.rotates() ? "r.ctid = h.at" : "r.id = h.at"; }
 
  private:
     std::string schema_;
     std::string now_;
-    PgGenerations generations_;
+    PartitionSet partitions_;
 };
 
-/// When the row stops counting; record_rules' expiry(), in SQL.
+/// When the row stops counting; transitions' expiry(), in SQL.
 std::string expiry_of(const std::string& row);
 
-/// Until when its bare key is remembered (record_rules' forgotten_at()).
-std::string forgotten_at(const std::string& row);
+/// Until when its bare key is remembered (transitions' purge_at()).
+std::string purge_at(const std::string& row);
 
 /// Whether it has stopped at `now`, said so that a change may ask it of its rows everywhere: a distributed database
 /// lets it use immutable functions alone, such as the difference of two times, but not their sum with an interval.
@@ -68,7 +68,8 @@ std::string is_expired(const std::string& row, const std::string& now);
 /// Whether the row has an owner at work.
 std::string is_running(const std::string& row, const std::string& now);
 
-/// Whether a claim takes the row that is there; the rules of record_rules' grant(), in SQL. `expired`: whether it is.
+/// Whether a claim takes the row that is there; the rules of transitions' decide_claim(), in SQL. `expired`: whether it
+/// is.
 std::string takes(const std::string& row, const std::string& expired, const std::string& rules,
                   const std::string& fingerprint, const std::string& now);
 
@@ -77,9 +78,8 @@ std::string takes(const std::string& row, const std::string& expired, const std:
 /// more than walking to an element does.
 std::string batch_rows(std::initializer_list<std::pair<const char*, const char*>> columns);
 
-/// The columns of a table of records, in its order, with `prefix` before each. The list omits committed_owner, which
-/// only completed records need.
-std::string record_columns(const std::string& prefix = {});
+/// Returns the columns of a record table in order, except committed_owner, which only completed records need.
+std::string record_columns();
 
 /// The record of the life that `row` (id, created_at) belongs to, whichever slot it lies in, when it still counts at
 /// `now`: its route and attempt, when it expires, and how long it was to live. What is kept beside records lives by
@@ -107,39 +107,39 @@ std::string interval_of(const std::string& milliseconds);
 /// outcome. For statements that ask it of few rows.
 std::string waits_to_be_sent(const PgSql& sql, const std::string& row);
 
-std::string claim_sql(const PgSql& sql, Beside beside);
-std::string take_sql(const PgSql& sql, PgSlot slot, Beside beside);
-std::string complete_sql(const PgSql& sql, PgSlot slot, Beside beside);
-std::string release_sql(const PgSql& sql, PgSlot slot, Beside beside);
-std::string mark_unknown_sql(const PgSql& sql, PgSlot slot);
-std::string renew_sql(const PgSql& sql, PgSlot slot);
-std::string put_chunk_sql(const PgSql& sql, PgSlot slot);
-std::string withdraw_sql(const PgSql& sql);
+std::string claim_sql(const PgSql& sql, WithRequest with_request);
+std::string take_sql(const PgSql& sql, PartitionId slot, WithRequest with_request);
+std::string complete_sql(const PgSql& sql, PartitionId slot, WithRequest with_request);
+std::string release_sql(const PgSql& sql, PartitionId slot, WithRequest with_request);
+std::string mark_unknown_sql(const PgSql& sql, PartitionId slot);
+std::string renew_sql(const PgSql& sql, PartitionId slot);
+std::string put_chunk_sql(const PgSql& sql, PartitionId slot);
+std::string delete_record_sql(const PgSql& sql);
 std::string lookup_sql(const PgSql& sql);
 std::string get_chunk_sql(const PgSql& sql);
 std::string verify_sql(const PgSql& sql);
-std::string drop_old_pieces_sql(const PgSql& sql);
-std::string carry_sql(const PgSql& sql, PgSlot slot);
-std::string survey_sql(const PgSql& sql, PgSlot slot);
-std::string count_open_sql(const PgSql& sql, PgSlot slot);
+std::string drop_old_chunks_sql(const PgSql& sql);
+std::string move_live_rows_sql(const PgSql& sql, PartitionId slot);
+std::string sample_sql(const PgSql& sql, PartitionId slot);
+std::string count_open_sql(const PgSql& sql, PartitionId slot);
 std::string reap_sql(const PgSql& sql);
-std::string reap_pieces_sql(const PgSql& sql);
-std::string become_keeper_sql(const PgSql& sql);
+std::string reap_chunks_sql(const PgSql& sql);
+std::string become_leader_sql(const PgSql& sql);
 
-std::string take_due_sql(const PgSql& sql);
-std::string look_ahead_sql(const PgSql& sql);
-std::string postpone_sql(const PgSql& sql);
+std::string dequeue_due_sql(const PgSql& sql);
+std::string find_scan_bound_sql(const PgSql& sql);
+std::string reschedule_sql(const PgSql& sql);
 std::string drop_request_sql(const PgSql& sql);
 std::string find_request_sql(const PgSql& sql);
-std::string list_given_up_sql(const PgSql& sql);
-std::string turn_of_sql(const PgSql& sql);
+std::string list_dead_letters_sql(const PgSql& sql);
+std::string get_entity_lock_sql(const PgSql& sql);
 std::string is_running_sql(const PgSql& sql);
-std::string take_turn_sql(const PgSql& sql);
-std::string note_delivered_sql(const PgSql& sql);
+std::string lock_entity_sql(const PgSql& sql);
+std::string advance_sequence_sql(const PgSql& sql);
 std::string put_checkpoint_sql(const PgSql& sql);
 std::string get_checkpoint_sql(const PgSql& sql);
-std::string pages_sql(const PgSql& sql, PgSlot slot);
-std::string list_by_id_sql(const PgSql& sql, PgSlot slot);
-std::string list_by_place_sql(const PgSql& sql, PgSlot slot);
+std::string pages_sql(const PgSql& sql, PartitionId slot);
+std::string list_by_id_sql(const PgSql& sql, PartitionId slot);
+std::string list_by_place_sql(const PgSql& sql, PartitionId slot);
 
 }  // namespace oncegate::store

@@ -18,9 +18,9 @@ std::string is_past(const PgSql& sql, const std::string& now) {
 
 /// The records to look at, which pieces of theirs go in this step, and which of them go themselves: none while there
 /// are more pieces than that, then those that had none, up to the bound of their bodies' bytes.
-std::string reap_plan_sql(const PgSql& sql, PgSlot slot) {
+std::string reap_plan_sql(const PgSql& sql, PartitionId slot) {
     const auto pieces_max = std::to_string(reap_chunks_max);
-    return sql.changing_clock() + ", due AS MATERIALIZED (SELECT r.id, r.due_at, " + forgotten_at("r") +
+    return sql.changing_clock() + ", due AS MATERIALIZED (SELECT r.id, r.due_at, " + purge_at("r") +
            " > c.now AS remembered,"
            " CASE WHEN r.chunks = 0 THEN r.body_bytes ELSE 0 END AS bytes FROM " +
            sql.records(slot) + " r, clock c WHERE r.due_at <= " + by_now + " AND " + is_past(sql, "c.now") +
@@ -37,10 +37,10 @@ std::string reap_plan_sql(const PgSql& sql, PgSlot slot) {
 /// Some of the notes that nobody asks for any more.
 std::string forget_notes_sql(const PgSql& sql) {
     return "old_notes AS MATERIALIZED (SELECT id, at FROM " + sql.table("withdrawn") + " WHERE at <= " + by_now +
-           " - " + interval_of(std::to_string(withdrawal_window.count())) +
+           " - " + interval_of(std::to_string(invalidation_window.count())) +
            " ORDER BY at LIMIT 500), notes AS (DELETE FROM " + sql.table("withdrawn") +
            " w WHERE w.id = ANY (ARRAY(SELECT id FROM old_notes)) AND w.at <= " + by_now + " - " +
-           interval_of(std::to_string(withdrawal_window.count())) + " RETURNING w.id)";
+           interval_of(std::to_string(invalidation_window.count())) + " RETURNING w.id)";
 }
 
 /// What is kept beside records goes after them, a few at a time.
@@ -57,11 +57,11 @@ std::string forget_what_expired_sql(const PgSql& sql) {
 }
 
 /// What becomes of a record that is carried: the same, or the tombstone of one that is past its expiry.
-std::string carried_row() {
+std::string moved_row() {
     const auto kept = [](const std::string& column, const std::string& buried) {
         return "CASE WHEN m.alive THEN g." + column + " ELSE " + buried + " END";
     };
-    const auto forgotten = forgotten_at("g");
+    const auto forgotten = purge_at("g");
     return "g.created_at, g.lease_until, g.expires_at, " + kept("remembered_until", forgotten) + ", " +
            kept("due_at", forgotten) + ", " + kept("completed_at", "NULL") + ", " + kept("body_bytes", "0") +
            ", g.attempt, " + kept("chunks", "0") + ", " + kept("state", "4") +
@@ -72,10 +72,10 @@ std::string carried_row() {
 
 std::string reap_sql(const PgSql& sql) {
     // What somebody has taken or prolonged in between is left: each change asks its conditions again.
-    const auto slot = sql.generations().current;
+    const auto slot = sql.partitions().current;
     const auto due = is_past(sql, "c.now");
     return reap_plan_sql(sql, slot) + ", buried AS (UPDATE " + sql.records(slot) +
-           " r SET state = 4, due_at = " + forgotten_at("r") + ", remembered_until = " + forgotten_at("r") +
+           " r SET state = 4, due_at = " + purge_at("r") + ", remembered_until = " + purge_at("r") +
            ", completed_at = NULL, reason = '', chunks = 0, body_bytes = 0"
            " FROM gone g, clock c WHERE g.remembered AND r.id = g.id AND " +
            due + " RETURNING r.id), removed AS (DELETE FROM " + sql.records(slot) +
@@ -88,7 +88,7 @@ std::string reap_sql(const PgSql& sql) {
            " (SELECT count(*) AS records FROM due) d";
 }
 
-std::string reap_pieces_sql(const PgSql& sql) {
+std::string reap_chunks_sql(const PgSql& sql) {
     return sql.changing_clock() + ", doomed AS MATERIALIZED (SELECT p.id, p.owner, p.piece FROM " +
            sql.table("chunks") + " p WHERE p.due_at <= " + by_now + " AND NOT " + is_needed(sql, "p", by_now) +
            " ORDER BY p.due_at LIMIT " + std::to_string(reap_chunks_max) +
@@ -97,23 +97,23 @@ std::string reap_pieces_sql(const PgSql& sql) {
            forget_notes_sql(sql) + forget_what_expired_sql(sql) + " SELECT count(*) FROM doomed";
 }
 
-std::string carry_sql(const PgSql& sql, PgSlot slot) {
-    const auto current = sql.generations().current;
+std::string move_live_rows_sql(const PgSql& sql, PartitionId slot) {
+    const auto current = sql.partitions().current;
     const std::string alive =
         "(" + is_running("r", "c.now") + " OR " + expiry_of("r") + " > c.now OR " + awaits_delivery(sql, "r") + ")";
     return sql.gated_clock("$1") + ", met AS MATERIALIZED (SELECT r.id, " + alive + " AS alive FROM clock c, " +
-           sql.records(slot) + " r WHERE c.open AND " + in_these_pages + " AND (" + alive + " OR " + forgotten_at("r") +
+           sql.records(slot) + " r WHERE c.open AND " + in_these_pages + " AND (" + alive + " OR " + purge_at("r") +
            " > c.now) ORDER BY r.id FOR UPDATE OF r), gone AS (DELETE FROM " + sql.records(slot) +
            " r USING met m WHERE r.id = m.id RETURNING r.*), answers AS (INSERT INTO " + sql.responses(current) +
            " SELECT p.* FROM gone g JOIN met m ON m.id = g.id AND m.alive JOIN " + sql.responses(slot) +
            " p ON p.owner = g.owner AND p.id = g.id WHERE g.state = 2), carried AS (INSERT INTO " +
-           sql.records(current) + " (" + record_columns() + ", committed_owner) SELECT " + carried_row() +
+           sql.records(current) + " (" + record_columns() + ", committed_owner) SELECT " + moved_row() +
            " FROM gone g JOIN met m ON m.id = g.id) SELECT c.open, (SELECT count(*) FROM " + sql.records(slot) +
            " r WHERE " + in_these_pages + " AND r.state <> 4 AND NOT " + alive +
            "), (SELECT count(*) FROM met m WHERE m.alive) FROM clock c";
 }
 
-std::string survey_sql(const PgSql& sql, PgSlot slot) {
+std::string sample_sql(const PgSql& sql, PartitionId slot) {
     const auto pages = "(pg_relation_size('" + sql.records(slot) + "') / current_setting('block_size')::int8)";
     const auto count = [](const std::string& what) {
         return "count(*) FILTER (WHERE r.id IS NOT NULL AND " + what + ")";
@@ -127,14 +127,14 @@ std::string survey_sql(const PgSql& sql, PgSlot slot) {
            " (extract(epoch FROM r.expires_at - r.created_at) * 1000)::int8), 0), " +
            count("(" + is_running("r", "c.now") + " OR " + lives + " IN (0, 1) AND " + waits + ")") + ", " +
            count(lives + " IN (0, 1) AND NOT " + waits) + ", " + count(lives + " = 2") + ", " + count(lives + " = 3") +
-           ", " + count(past + " AND " + forgotten_at("r") + " > c.now") + ", " +
-           count(past + " AND " + forgotten_at("r") + " <= c.now") + " FROM clock c JOIN " + sql.table("generations") +
+           ", " + count(past + " AND " + purge_at("r") + " > c.now") + ", " +
+           count(past + " AND " + purge_at("r") + " <= c.now") + " FROM clock c JOIN " + sql.table("generations") +
            " g ON g.slot = " + std::to_string(slot) + " AND g.number > 0 LEFT JOIN " + sql.records(slot) +
-           " r TABLESAMPLE SYSTEM ((SELECT least(100.0, 100.0 * " + std::to_string(survey_pages) + " / greatest(1, " +
+           " r TABLESAMPLE SYSTEM ((SELECT least(100.0, 100.0 * " + std::to_string(sample_pages) + " / greatest(1, " +
            pages + ")))) ON true GROUP BY g.number, g.slot, c.now, g.opened_at";
 }
 
-std::string count_open_sql(const PgSql& sql, PgSlot slot) {
+std::string count_open_sql(const PgSql& sql, PartitionId slot) {
     return sql.reading_clock() + " SELECT count(*), count(*) FILTER (WHERE NOT " + is_running("r", "c.now") +
            " AND NOT " + waits_to_be_sent(sql, "r") + ") FROM clock c, " + sql.records(slot) +
            " r WHERE r.ctid >= format('(%s,0)', $1::int8)::tid AND r.ctid < format('(%s,0)', $2::int8)::tid"
@@ -142,7 +142,7 @@ std::string count_open_sql(const PgSql& sql, PgSlot slot) {
            is_past(sql, "c.now") + ")";
 }
 
-std::string become_keeper_sql(const PgSql& sql) {
+std::string become_leader_sql(const PgSql& sql) {
     return "UPDATE " + sql.table("keeper") + " SET name = $1, until = " + sql.now() +
            " + interval '10 seconds' WHERE one AND (name = $1 OR until <= " + sql.now() + ") RETURNING " + sql.now();
 }

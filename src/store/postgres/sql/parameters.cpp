@@ -1,6 +1,8 @@
 #include "store/postgres/sql/parameters.hpp"
 
 #include <array>
+#include <functional>
+#include <optional>
 #include <utility>
 
 #include "store/legacy_reasons.hpp"
@@ -10,275 +12,192 @@
 namespace oncegate::store {
 namespace {
 
-template <std::size_t size>
-std::string_view view(const std::array<std::uint8_t, size>& bytes) {
-    return {reinterpret_cast<const char*>(bytes.data()), size};
+template <class T>
+void add_element(PgArray& array, const T& value) {
+    array.add(value);
 }
 
-/// Collects the parameters of a query.
-class Parameters {
- public:
-    explicit Parameters(const std::string& sql) { query_.sql = &sql; }
+template <std::size_t size>
+void add_element(PgArray& array, const std::array<std::uint8_t, size>& bytes) {
+    array.add(std::string_view(reinterpret_cast<const char*>(bytes.data()), size));
+}
 
-    void add(PgArray array) {
-        query_.types.push_back(array.type());
-        query_.values.push_back(array.take());
+template <class T>
+void add_element(PgArray& array, const std::optional<T>& value) {
+    if (!value) return array.add_null();
+    add_element(array, *value);
+}
+
+/// Builds a query over a batch. Each call appends one parameter. An array parameter has one element for each row, which
+/// `get` (a function or a pointer to a member) provides; nullopt becomes NULL.
+template <class Row>
+class BatchParameters {
+ public:
+    BatchParameters(const std::string& sql, const std::vector<Row>& rows) : rows_(rows) {
+        constexpr std::size_t parameters_max = 16;
+        query_.sql = &sql;
+        query_.types.reserve(parameters_max);
+        query_.values.reserve(parameters_max);
     }
-    void add(std::int64_t value) {
+
+    /// `element_bytes` is an estimate that sizes the buffer.
+    void array(PgType type, auto get, std::size_t element_bytes = 32) {
+        PgArray elements(type, rows_.size(), rows_.size() * element_bytes);
+        for (const auto& row : rows_) add_element(elements, std::invoke(get, row));
+        query_.types.push_back(type);
+        query_.values.push_back(elements.take());
+    }
+    void bytea(auto get, std::size_t element_bytes = 32) { array(PgType::bytea_array, get, element_bytes); }
+    void text(auto get) {
+        array(PgType::text_array, [&](const Row& row) { return pg_text(std::invoke(get, row)); });
+    }
+    void int2(auto get) { integers<std::int16_t>(PgType::int2_array, get); }
+    void int4(auto get) { integers<std::int32_t>(PgType::int4_array, get); }
+    void int8(auto get) { integers<std::int64_t>(PgType::int8_array, get); }
+
+    void scalar(std::int64_t value) {
         query_.types.push_back(PgType::int8);
         query_.values.push_back(pg_int8(value));
     }
 
-    template <class Operation>
-    void add_holds(const std::vector<const Operation*>& operations) {
-        PgArray ids(PgType::bytea_array, operations.size(), operations.size() * 32);
-        PgArray owners(PgType::bytea_array, operations.size(), operations.size() * 16);
-        PgArray attempts(PgType::int4_array, operations.size(), operations.size() * 4);
-        for (const auto* operation : operations) {
-            ids.add(view(operation->hold.id));
-            owners.add(view(operation->hold.owner));
-            attempts.add(static_cast<std::int32_t>(operation->hold.attempt));
-        }
-        add(std::move(ids));
-        add(std::move(owners));
-        add(std::move(attempts));
+    /// Appends three arrays: the IDs, the owners and the attempts.
+    void fencing_tokens() {
+        bytea([](Row op) { return op->hold.id; });
+        bytea([](Row op) { return op->hold.owner; });
+        int4([](Row op) { return op->hold.attempt; });
+    }
+
+    /// Returns the mean of `size` over the rows, rounded up, so that a buffer for large bodies is allocated once.
+    std::size_t mean(auto size) const {
+        std::size_t total = 0;
+        for (const auto& row : rows_) total += size(row);
+        return rows_.empty() ? 0 : total / rows_.size() + 1;
     }
 
     PgQuery take() { return std::move(query_); }
 
  private:
+    template <class Integer>
+    void integers(PgType type, auto get) {
+        const auto convert = [&](const Row& row) { return static_cast<Integer>(std::invoke(get, row)); };
+        array(type, convert, sizeof(Integer));
+    }
+
+    const std::vector<Row>& rows_;
     PgQuery query_;
 };
 
-std::int16_t rules_of(const Claim& claim) {
-    return static_cast<std::int16_t>((claim.refuse_tombstone ? 1 : 0) | (claim.take_over_unknown ? 2 : 0));
-}
-
-void add_requests(Parameters& parameters, const std::vector<const Claim*>& operations) {
-    const auto count = operations.size();
-    std::size_t body_bytes = 0;
-    for (const auto* claim : operations) body_bytes += claim->request->body.size();
-    PgArray heads(PgType::bytea_array, count, count * 512);
-    PgArray bodies(PgType::bytea_array, count, body_bytes);
-    PgArray waits(PgType::int8_array, count, count * 8);
-    PgArray entities(PgType::bytea_array, count, count * 32);
-    PgArray sequences(PgType::bytea_array, count, count * 32);
-    PgArray acknowledged(PgType::int2_array, count, count * 2);
-    for (const auto* claim : operations) {
-        const auto& request = *claim->request;
-        heads.add(request.head);
-        bodies.add(request.body);
-        waits.add(std::int64_t{request.after.count()});
-        entities.add(request.entity);
-        sequences.add(request.sequence);
-        acknowledged.add(static_cast<std::int16_t>(request.acknowledged ? 1 : 0));
-    }
-    parameters.add(std::move(heads));
-    parameters.add(std::move(bodies));
-    parameters.add(std::move(waits));
-    parameters.add(std::move(entities));
-    parameters.add(std::move(sequences));
-    parameters.add(std::move(acknowledged));
-}
+bool has_response(const Complete* op) { return op->state == core::State::completed && op->response; }
 
 }  // namespace
 
 PgQuery claim_query(const std::string& sql, const std::vector<const Claim*>& operations, std::int64_t number,
-                    Beside beside) {
-    const auto count = operations.size();
-    PgArray ids(PgType::bytea_array, count, count * 32);
-    PgArray owners(PgType::bytea_array, count, count * 16);
-    PgArray routes(PgType::text_array, count, count * 32);
-    PgArray fingerprints(PgType::bytea_array, count, count * 160);
-    PgArray leases(PgType::int8_array, count, count * 8);
-    PgArray ttls(PgType::int8_array, count, count * 8);
-    PgArray tombstones(PgType::int8_array, count, count * 8);
-    PgArray rules(PgType::int2_array, count, count * 2);
-    PgArray traces(PgType::text_array, count, count * http::SpanContext::trace_digits);
-    for (const auto* claim : operations) {
-        ids.add(view(claim->id));
-        owners.add(view(claim->owner));
-        routes.add(pg_text(claim->route));
-        fingerprints.add(encode_fingerprint(claim->fingerprint));
-        leases.add(std::int64_t{claim->lease.count()});
-        ttls.add(std::int64_t{claim->ttl.count()});
-        tombstones.add(std::int64_t{claim->tombstone.count()});
-        rules.add(rules_of(*claim));
-        traces.add(claim->trace.trace());
+                    WithRequest with_request) {
+    BatchParameters query(sql, operations);
+    query.bytea(&Claim::id);
+    query.bytea(&Claim::owner);
+    query.text(&Claim::route);
+    query.bytea([](auto* op) { return encode_fingerprint(op->fingerprint); }, 160);
+    query.int8([](auto* op) { return op->lease.count(); });
+    query.int8([](auto* op) { return op->ttl.count(); });
+    query.int8([](auto* op) { return op->tombstone.count(); });
+    query.int2([](auto* op) { return (op->refuse_tombstone ? 1 : 0) | (op->take_over_unknown ? 2 : 0); });
+    query.scalar(number);
+    query.array(PgType::text_array, [](auto* op) { return op->trace.trace(); });
+    if (with_request == WithRequest::yes) {
+        const auto body_bytes = query.mean([](auto* op) { return op->request->body.size(); });
+        query.bytea([](auto* op) { return std::string_view(op->request->head); }, 512);
+        query.bytea([](auto* op) { return std::string_view(op->request->body); }, body_bytes);
+        query.int8([](auto* op) { return op->request->after.count(); });
+        query.bytea([](auto* op) { return std::string_view(op->request->entity); });
+        query.bytea([](auto* op) { return std::string_view(op->request->sequence); });
+        query.int2([](auto* op) { return op->request->acknowledged; });
     }
-    Parameters parameters(sql);
-    parameters.add(std::move(ids));
-    parameters.add(std::move(owners));
-    parameters.add(std::move(routes));
-    parameters.add(std::move(fingerprints));
-    parameters.add(std::move(leases));
-    parameters.add(std::move(ttls));
-    parameters.add(std::move(tombstones));
-    parameters.add(std::move(rules));
-    parameters.add(number);
-    parameters.add(std::move(traces));
-    if (beside == Beside::request) add_requests(parameters, operations);
-    return parameters.take();
+    return query.take();
 }
 
 PgQuery complete_query(const std::string& sql, const std::vector<const Complete*>& operations, std::int64_t number) {
-    const auto count = operations.size();
-    std::size_t body_bytes = 0;
-    for (const auto* operation : operations) body_bytes += operation->response ? operation->response->body.size() : 0;
-    PgArray states(PgType::int2_array, count, count * 2);
-    PgArray reasons(PgType::text_array, count, count * 8);
-    PgArray chunks(PgType::int4_array, count, count * 4);
-    PgArray sizes(PgType::int8_array, count, count * 8);
-    PgArray heads(PgType::bytea_array, count, count * 256);
-    PgArray bodies(PgType::bytea_array, count, body_bytes);
-    PgArray by_upstream(PgType::int2_array, count, count * 2);
-    for (const auto* operation : operations) {
-        by_upstream.add(static_cast<std::int16_t>(operation->by == Complete::By::upstream));
-        const bool replayable = operation->state == core::State::completed && operation->response;
-        states.add(static_cast<std::int16_t>(operation->state));
-        reasons.add(pg_text(stored_reason(*operation)));
-        chunks.add(replayable ? static_cast<std::int32_t>(operation->response->chunks) : 0);
-        sizes.add(replayable ? static_cast<std::int64_t>(operation->response->body_bytes) : std::int64_t{0});
-        if (replayable) {
-            heads.add(encode_head(*operation->response));
-            bodies.add(operation->response->body);
-        } else {
-            heads.add_null();
-            bodies.add_null();
-        }
-    }
-    Parameters parameters(sql);
-    parameters.add_holds(operations);
-    parameters.add(std::move(states));
-    parameters.add(std::move(reasons));
-    parameters.add(std::move(chunks));
-    parameters.add(std::move(sizes));
-    parameters.add(std::move(heads));
-    parameters.add(std::move(bodies));
-    parameters.add(number);
-    parameters.add(std::move(by_upstream));
-    return parameters.take();
+    using Body = std::optional<std::string_view>;
+    BatchParameters query(sql, operations);
+    const auto body_bytes = query.mean([](auto* op) { return has_response(op) ? op->response->body.size() : 0; });
+    query.fencing_tokens();
+    query.int2(&Complete::state);
+    query.text([](auto* op) { return stored_reason(*op); });
+    query.int4([](auto* op) { return has_response(op) ? op->response->chunks : 0; });
+    query.int8([](auto* op) { return has_response(op) ? op->response->body_bytes : 0; });
+    query.bytea([](auto* op) { return has_response(op) ? std::optional(encode_head(*op->response)) : std::nullopt; },
+                256);
+    query.bytea([](auto* op) { return has_response(op) ? Body(op->response->body) : std::nullopt; }, body_bytes);
+    query.scalar(number);
+    query.int2([](auto* op) { return op->by == Complete::By::upstream; });
+    return query.take();
 }
 
 PgQuery release_query(const std::string& sql, const std::vector<const Release*>& operations) {
-    Parameters parameters(sql);
-    parameters.add_holds(operations);
-    return parameters.take();
+    BatchParameters query(sql, operations);
+    query.fencing_tokens();
+    return query.take();
 }
 
 PgQuery mark_unknown_query(const std::string& sql, const std::vector<const MarkUnknown*>& operations,
                            std::int64_t number) {
-    PgArray reasons(PgType::text_array, operations.size(), operations.size() * 32);
-    PgArray owners(PgType::bytea_array, operations.size(), operations.size() * 16);
-    PgArray attempts(PgType::int4_array, operations.size(), operations.size() * 4);
-    for (const auto* operation : operations) {
-        reasons.add(pg_text(operation->reason));
-        if (operation->back_to) {
-            owners.add(view(operation->back_to->owner));
-            attempts.add(static_cast<std::int32_t>(operation->back_to->attempt));
-        } else {
-            owners.add_null();
-            attempts.add_null();
-        }
-    }
-    Parameters parameters(sql);
-    parameters.add_holds(operations);
-    parameters.add(std::move(reasons));
-    parameters.add(number);
-    parameters.add(std::move(owners));
-    parameters.add(std::move(attempts));
-    return parameters.take();
+    BatchParameters query(sql, operations);
+    query.fencing_tokens();
+    query.text(&MarkUnknown::reason);
+    query.scalar(number);
+    query.bytea([](auto* op) { return op->back_to ? std::optional(op->back_to->owner) : std::nullopt; });
+    query.array(PgType::int4_array, [](auto* op) {
+        return op->back_to ? std::optional(static_cast<std::int32_t>(op->back_to->attempt)) : std::nullopt;
+    });
+    return query.take();
 }
 
 PgQuery renew_query(const std::string& sql, const std::vector<const Renew*>& operations, std::int64_t number) {
-    PgArray leases(PgType::int8_array, operations.size(), operations.size() * 8);
-    for (const auto* operation : operations) leases.add(std::int64_t{operation->lease.count()});
-    Parameters parameters(sql);
-    parameters.add_holds(operations);
-    parameters.add(std::move(leases));
-    parameters.add(number);
-    return parameters.take();
+    BatchParameters query(sql, operations);
+    query.fencing_tokens();
+    query.int8([](auto* op) { return op->lease.count(); });
+    query.scalar(number);
+    return query.take();
 }
 
 PgQuery put_chunk_query(const std::string& sql, const std::vector<const PutChunk*>& operations) {
-    std::size_t bytes = 0;
-    for (const auto* operation : operations) bytes += operation->bytes.size();
-    PgArray pieces(PgType::int4_array, operations.size(), operations.size() * 4);
-    PgArray bodies(PgType::bytea_array, operations.size(), bytes);
-    for (const auto* operation : operations) {
-        pieces.add(static_cast<std::int32_t>(operation->index));
-        bodies.add(operation->bytes);
-    }
-    Parameters parameters(sql);
-    parameters.add_holds(operations);
-    parameters.add(std::move(pieces));
-    parameters.add(std::move(bodies));
-    return parameters.take();
+    BatchParameters query(sql, operations);
+    query.fencing_tokens();
+    query.int4(&PutChunk::index);
+    query.bytea(&PutChunk::bytes, query.mean([](auto* op) { return op->bytes.size(); }));
+    return query.take();
 }
 
 PgQuery get_chunk_query(const std::string& sql, const std::vector<const GetChunk*>& operations) {
-    PgArray ids(PgType::bytea_array, operations.size(), operations.size() * 32);
-    PgArray attempts(PgType::int4_array, operations.size(), operations.size() * 4);
-    PgArray pieces(PgType::int4_array, operations.size(), operations.size() * 4);
-    PgArray created(PgType::int8_array, operations.size(), operations.size() * 8);
-    for (const auto* operation : operations) {
-        ids.add(view(operation->id));
-        attempts.add(static_cast<std::int32_t>(operation->attempt));
-        pieces.add(static_cast<std::int32_t>(operation->index));
-        created.add(operation->created_ms);
-    }
-    Parameters parameters(sql);
-    parameters.add(std::move(ids));
-    parameters.add(std::move(attempts));
-    parameters.add(std::move(pieces));
-    parameters.add(std::move(created));
-    return parameters.take();
+    BatchParameters query(sql, operations);
+    query.bytea(&GetChunk::id);
+    query.int4(&GetChunk::attempt);
+    query.int4(&GetChunk::index);
+    query.int8(&GetChunk::created_ms);
+    return query.take();
 }
 
 PgQuery ids_query(const std::string& sql, const std::vector<RecordId>& ids) {
-    PgArray array(PgType::bytea_array, ids.size(), ids.size() * 32);
-    for (const auto& id : ids) array.add(view(id));
-    Parameters parameters(sql);
-    parameters.add(std::move(array));
-    return parameters.take();
+    BatchParameters query(sql, ids);
+    query.bytea(std::identity());
+    return query.take();
 }
 
-PgQuery drop_old_pieces_query(const std::string& sql, const std::vector<const Claim*>& operations) {
-    PgArray ids(PgType::bytea_array, operations.size(), operations.size() * 32);
-    PgArray owners(PgType::bytea_array, operations.size(), operations.size() * 16);
-    for (const auto* claim : operations) {
-        ids.add(view(claim->id));
-        owners.add(view(claim->owner));
-    }
-    Parameters parameters(sql);
-    parameters.add(std::move(ids));
-    parameters.add(std::move(owners));
-    return parameters.take();
+PgQuery drop_old_chunks_query(const std::string& sql, const std::vector<const Claim*>& operations) {
+    BatchParameters query(sql, operations);
+    query.bytea(&Claim::id);
+    query.bytea(&Claim::owner);
+    return query.take();
 }
 
-PgQuery withdraw_query(const std::string& sql, const std::vector<const Delete*>& operations, std::int64_t number) {
-    PgArray ids(PgType::bytea_array, operations.size(), operations.size() * 32);
-    PgArray reasons(PgType::text_array, operations.size(), operations.size() * 32);
-    std::vector<std::string_view> waiting;
-    for (const auto* operation : operations) {
-        ids.add(view(operation->id));
-        reasons.add(pg_text(operation->reason));
-        if (operation->spares_waiting) waiting.push_back(view(operation->id));
-    }
-    PgArray spared(PgType::bytea_array, waiting.size(), waiting.size() * 32);
-    for (const auto id : waiting) spared.add(id);
-    Parameters parameters(sql);
-    parameters.add(std::move(ids));
-    parameters.add(std::move(reasons));
-    parameters.add(number);
-    parameters.add(std::move(spared));
-    return parameters.take();
-}
-
-PgQuery plain_query(const std::string& sql, const std::vector<std::int64_t>& numbers) {
-    Parameters parameters(sql);
-    for (const auto number : numbers) parameters.add(number);
-    return parameters.take();
+PgQuery delete_record_query(const std::string& sql, const std::vector<const Delete*>& operations, std::int64_t number) {
+    BatchParameters query(sql, operations);
+    query.bytea(&Delete::id);
+    query.text(&Delete::reason);
+    query.scalar(number);
+    // The statement compares this array with ANY, where a NULL element matches no record.
+    query.bytea([](auto* op) { return op->spares_waiting ? std::optional(op->id) : std::nullopt; });
+    return query.take();
 }
 
 PgQuery query_of(const std::string& sql, std::vector<PgValue> values) {

@@ -8,22 +8,15 @@
 
 #include "store/operation.hpp"
 #include "store/postgres/client/binary.hpp"
+#include "store/postgres/client/query.hpp"
 #include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::store {
 
-/// A statement with its parameters, all in binary. `sql` belongs to a PgStatements that outlives the query.
-struct PgQuery {
-    const std::string* sql = nullptr;
-    std::vector<PgType> types;
-    std::vector<std::string> values;
-    bool joins = false;  ///< the transaction of the query before it: one commit, one flush, and both or neither
-};
-
-/// `sql` is `claim`, or a slot's `take`; `number` is that of the generations it was made for. With Beside::request each
-/// claim brings one.
+/// `sql` is `claim`, or a slot's `take`; `number` is that of the generations it was made for. With WithRequest::yes
+/// each claim brings one.
 PgQuery claim_query(const std::string& sql, const std::vector<const Claim*>& operations, std::int64_t number,
-                    Beside beside);
+                    WithRequest with_request);
 PgQuery complete_query(const std::string& sql, const std::vector<const Complete*>& operations, std::int64_t number);
 PgQuery release_query(const std::string& sql, const std::vector<const Release*>& operations);
 PgQuery mark_unknown_query(const std::string& sql, const std::vector<const MarkUnknown*>& operations,
@@ -31,16 +24,13 @@ PgQuery mark_unknown_query(const std::string& sql, const std::vector<const MarkU
 PgQuery renew_query(const std::string& sql, const std::vector<const Renew*>& operations, std::int64_t number);
 PgQuery put_chunk_query(const std::string& sql, const std::vector<const PutChunk*>& operations);
 PgQuery get_chunk_query(const std::string& sql, const std::vector<const GetChunk*>& operations);
-PgQuery withdraw_query(const std::string& sql, const std::vector<const Delete*>& operations, std::int64_t number);
+PgQuery delete_record_query(const std::string& sql, const std::vector<const Delete*>& operations, std::int64_t number);
 
 /// `sql` is one of lookup and verify.
 PgQuery ids_query(const std::string& sql, const std::vector<RecordId>& ids);
 
 /// Removes what earlier claims of these records have written.
-PgQuery drop_old_pieces_query(const std::string& sql, const std::vector<const Claim*>& operations);
-
-/// A statement whose parameters are numbers alone.
-PgQuery plain_query(const std::string& sql, const std::vector<std::int64_t>& numbers = {});
+PgQuery drop_old_chunks_query(const std::string& sql, const std::vector<const Claim*>& operations);
 
 /// A parameter that is no array.
 struct PgValue {
@@ -60,5 +50,6 @@ struct PgValue {
     PgValue(PgType of, std::string value) : type(of), bytes(std::move(value)) {}
 };
 PgQuery query_of(const std::string& sql, std::vector<PgValue> values);
+inline PgQuery query_of(const std::string& sql) { return query_of(sql, {}); }
 
 }  // namespace oncegate::store

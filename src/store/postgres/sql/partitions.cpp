@@ -4,8 +4,8 @@
 
 namespace oncegate::store {
 
-std::optional<PgGenerations> generations_of(std::vector<PgGenerationRow> rows) {
-    PgGenerations found;
+std::optional<PartitionSet> make_partition_set(std::vector<PartitionRow> rows) {
+    PartitionSet found;
     found.slots = rows.size();
     std::sort(rows.begin(), rows.end(), [](const auto& left, const auto& right) { return left.number > right.number; });
     if (rows.empty() || rows.front().number <= 0) return std::nullopt;

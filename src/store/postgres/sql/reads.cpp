@@ -13,12 +13,12 @@ std::string over_all(const PgSql& sql, const SelectOf& select_of) {
     return text;
 }
 
-std::string slot_column(PgSlot slot) { return std::to_string(slot) + "::int2 AS slot"; }
+std::string slot_column(PartitionId slot) { return std::to_string(slot) + "::int2 AS slot"; }
 
 }  // namespace
 
 std::string lookup_sql(const PgSql& sql) {
-    const auto select_of = [&](PgSlot slot) {
+    const auto select_of = [&](PartitionId slot) {
         return "SELECT " + slot_column(slot) +
                ", r.id, r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_at, r.lease_until, r.expires_at,"
                " r.remembered_until, r.completed_at, r.reason, r.committed_owner = r.owner, r.trace_id, " +
@@ -31,7 +31,7 @@ std::string lookup_sql(const PgSql& sql) {
 }
 
 std::string get_chunk_sql(const PgSql& sql) {
-    const auto select_of = [&](PgSlot slot) {
+    const auto select_of = [&](PartitionId slot) {
         return "SELECT r.id, c.bytes FROM " +
                batch_rows({{"attempt", "$2::int4[]"}, {"piece", "$3::int4[]"}, {"created_ms", "$4::int8[]"}}) +
                " JOIN " + sql.records(slot) +
@@ -45,7 +45,7 @@ std::string get_chunk_sql(const PgSql& sql) {
 }
 
 std::string verify_sql(const PgSql& sql) {
-    const auto select_of = [&](PgSlot slot) {
+    const auto select_of = [&](PartitionId slot) {
         return "SELECT " + slot_column(slot) + ", id, owner, attempt, state, reason, committed_owner = owner FROM " +
                sql.records(slot) + " WHERE id = ANY ($1::bytea[])";
     };

@@ -20,10 +20,6 @@ std::array<std::uint8_t, size> read_array(std::string_view bytes) {
     return array;
 }
 
-StoreError unreadable(std::string detail) {
-    return StoreError{StoreError::Kind::unreadable, StoreError::Certainty::not_applied, std::move(detail)};
-}
-
 }  // namespace
 
 std::int64_t read_pg_number(const PgResult& result, int row, int column) {
@@ -65,18 +61,18 @@ PgRecordRow read_record_row(const PgResult& result, int row) {
     stored.upstream_committed = read_pg_bool(result, row, record_column::upstream_committed);
     stored.trace = read_trace(pg_bytes(result, row, record_column::trace_id));
     stored.awaits_delivery = read_pg_bool(result, row, record_column::awaits_delivery);
-    read.slot = static_cast<PgSlot>(read_pg_number(result, row, record_column::slot));
+    read.slot = static_cast<PartitionId>(read_pg_number(result, row, record_column::slot));
     read.now_ms = read_pg_ms(result, row, record_column::now);
     return read;
 }
 
 StoreResult<Record> read_record(const PgResult& result, int row, const StoredRecord& stored, core::State state) {
     auto record = record_of(read_pg_id(result, row, record_column::id), stored, state);
-    if (!record) return unreadable("the record's fingerprint cannot be read");
+    if (!record) return not_applied(StoreError::Kind::unreadable, "the record's fingerprint cannot be read");
     record->now_ms = read_pg_ms(result, row, record_column::now);
     if (state != core::State::completed) return std::move(*record);
     auto response = decode_head(pg_bytes(result, row, record_column::head));
-    if (!response) return unreadable("the recorded response cannot be read");
+    if (!response) return not_applied(StoreError::Kind::unreadable, "the recorded response cannot be read");
     response->body = pg_bytes(result, row, record_column::body);
     response->chunks = static_cast<std::uint32_t>(read_pg_number(result, row, record_column::chunks));
     response->body_bytes = static_cast<std::uint64_t>(read_pg_number(result, row, record_column::body_bytes));
@@ -84,39 +80,38 @@ StoreResult<Record> read_record(const PgResult& result, int row, const StoredRec
     return std::move(*record);
 }
 
-Claimed read_claimed(const PgResult& result, int row, Grant granted) {
+Claimed read_claimed(const PgResult& result, int row, ClaimDecision granted) {
     Claimed claimed;
     claimed.attempt = static_cast<std::uint32_t>(read_pg_number(result, row, claim_column::attempt));
     claimed.took_over = claimed.attempt > 1;
     // Of a record that was there, only the one that was past its expiry begins again with the first attempt.
-    claimed.after_expiry = granted != Grant::fresh && claimed.attempt == 1;
+    claimed.after_expiry = granted != ClaimDecision::fresh && claimed.attempt == 1;
     claimed.created_ms = read_pg_ms(result, row, claim_column::created_at);
     return claimed;
 }
 
-StoreResult<PgGenerations> read_generations(const PgResult& result) {
-    std::vector<PgGenerationRow> rows;
+StoreResult<PartitionSet> read_partitions(const PgResult& result) {
+    std::vector<PartitionRow> rows;
     for (int row = 0; row < PQntuples(result.get()); ++row)
-        rows.push_back({static_cast<PgSlot>(read_pg_number(result, row, 0)), read_pg_number(result, row, 1)});
-    auto generations = generations_of(std::move(rows));
-    if (generations) return std::move(*generations);
-    return StoreError{StoreError::Kind::unreachable, StoreError::Certainty::not_applied,
-                      "the table of generations is empty"};
+        rows.push_back({static_cast<PartitionId>(read_pg_number(result, row, 0)), read_pg_number(result, row, 1)});
+    auto partitions = make_partition_set(std::move(rows));
+    if (partitions) return std::move(*partitions);
+    return not_applied(StoreError::Kind::unreachable, "the table of generations is empty");
 }
 
-Invalidations read_withdrawals(const PgResult& result) {
-    Invalidations withdrawals;
+Invalidations read_invalidations(const PgResult& result) {
+    Invalidations invalidations;
     const auto rows = PQntuples(result.get());
     if (rows > 0) {
-        withdrawals.now_ms = read_pg_ms(result, 0, withdrawn_column::now);
-        withdrawals.schema_version = read_pg_number(result, 0, withdrawn_column::version);
+        invalidations.now_ms = read_pg_ms(result, 0, invalidation_column::now);
+        invalidations.schema_version = read_pg_number(result, 0, invalidation_column::version);
     }
-    withdrawals.too_many = static_cast<std::size_t>(rows) > withdrawals_listed_max;
-    for (int row = 0; row < rows && !withdrawals.too_many; ++row)
-        if (!pg_is_null(result, row, withdrawn_column::id))
-            withdrawals.listed.push_back(
-                {read_pg_id(result, row, withdrawn_column::id), read_pg_ms(result, row, withdrawn_column::at)});
-    return withdrawals;
+    invalidations.too_many = static_cast<std::size_t>(rows) > invalidations_listed_max;
+    for (int row = 0; row < rows && !invalidations.too_many; ++row)
+        if (!pg_is_null(result, row, invalidation_column::id))
+            invalidations.listed.push_back(
+                {read_pg_id(result, row, invalidation_column::id), read_pg_ms(result, row, invalidation_column::at)});
+    return invalidations;
 }
 
 }  // namespace oncegate::store

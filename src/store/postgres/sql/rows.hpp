@@ -13,7 +13,7 @@ namespace oncegate::store {
 /// A row of `lookup`: where it lies, and the time at which the database read it.
 struct PgRecordRow {
     StoredRecord row;
-    PgSlot slot = 0;
+    PartitionId slot = 0;
     std::int64_t now_ms = 0;
 };
 
@@ -26,16 +26,16 @@ PgRecordRow read_record_row(const PgResult& result, int row);
 StoreResult<Record> read_record(const PgResult& result, int row, const StoredRecord& stored, core::State state);
 
 /// What a granted claim is told.
-Claimed read_claimed(const PgResult& result, int row, Grant granted);
+Claimed read_claimed(const PgResult& result, int row, ClaimDecision granted);
 
 std::int64_t read_pg_number(const PgResult& result, int row, int column);
 std::int64_t read_pg_ms(const PgResult& result, int row, int column);
 bool read_pg_bool(const PgResult& result, int row, int column);
 
-/// The generations that the rows of generations_sql tell of; a fault when there is none.
-StoreResult<PgGenerations> read_generations(const PgResult& result);
+/// The generations that the rows of partitions_sql tell of; a fault when there is none.
+StoreResult<PartitionSet> read_partitions(const PgResult& result);
 
-/// The rows of withdrawn_sql.
-Invalidations read_withdrawals(const PgResult& result);
+/// The rows of invalidations_sql.
+Invalidations read_invalidations(const PgResult& result);
 
 }  // namespace oncegate::store

@@ -2,22 +2,22 @@
 
 namespace oncegate::store {
 
-PgViews::PgViews(PgNaming naming)
+StatementCache::StatementCache(SchemaOptions naming)
     : naming_(std::move(naming)),
-      generations_text_(generations_sql(naming_)),
-      withdrawn_text_(withdrawn_sql(naming_)) {}
+      partitions_text_(partitions_sql(naming_)),
+      invalidations_text_(invalidations_sql(naming_)) {}
 
-std::shared_ptr<const PgView> PgViews::latest() const {
+std::shared_ptr<const PartitionSnapshot> StatementCache::latest() const {
     const std::lock_guard lock(mutex_);
     return latest_;
 }
 
-std::shared_ptr<const PgView> PgViews::learn(const PgGenerations& generations) {
+std::shared_ptr<const PartitionSnapshot> StatementCache::learn(const PartitionSet& partitions) {
     const std::lock_guard lock(mutex_);
-    if (latest_ && latest_->generations == generations) return latest_;
-    auto& statements = statements_[{generations.current, generations.older}];
-    if (!statements) statements = std::make_unique<const PgStatements>(naming_, generations);
-    latest_ = std::make_shared<const PgView>(PgView{generations, statements.get()});
+    if (latest_ && latest_->partitions == partitions) return latest_;
+    auto& statements = statements_[{partitions.current, partitions.older}];
+    if (!statements) statements = std::make_unique<const PgStatements>(naming_, partitions);
+    latest_ = std::make_shared<const PartitionSnapshot>(PartitionSnapshot{partitions, statements.get()});
     return latest_;
 }
 

@@ -12,33 +12,33 @@
 namespace oncegate::store {
 
 /// The generations as they were when somebody last looked, and the statements for them. `statements` lives as long as
-/// the PgViews it came from: prepared statements are known by the place of their text.
-struct PgView {
-    PgGenerations generations;
+/// the StatementCache it came from: prepared statements are known by the place of their text.
+struct PartitionSnapshot {
+    PartitionSet partitions;
     const PgStatements* statements = nullptr;
 };
 
-class PgViews {
+class StatementCache {
  public:
-    explicit PgViews(PgNaming naming);
+    explicit StatementCache(SchemaOptions naming);
 
     /// Null before the first look.
-    std::shared_ptr<const PgView> latest() const;
+    std::shared_ptr<const PartitionSnapshot> latest() const;
 
     /// What somebody has just read becomes the latest view.
-    std::shared_ptr<const PgView> learn(const PgGenerations& generations);
+    std::shared_ptr<const PartitionSnapshot> learn(const PartitionSet& partitions);
 
-    const std::string& generations_text() const { return generations_text_; }
-    const std::string& withdrawn_text() const { return withdrawn_text_; }
+    const std::string& partitions_text() const { return partitions_text_; }
+    const std::string& invalidations_text() const { return invalidations_text_; }
 
  private:
-    using Arrangement = std::pair<PgSlot, std::vector<PgSlot>>;
+    using Arrangement = std::pair<PartitionId, std::vector<PartitionId>>;
 
-    PgNaming naming_;
-    std::string generations_text_;
-    std::string withdrawn_text_;
+    SchemaOptions naming_;
+    std::string partitions_text_;
+    std::string invalidations_text_;
     mutable std::mutex mutex_;
-    std::shared_ptr<const PgView> latest_;
+    std::shared_ptr<const PartitionSnapshot> latest_;
     /// By which slot is current and which are older, never forgotten: the slots take turns, so there are only so many.
     std::map<Arrangement, std::unique_ptr<const PgStatements>> statements_;
 };

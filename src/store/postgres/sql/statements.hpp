@@ -1,7 +1,7 @@
 #pragma once
-// The SQL of the data path (pure; pg_queries fills in the parameters). Every statement can be a transaction of its own,
-// works on many records at once, and locks rows in the order of their ids, so that two instances cannot deadlock. No
-// session state is used: any pooler will do.
+// The SQL of the data path (pure; sql/parameters fills in the parameters). Every statement can be a transaction of its
+// own, works on many records at once, and locks rows in the order of their ids, so that two instances cannot deadlock.
+// No session state is used: any pooler will do.
 
 #include <cstdint>
 #include <map>
@@ -11,21 +11,8 @@
 
 namespace oncegate::store {
 
-/// How many pages of a slot a survey looks at.
-inline constexpr std::int64_t survey_pages = 64;
-
-/// Where the tables are and what tells the time.
-struct PgNaming {
-    std::string schema = "oncegate";
-    std::string clock_sql = "clock_timestamp()";  ///< the expression that tells the store's time
-};
-
-/// Whether requests are kept beside the records that a statement works on (StoredRequest). Most records have none, and
-/// do not pay for a look at another table.
-enum class Beside : std::uint8_t { nothing, request };
-
 /// The statements that work on the records of one slot.
-struct PgSlotStatements {
+struct PartitionStatements {
     std::string take;  ///< claims of records that are there: taken over, or expired; columns: claim_column
     std::string take_with_request;
     std::string complete;
@@ -35,26 +22,26 @@ struct PgSlotStatements {
     std::string mark_unknown;
     std::string renew;
     std::string put_chunk;
-    std::string survey;         ///< a sample of the slot; one row: survey_column
-    std::string count_open;     ///< one step of a count; one row: open_column
-    std::string carry;          ///< one step through an older slot; one row: carry_column
-    std::string pages;          ///< how many the slot's records take
-    std::string list_by_place;  ///< columns: record_column, and the row's place as text
-    std::string list_by_id;     ///< likewise; the place is empty
+    std::string sample;          ///< a sample of the slot; one row: sample_column
+    std::string count_open;      ///< one step of a count; one row: open_column
+    std::string move_live_rows;  ///< one step through an older slot; one row: move_column
+    std::string pages;           ///< how many the slot's records take
+    std::string list_by_place;   ///< columns: record_column, and the row's place as text
+    std::string list_by_id;      ///< likewise; the place is empty
 };
 
-/// One for each errand, or for each of its steps (pg_errands).
-struct PgErrandStatements {
-    std::string take_due;    ///< columns: due_column
-    std::string look_ahead;  ///< a time, or no row
-    std::string postpone;
+/// One for each command, or for each of its steps (postgres/commands).
+struct PgCommandStatements {
+    std::string dequeue_due;      ///< columns: due_column
+    std::string find_scan_bound;  ///< a time, or no row
+    std::string reschedule;
     std::string drop_request;
-    std::string find_request;   ///< columns: kept_column
-    std::string list_given_up;  ///< columns: kept_column
-    std::string turn_of;        ///< sequence, holder
-    std::string is_running;     ///< whether
-    std::string take_turn;
-    std::string note_delivered;
+    std::string find_request;       ///< columns: request_column
+    std::string list_dead_letters;  ///< columns: request_column
+    std::string get_entity_lock;    ///< sequence, holder
+    std::string is_running;         ///< whether
+    std::string lock_entity;
+    std::string advance_sequence;
     std::string put_checkpoint;
     std::string get_checkpoint;  ///< name, state
 };
@@ -64,30 +51,30 @@ struct PgErrandStatements {
 /// and says so by the number that it returns. What a schema of this shape never needs is empty: one that turns has no
 /// `reap`, one that does not has nothing of the keeper's.
 struct PgStatements {
-    PgStatements(const PgNaming& naming, const PgGenerations& generations);
+    PgStatements(const SchemaOptions& naming, const PartitionSet& partitions);
 
     std::string claim;  ///< new keys alone; columns: claim_column
     std::string claim_with_request;
     std::string lookup;     ///< columns: record_column
     std::string get_chunk;  ///< columns: chunk_column
     std::string verify;     ///< columns: verify_column
-    std::string drop_old_pieces;
-    std::string withdraw;  ///< columns: withdraw_column
-    std::map<PgSlot, PgSlotStatements> slots;
-    PgErrandStatements errands;
-    std::string turn;           ///< one row, true when the next generation has begun
-    std::string empty;          ///< one row, true when the slot is empty now
+    std::string drop_old_chunks;
+    std::string delete_record;  ///< columns: delete_column
+    std::map<PartitionId, PartitionStatements> slots;
+    PgCommandStatements commands;
+    std::string rotate;         ///< one row, true when the next generation has begun
+    std::string truncate;       ///< one row, true when the slot is empty now
     std::string reap;           ///< a schema that does not turn; one row: reap_column
-    std::string reap_pieces;    ///< a schema that turns; one row: their number
-    std::string become_keeper;  ///< the time, when we are the one who looks after the generations; else no row
+    std::string reap_chunks;    ///< a schema that turns; one row: their number
+    std::string become_leader;  ///< the time, when we are the one who looks after the generations; else no row
 };
 
 /// slot, number. Not part of PgStatements, which are made from what it says.
-std::string generations_sql(const PgNaming& naming);
+std::string partitions_sql(const SchemaOptions& naming);
 
 /// What operators took away of late: at least one row, whose id is null when there is nothing; columns:
-/// withdrawn_column. No state of the generations matters to it.
-std::string withdrawn_sql(const PgNaming& naming);
+/// invalidation_column. No state of the generations matters to it.
+std::string invalidations_sql(const SchemaOptions& naming);
 
 /// What `claim` and `take` return for each record they took.
 namespace claim_column {
@@ -133,22 +120,22 @@ namespace chunk_column {
 enum : int { number, id, bytes };
 }
 
-/// What `take_due` returns for each request.
+/// What `dequeue_due` returns for each request.
 namespace due_column {
 enum : int { id, created_at, route, tries, entity, sequence, head, body };
 }
 
 /// What is said of a kept request.
-namespace kept_column {
+namespace request_column {
 enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
 }
 
-namespace withdrawn_column {
+namespace invalidation_column {
 enum : int { now, version, id, at };
 }
 
 /// What `withdraw` returns for each note it left, and, without a time, for each record whose request is spared.
-namespace withdraw_column {
+namespace delete_column {
 enum : int { id, at };
 }
 
@@ -158,7 +145,7 @@ enum : int { records, more };
 }
 
 /// What a step of `carry` returns: whether it was done at all, the records that were expired, those carried over.
-namespace carry_column {
+namespace move_column {
 enum : int { done, gone, carried };
 }
 
@@ -167,8 +154,8 @@ namespace open_column {
 enum : int { open, unknown };
 }
 
-/// What `survey` returns. The counts are of about survey_pages of the pages, drawn by chance.
-namespace survey_column {
+/// What `survey` returns. The counts are of about sample_pages of the pages, drawn by chance.
+namespace sample_column {
 enum : int {
     number,
     slot,

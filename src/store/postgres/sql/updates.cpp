@@ -19,8 +19,8 @@ std::string carries(const char* states) {
 /// Locking first costs a third of a change, and is needed: left to itself the planner joins small tables by hash, which
 /// takes rows in the table's order and deadlocks with others that take them in the order of their ids (tests/store
 /// shows it).
-std::string held(const PgSql& sql, PgSlot slot, const char* states, const char* lock, const char* condition = "true",
-                 const std::string& also = {}) {
+std::string held(const PgSql& sql, PartitionId slot, const char* states, const char* lock,
+                 const char* condition = "true", const std::string& also = {}) {
     return ", held AS MATERIALIZED (SELECT r.id, " + std::string(sql.place_of_row()) +
            ", r.owner, r.expires_at, n.place, c.now" + also + " FROM clock c, " +
            batch_rows({{"owner", "$2::bytea[]"}, {"attempt", "$3::int4[]"}}) + " JOIN " + sql.records(slot) +
@@ -34,7 +34,7 @@ std::string still_held(const PgSql& sql, const char* states) {
 }
 
 /// The row `r` changed where it is, when that is the current generation.
-std::string change_in_place(const PgSql& sql, PgSlot slot, const std::string& changes) {
+std::string change_in_place(const PgSql& sql, PartitionId slot, const std::string& changes) {
     return " UPDATE " + sql.records(slot) + " r SET " + changes + " FROM held h" + still_held(sql, "0") +
            " RETURNING r.id";
 }
@@ -42,24 +42,24 @@ std::string change_in_place(const PgSql& sql, PgSlot slot, const std::string& ch
 /// The row of an older generation changed by moving it to the current one: nothing in an older one changes but by
 /// leaving it, so whoever has walked through one has seen all of it. `columns` are those of record_columns as they are
 /// to be, of the old row `g`.
-std::string change_by_moving(const PgSql& sql, PgSlot slot, const std::string& columns) {
+std::string change_by_moving(const PgSql& sql, PartitionId slot, const std::string& columns) {
     return ", gone AS (DELETE FROM " + sql.records(slot) + " r USING held h" + still_held(sql, "0") +
-           " RETURNING r.*) INSERT INTO " + sql.records(sql.generations().current) + " AS r (" + record_columns() +
+           " RETURNING r.*) INSERT INTO " + sql.records(sql.partitions().current) + " AS r (" + record_columns() +
            ") SELECT " + columns + " FROM gone g JOIN held h ON h.id = g.id RETURNING r.id";
 }
 
 /// A CTE that takes away the requests of the records that the CTE `settled` has.
-std::string without_request(const PgSql& sql, const char* settled, Beside beside) {
-    if (beside == Beside::nothing) return {};
+std::string without_request(const PgSql& sql, const char* settled, WithRequest with_request) {
+    if (with_request == WithRequest::no) return {};
     return ", sent AS (DELETE FROM " + sql.table("requests") + " q USING " + settled +
            " s WHERE q.id = s.id RETURNING q.id)";
 }
 
 }  // namespace
 
-std::string complete_sql(const PgSql& sql, PgSlot slot, Beside beside) {
+std::string complete_sql(const PgSql& sql, PartitionId slot, WithRequest with_request) {
     // A response is stored for a record that was completed, and for no other, and in the slot where that lies.
-    const auto current = sql.generations().current;
+    const auto current = sql.partitions().current;
     constexpr const char* outcome =
         ", ($4::int2[])[n.place] AS state, ($5::text[])[n.place] AS reason, ($6::int4[])[n.place] AS chunks,"
         " ($7::int8[])[n.place] AS body_bytes,"
@@ -85,22 +85,22 @@ std::string complete_sql(const PgSql& sql, PgSlot slot, Beside beside) {
     return text + ", stored AS (INSERT INTO " + sql.responses(current) +
            " (owner, id, head, body) SELECT d.owner, d.id, ($8::bytea[])[d.place], ($9::bytea[])[d.place] FROM done d"
            " WHERE ($8::bytea[])[d.place] IS NOT NULL RETURNING id)" +
-           without_request(sql, "done", beside) + " SELECT id FROM done";
+           without_request(sql, "done", with_request) + " SELECT id FROM done";
 }
 
-std::string release_sql(const PgSql& sql, PgSlot slot, Beside beside) {
+std::string release_sql(const PgSql& sql, PartitionId slot, WithRequest with_request) {
     return sql.changing_clock() + held(sql, slot, "0, 1", "UPDATE") + ", gone AS (DELETE FROM " + sql.records(slot) +
            " r USING held h" + still_held(sql, "0, 1") + " RETURNING r.id), pieces AS (DELETE FROM " +
            sql.table("chunks") + " c USING gone g WHERE c.id = g.id RETURNING c.id)" +
-           without_request(sql, "gone", beside) + " SELECT id FROM gone";
+           without_request(sql, "gone", with_request) + " SELECT id FROM gone";
 }
 
-std::string mark_unknown_sql(const PgSql& sql, PgSlot slot) {
+std::string mark_unknown_sql(const PgSql& sql, PartitionId slot) {
     constexpr const char* changes =
         ", ($4::text[])[n.place] AS reason, coalesce(($6::bytea[])[n.place], r.owner) AS left_to,"
         " coalesce(($7::int4[])[n.place], r.attempt) AS attempt";
     const auto clock = sql.gated_clock("$5") + held(sql, slot, "0", "UPDATE", "c.open", changes);
-    if (slot == sql.generations().current) {
+    if (slot == sql.partitions().current) {
         return clock + change_in_place(sql, slot,
                                        "state = 1, reason = h.reason, lease_until = h.now, owner = h.left_to,"
                                        " attempt = h.attempt");
@@ -111,10 +111,10 @@ std::string mark_unknown_sql(const PgSql& sql, PgSlot slot) {
                        " h.attempt, g.chunks, 1::int2, g.id, h.left_to, g.fingerprint, g.route, h.reason, g.trace_id");
 }
 
-std::string renew_sql(const PgSql& sql, PgSlot slot) {
+std::string renew_sql(const PgSql& sql, PartitionId slot) {
     const auto lease = ", c.now + " + interval_of("($4::int8[])[n.place]") + " AS lease_until";
     const auto clock = sql.gated_clock("$5") + held(sql, slot, "0", "UPDATE", "c.open", lease);
-    if (slot == sql.generations().current) return clock + change_in_place(sql, slot, "lease_until = h.lease_until");
+    if (slot == sql.partitions().current) return clock + change_in_place(sql, slot, "lease_until = h.lease_until");
     return clock +
            change_by_moving(
                sql, slot,
@@ -122,7 +122,7 @@ std::string renew_sql(const PgSql& sql, PgSlot slot) {
                " g.attempt, g.chunks, g.state, g.id, g.owner, g.fingerprint, g.route, g.reason, g.trace_id");
 }
 
-std::string put_chunk_sql(const PgSql& sql, PgSlot slot) {
+std::string put_chunk_sql(const PgSql& sql, PartitionId slot) {
     // The lock keeps the record from being removed before its piece is in.
     return sql.changing_clock() + held(sql, slot, "0, 1", "KEY SHARE") + " INSERT INTO " + sql.table("chunks") +
            " AS c (id, owner, piece, bytes, due_at) SELECT h.id, h.owner, ($4::int4[])[h.place],"
@@ -130,10 +130,10 @@ std::string put_chunk_sql(const PgSql& sql, PgSlot slot) {
            " ON CONFLICT (id, owner, piece) DO UPDATE SET bytes = excluded.bytes RETURNING c.id";
 }
 
-std::string withdraw_sql(const PgSql& sql) {
+std::string delete_record_sql(const PgSql& sql) {
     // The note is there when the record is gone, and not before: one statement, one commit. $4: the ids that are spared
     // while their requests wait.
-    const auto answers = sql.generations().turns() ? "p.owner = g.owner AND p.id = g.id" : "p.id = g.id";
+    const auto answers = sql.partitions().rotates() ? "p.owner = g.owner AND p.id = g.id" : "p.id = g.id";
     auto text = sql.gated_clock("$3");
     text.append(", waiting AS MATERIALIZED (SELECT q.id, q.created_at FROM ").append(sql.table("requests"));
     text.append(" q WHERE q.id = ANY ($4::bytea[]) AND NOT q.given_up)");
@@ -170,18 +170,18 @@ std::string withdraw_sql(const PgSql& sql) {
     return text.append(met).append(") m WHERE m.waits");
 }
 
-std::string drop_old_pieces_sql(const PgSql& sql) {
+std::string drop_old_chunks_sql(const PgSql& sql) {
     // In a transaction after the claim's: by now the record may be a newer owner's, whose pieces must stay. Old
     // responses lie where no index finds them by id when they are to go with their slot.
     const auto of_others = [&](const std::string& table) {
         return "DELETE FROM " + table +
                " c USING unnest($1::bytea[], $2::bytea[]) AS n(id, owner) WHERE c.id = n.id AND c.owner <> n.owner"
                " AND EXISTS (SELECT FROM " +
-               sql.records(sql.generations().current) + " r WHERE r.id = n.id AND r.owner = n.owner)";
+               sql.records(sql.partitions().current) + " r WHERE r.id = n.id AND r.owner = n.owner)";
     };
     auto pieces = of_others(sql.table("chunks"));
-    if (sql.generations().turns()) return pieces;
-    return "WITH pieces AS (" + pieces + " RETURNING c.id) " + of_others(sql.responses(sql.generations().current));
+    if (sql.partitions().rotates()) return pieces;
+    return "WITH pieces AS (" + pieces + " RETURNING c.id) " + of_others(sql.responses(sql.partitions().current));
 }
 
 }  // namespace oncegate::store

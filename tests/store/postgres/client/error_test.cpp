@@ -8,35 +8,35 @@ namespace {
 
 struct Case {
     const char* sqlstate;
-    PgRemedy remedy;
+    RecoveryAction remedy;
     StoreError::Kind kind;
 };
 
 TEST_CASE("every class of error has its remedy and its fault") {
     const Case cases[] = {
-        {"40001", PgRemedy::retry, StoreError::Kind::unreachable},
-        {"40P01", PgRemedy::retry, StoreError::Kind::unreachable},
-        {"26000", PgRemedy::retry, StoreError::Kind::unreachable},
-        {"42P05", PgRemedy::retry, StoreError::Kind::unreachable},
-        {"57P01", PgRemedy::reconnect, StoreError::Kind::unreachable},
-        {"57P03", PgRemedy::reconnect, StoreError::Kind::unreachable},
-        {"25006", PgRemedy::reconnect, StoreError::Kind::unreachable},
-        {"08006", PgRemedy::reconnect, StoreError::Kind::unreachable},
-        {"22021", PgRemedy::run_singly, StoreError::Kind::refused},
-        {"23514", PgRemedy::run_singly, StoreError::Kind::refused},
-        {"54000", PgRemedy::run_singly, StoreError::Kind::refused},
-        {"57014", PgRemedy::give_up, StoreError::Kind::timeout},
-        {"55P03", PgRemedy::give_up, StoreError::Kind::timeout},
-        {"42P01", PgRemedy::give_up, StoreError::Kind::unreachable},
-        {"42501", PgRemedy::give_up, StoreError::Kind::unreachable},
-        {"53100", PgRemedy::give_up, StoreError::Kind::unreachable},
-        {"XX000", PgRemedy::give_up, StoreError::Kind::unreachable},
-        {"", PgRemedy::give_up, StoreError::Kind::unreachable},
+        {"40001", RecoveryAction::retry, StoreError::Kind::unreachable},
+        {"40P01", RecoveryAction::retry, StoreError::Kind::unreachable},
+        {"26000", RecoveryAction::retry, StoreError::Kind::unreachable},
+        {"42P05", RecoveryAction::retry, StoreError::Kind::unreachable},
+        {"57P01", RecoveryAction::reconnect, StoreError::Kind::unreachable},
+        {"57P03", RecoveryAction::reconnect, StoreError::Kind::unreachable},
+        {"25006", RecoveryAction::reconnect, StoreError::Kind::unreachable},
+        {"08006", RecoveryAction::reconnect, StoreError::Kind::unreachable},
+        {"22021", RecoveryAction::run_singly, StoreError::Kind::refused},
+        {"23514", RecoveryAction::run_singly, StoreError::Kind::refused},
+        {"54000", RecoveryAction::run_singly, StoreError::Kind::refused},
+        {"57014", RecoveryAction::give_up, StoreError::Kind::timeout},
+        {"55P03", RecoveryAction::give_up, StoreError::Kind::timeout},
+        {"42P01", RecoveryAction::give_up, StoreError::Kind::unreachable},
+        {"42501", RecoveryAction::give_up, StoreError::Kind::unreachable},
+        {"53100", RecoveryAction::give_up, StoreError::Kind::unreachable},
+        {"XX000", RecoveryAction::give_up, StoreError::Kind::unreachable},
+        {"", RecoveryAction::give_up, StoreError::Kind::unreachable},
     };
     for (const auto& [sqlstate, remedy, kind] : cases) {
         CAPTURE(sqlstate);
-        CHECK(remedy_of(sqlstate) == remedy);
-        const auto fault = fault_of(PgError{sqlstate, "message"});
+        CHECK(recovery_action(sqlstate) == remedy);
+        const auto fault = to_store_error(PgError{sqlstate, "message"});
         CHECK(fault.kind == kind);
         CHECK(fault.certainty == StoreError::Certainty::not_applied);
         CHECK(fault.detail.find("message") == 0);
@@ -44,8 +44,8 @@ TEST_CASE("every class of error has its remedy and its fault") {
 }
 
 TEST_CASE("a missing table says which command makes it") {
-    CHECK(fault_of(PgError{"42P01", "no table"}).detail.find("oncegate migrate") != std::string::npos);
-    CHECK(fault_of(PgError{"42501", "no right"}).detail.find("oncegate migrate") == std::string::npos);
+    CHECK(to_store_error(PgError{"42P01", "no table"}).detail.find("oncegate migrate") != std::string::npos);
+    CHECK(to_store_error(PgError{"42501", "no right"}).detail.find("oncegate migrate") == std::string::npos);
 }
 
 }  // namespace
