@@ -27,6 +27,19 @@ constexpr std::int64_t step_pages_max = 4096;
 constexpr std::int64_t lock_pause_first_ms = 1'000;
 constexpr std::int64_t lock_pause_longest_ms = 300'000;
 
+/// Clears a flag when a step ends or throws. It shares the flag, because an event loop that shuts down can destroy a
+/// suspended step after the Maintenance object.
+class ClearOnExit {
+ public:
+    explicit ClearOnExit(std::shared_ptr<std::atomic<bool>> flag) : flag_(std::move(flag)) {}
+    ~ClearOnExit() { *flag_ = false; }
+    ClearOnExit(const ClearOnExit&) = delete;
+    ClearOnExit& operator=(const ClearOnExit&) = delete;
+
+ private:
+    std::shared_ptr<std::atomic<bool>> flag_;
+};
+
 std::string unique_name() {
     std::array<char, 256> host{};
     ::gethostname(host.data(), host.size() - 1);
@@ -74,16 +87,10 @@ bool returned_true(const PgReply& reply) { return PQntuples(reply.rows.get()) > 
 Maintenance::Maintenance() : name_(unique_name()) {}
 
 Task<StoreResult<Reaped>> Maintenance::step(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view) {
-    std::optional<State> state;
-    {
-        const std::lock_guard lock(mutex_);
-        state = std::exchange(state_, std::nullopt);
-    }
-    if (!state) co_return nothing();
-    auto reaped = co_await take_step(database, *view, *state);
-    if (reaped) reaped->counts = state->counts;
-    const std::lock_guard lock(mutex_);
-    state_ = std::move(state);
+    if (running_->exchange(true)) co_return nothing();
+    const ClearOnExit guard(running_);
+    auto reaped = co_await take_step(database, *view, state_);
+    if (reaped) reaped->counts = state_.counts;
     co_return reaped;
 }
 

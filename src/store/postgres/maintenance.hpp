@@ -3,9 +3,9 @@
 // have mostly expired, empties them, and counts what is in them. One instance at a time does so, and one step at a time
 // in it. Thread-safe.
 
+#include <atomic>
 #include <chrono>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -75,8 +75,8 @@ class Maintenance {
                                                        std::int64_t now_ms);
 
     std::string name_;
-    std::mutex mutex_;
-    std::optional<State> state_ = State();  ///< taken out while a step is under way
+    std::shared_ptr<std::atomic<bool>> running_ = std::make_shared<std::atomic<bool>>(false);
+    State state_;  ///< used only by the step that set running_
 };
 
 }  // namespace oncegate::store
