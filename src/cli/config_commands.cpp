@@ -59,9 +59,8 @@ int run_migrate(const std::string& file, Migration migration) {
                   << database->migration_sql();
         return exit_ok;
     }
-    const auto failure = database->migrate();
-    if (!failure.empty()) {
-        std::cerr << "oncegate: " << failure << '\n';
+    if (const auto migrated = database->migrate(); !migrated) {
+        std::cerr << "oncegate: " << migrated.error().message << '\n';
         return exit_runtime_error;
     }
     if (const auto begun = database->begun(); !begun.empty())

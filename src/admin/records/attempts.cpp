@@ -78,7 +78,7 @@ Response attempt_response(const Record& record, State state, const std::optional
 /// Whether the attempt itself has recorded this very response. A Date that was only added here says nothing.
 Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& record,
                                            const SuppliedResponse& supplied) {
-    if (record.state != State::completed || record.reason != core::committed_by_upstream) co_return false;
+    if (record.state != State::completed || !record.upstream_committed) co_return false;
     auto recorded = record.response->fields;
     auto wanted = supplied.response->fields;
     if (!supplied.has_date) {
@@ -95,7 +95,7 @@ Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& re
 Task<Response> with_checkpoint(const Request& request, const Record& record, State state,
                                const json::object* derived = nullptr) {
     const store::GetCheckpoint query{record.id, record.created_ms};
-    const auto checkpoint = co_await request.services.store.ask(query);
+    const auto checkpoint = co_await request.services.store.execute(query);
     if (checkpoint.has_error()) co_return unavailable();
     co_return attempt_response(record, state, *checkpoint, derived);
 }
@@ -173,7 +173,7 @@ Task<Response> put_checkpoint(const Request& request) {
     const auto record = co_await find_attempt(request, start);
     if (record.has_error()) co_return record.error();
     store::PutCheckpoint command{store::fencing_token(*record), *checkpoint};
-    const auto changed = co_await request.services.store.ask(std::move(command));
+    const auto changed = co_await request.services.store.execute(std::move(command));
     if (changed.has_error() && changed.error().kind == store::StoreError::Kind::refused) {
         co_return problem(400,
                           "The store cannot hold this state. PostgreSQL takes no \\u0000 in a text, for one, and no "

@@ -33,7 +33,7 @@ struct EraseProgress {
 Task<void> erase_record(store::Store& store, core::RecordId id, const std::string& reason, EraseProgress& progress) {
     store::Delete deletion{id, reason};
     deletion.spares_waiting = true;  // the sender of a queued request may already have an acknowledgement
-    const auto outcome = co_await store.withdraw(std::move(deletion));
+    const auto outcome = co_await store.delete_record(std::move(deletion));
     if (outcome.has_error()) {
         progress.error = outcome.error();
     } else {
@@ -49,7 +49,7 @@ Task<EraseProgress> erase_matching(store::Store& store, store::ListRecords& quer
     for (std::size_t before = 0;; before = progress.erased) {
         progress.in_flight = 0;
         do {
-            auto page = co_await store.ask(query);
+            auto page = co_await store.execute(query);
             if (page.has_error()) {
                 progress.error = page.error();
                 co_return progress;

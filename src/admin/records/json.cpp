@@ -97,7 +97,7 @@ std::string_view state_of(const Record& record, const RecordDetails& details) {
 }
 
 bool is_perhaps_executed(const RecordDetails& details) {
-    return details.request && details.request->given_up && core::is_perhaps_executed(details.request->reason);
+    return details.request && details.request->given_up && details.request->maybe_executed;
 }
 
 std::vector<State> stored_states(std::string_view name) {
@@ -164,13 +164,13 @@ Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const 
     const bool full = detail == Detail::full;
     if (record.state == State::unknown || (full && record.state == State::in_flight)) {
         const store::FindRequest query{record.id};
-        auto request = co_await store.ask(query);
+        auto request = co_await store.execute(query);
         if (request.has_error()) co_return std::move(request).error();
         if (*request && (*request)->created_ms == record.created_ms) details.request = std::move(*request);
     }
     if (full || is_open(record.state)) {
         const store::GetCheckpoint query{record.id, record.created_ms};
-        auto checkpoint = co_await store.ask(query);
+        auto checkpoint = co_await store.execute(query);
         if (checkpoint.has_error()) co_return std::move(checkpoint).error();
         details.checkpoint = std::move(*checkpoint);
     }

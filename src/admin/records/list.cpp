@@ -61,7 +61,7 @@ Task<PageResult> read_page(store::Store& store, const ListQuery& query) {
     command.cursor = query.cursor;
     command.states = stored_states(query.state);
     command.limit = query.limit;
-    auto page = co_await store.ask(command);
+    auto page = co_await store.execute(command);
     if (page.has_value()) co_return std::move(*page);
     if (page.error().kind != store::StoreError::Kind::refused || query.cursor.empty()) co_return problem(page.error());
     co_return problem(400, "The store cannot go on from this cursor: take it from the page before, or begin anew.");
@@ -73,7 +73,7 @@ Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& que
     command.limit = query.limit;
     command.after = read_id(query.cursor);
     if (!command.after && !query.cursor.empty()) co_return problem(400, "This cursor is none.");
-    const auto letters = co_await store.ask(command);
+    const auto letters = co_await store.execute(command);
     if (letters.has_error()) co_return problem(letters.error());
     store::ListRecords::Page page;
     for (const auto& letter : *letters) {

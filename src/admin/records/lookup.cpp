@@ -128,7 +128,7 @@ Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request)
     store::ListRecords wanted;
     wanted.beginning.assign(beginning->begin(), beginning->end());
     do {
-        auto page = co_await request.services.store.ask(wanted);
+        auto page = co_await request.services.store.execute(wanted);
         if (page.has_error()) co_return problem(page.error());
         if (!page->records.empty()) co_return page->records.front().id;
         wanted.cursor = std::move(page->next);

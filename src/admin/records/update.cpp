@@ -176,7 +176,7 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
     if (const auto valid = validate_release(seen.state, target.state, expected); !valid) co_return valid.error();
     if (seen.state != State::unknown) {
         store::Delete deletion{seen.id, event.reason};
-        const auto deleted = co_await services.store.withdraw(std::move(deletion));
+        const auto deleted = co_await services.store.delete_record(std::move(deletion));
         if (deleted.has_value() && *deleted == WriteResult::stale) co_return state_conflict(State::in_flight);
         co_return audit_result(deleted, target, "released");
     }
@@ -231,7 +231,7 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     reschedule.after = std::chrono::milliseconds(0);
     reschedule.reason = "an operator asked for it: " + event.reason;
     reschedule.tries = store::Reschedule::Tries::begin_anew;
-    const auto outcome = co_await services.store.ask(std::move(reschedule));
+    const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return refused(409, "no request is kept",
                           "No request is kept beside this record: only its client can send it again.");

@@ -26,14 +26,16 @@ std::vector<std::string> listed(Desk& desk, const std::string& query) {
     return states;
 }
 
-void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "refused five times") {
+void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "refused five times",
+             bool maybe_executed = false) {
     desk.proxy.lose(hold);
     store::Reschedule end{hold.id, hold.created_ms, std::nullopt, std::move(reason), store::Reschedule::Tries::go_on};
-    const auto ended = test::run(desk.proxy.io, desk.proxy.store->ask(std::move(end)));
+    end.maybe_executed = maybe_executed;
+    const auto ended = test::run(desk.proxy.io, desk.proxy.store->execute(std::move(end)));
     REQUIRE(*ended == store::WriteResult::applied);
 }
 
-std::size_t due(Desk& desk) { return test::run(desk.proxy.io, desk.proxy.store->ask(store::DequeueDue{}))->size(); }
+std::size_t due(Desk& desk) { return test::run(desk.proxy.io, desk.proxy.store->execute(store::DequeueDue{}))->size(); }
 
 }  // namespace
 
@@ -90,8 +92,7 @@ TEST_CASE("what may have been executed is sent again where the policy repeats it
     auto& route = desk.config.routes.emplace_back();
     route.name = "pay";
     route.policy.emplace().unknown_outcome = rule;
-    give_up(desk, desk.proxy.claim_with_request(1),
-            core::reason_to_give_up(core::Disposition::unknown, "it broke off"));
+    give_up(desk, desk.proxy.claim_with_request(1), "it broke off", true);
     CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("maybe_executed").as_bool());
     const auto redeliver = "/v1/records/" + id_of(1) + "/redeliver";
     CHECK(desk.ask("POST", redeliver, R"({"reason":"r"})").status == (is_repeated ? 200 : 409));
@@ -108,7 +109,7 @@ TEST_CASE("a kept request goes with its record, whoever settles that", "[R67]") 
     REQUIRE(desk.ask("POST", "/v1/records/" + id_of(1) + what, body).status == 200);
     core::RecordId id{};
     id.fill(1);
-    CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->ask(store::FindRequest{id})));
+    CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->execute(store::FindRequest{id})));
     CHECK(listed(desk, "state=undelivered").empty());
 }
 

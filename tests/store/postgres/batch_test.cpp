@@ -18,22 +18,22 @@ using Row = test::PgRow;
 /// The generations that the batches below know of: the current one in slot 2, an older one in slot 1.
 constexpr std::int64_t known_number = 7;
 
-PgViews& views() {
-    static PgViews made{PgNaming{}};
+StatementCache& views() {
+    static StatementCache made{SchemaOptions{}};
     return made;
 }
 
-std::shared_ptr<const PgView> view() {
-    PgGenerations generations;
-    generations.number = known_number;
-    generations.current = 2;
-    generations.older = {1};
-    generations.slots = 8;
-    return views().learn(generations);
+std::shared_ptr<const PartitionSnapshot> view() {
+    PartitionSet partitions;
+    partitions.number = known_number;
+    partitions.current = 2;
+    partitions.older = {1};
+    partitions.slots = 8;
+    return views().learn(partitions);
 }
 
 const PgStatements& statements() { return *view()->statements; }
-const PgSlotStatements& here() { return statements().slots.at(2); }
+const PartitionStatements& here() { return statements().slots.at(2); }
 
 RecordId id_of(std::uint8_t number) {
     RecordId id{};
@@ -79,7 +79,7 @@ Row verify_row(std::uint8_t number, std::uint8_t owner, State state, std::int16_
 Row nothing_found(std::int64_t number_now = known_number) { return {pg_int8(number_now)}; }
 
 /// A row of `lookup`: an unknown record of the claim's own fingerprint, within its lifetime.
-Row unknown_row(std::uint8_t number, PgSlot slot) {
+Row unknown_row(std::uint8_t number, PartitionId slot) {
     constexpr std::int64_t now = 1'800'000'000'000;
     StoredRecord stored;
     stored.state = State::unknown;
@@ -128,7 +128,7 @@ TEST_CASE("claims and completions share one commit, and part when one of the two
     CHECK_FALSE((queries[2].joins || queries[3].joins));
 
     // Nothing is left of the completion, and nothing was wrong with it.
-    run.take(known(failed_with("XX000"), PgReply{}, rows(19, {nothing_found()}), rows(1, {{id_bytes(4)}})));
+    run.take(known(failed_with("XX000"), PgReply{}, rows(20, {nothing_found()}), rows(1, {{id_bytes(4)}})));
     queries = run.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &here().complete);
@@ -166,22 +166,22 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
     CHECK(retries.next_round()[0].sql == &statements().claim);
     retries.take(known(rows(3, {claimed_row(4)})));
     retries.next_round();
-    retries.take(known(rows(19, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 1)})));
+    retries.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 1)})));
     REQUIRE_FALSE(retries.has_work());
-    REQUIRE(next_order(retries.results(), PgClaimOrder::try_first) == PgClaimOrder::look_first);
+    REQUIRE(next_strategy(retries.results(), ClaimStrategy::try_first) == ClaimStrategy::look_first);
 
-    PgBatch mixed(batch, view(), PgClaimOrder::look_first);
+    PgBatch mixed(batch, view(), ClaimStrategy::look_first);
     auto queries = mixed.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().lookup);
-    mixed.take(known(rows(19, {unknown_row(1, 2), unknown_row(3, 1)})));
+    mixed.take(known(rows(20, {unknown_row(1, 2), unknown_row(3, 1)})));
     queries = mixed.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().claim);
     mixed.take(known(rows(3, {claimed_row(2), claimed_row(4)})));
     REQUIRE_FALSE(mixed.has_work());
     const auto results = mixed.results();
-    CHECK(next_order(results, PgClaimOrder::look_first) == PgClaimOrder::try_first);
+    CHECK(next_strategy(results, ClaimStrategy::look_first) == ClaimStrategy::try_first);
     for (const std::size_t place : {0, 2})
         CHECK(std::holds_alternative<Record>(std::get<ClaimOutcome>(results[place])));
     for (const std::size_t place : {1, 3})
@@ -189,17 +189,17 @@ TEST_CASE("after a batch of retries claims look first, and what they do not find
 }
 
 TEST_CASE("a few retries neither begin a storm nor end it") {
-    const auto before = GENERATE(PgClaimOrder::try_first, PgClaimOrder::look_first);
+    const auto before = GENERATE(ClaimStrategy::try_first, ClaimStrategy::look_first);
     const Batch batch = {claim_of(1), claim_of(2), claim_of(3)};
     PgBatch run(batch, view(), before);
-    if (before == PgClaimOrder::try_first) {
+    if (before == ClaimStrategy::try_first) {
         run.next_round();
         run.take(known(rows(3, {})));
     }
     run.next_round();
-    run.take(known(rows(19, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 2)})));
+    run.take(known(rows(20, {unknown_row(1, 2), unknown_row(2, 2), unknown_row(3, 2)})));
     REQUIRE_FALSE(run.has_work());
-    CHECK(next_order(run.results(), before) == before);
+    CHECK(next_strategy(run.results(), before) == before);
 }
 
 TEST_CASE("a claim whose record comes and goes is given up in the end") {
@@ -210,7 +210,7 @@ TEST_CASE("a claim whose record comes and goes is given up in the end") {
         REQUIRE(++rounds < 100);
         const auto queries = run.next_round();
         const bool claims = queries[0].sql == &statements().claim;
-        run.take(known(claims ? rows(3, {}) : rows(19, {nothing_found()})));
+        run.take(known(claims ? rows(3, {}) : rows(20, {nothing_found()})));
     }
     const auto results = run.results();
     CHECK(fault_in(results, 0).kind == StoreError::Kind::overloaded);
@@ -224,14 +224,14 @@ TEST_CASE("a claim that took over clears away what the earlier attempt wrote and
     run.next_round();
     run.take(known(rows(3, {})));
     run.next_round();
-    run.take(known(rows(19, {unknown_row(1, 1)})));
+    run.take(known(rows(20, {unknown_row(1, 1)})));
     auto queries = run.next_round();
     REQUIRE(queries.size() == 1);
     CHECK(queries[0].sql == &statements().slots.at(1).take);
     run.take(known(rows(3, {claimed_row(1, 2)})));
     queries = run.next_round();
     REQUIRE(queries.size() == 1);
-    CHECK(queries[0].sql == &statements().drop_old_pieces);
+    CHECK(queries[0].sql == &statements().drop_old_chunks);
     SECTION("done") { run.take(known(rows(0, {}))); }
     SECTION("failed") { run.take(known(failed_with("XX000"))); }
     SECTION("connection lost") {
@@ -283,9 +283,9 @@ TEST_CASE("what was not found in generations of before is looked for in those of
     const Batch batch = {claim_of(1), Renew{fencing_token(2)}, Lookup{id_of(3)}};
     PgBatch run(batch, view());
     REQUIRE(run.next_round().size() == 3);
-    run.take(known(rows(3, {}), rows(1, {}), rows(19, {nothing_found(8)})));
+    run.take(known(rows(3, {}), rows(1, {}), rows(20, {nothing_found(8)})));
     CHECK(run.wants_view());
-    PgGenerations later;
+    PartitionSet later;
     later.number = 8;
     later.current = 3;
     later.older = {2, 1};
@@ -295,8 +295,8 @@ TEST_CASE("what was not found in generations of before is looked for in those of
     CHECK_FALSE(run.wants_view());
     // What was only to be read goes on with what is there now.
     run.next_round();
-    run.take(known(rows(19, {nothing_found(8)}), rows(6, {verify_row(2, 2, State::in_flight, 2, 8)}),
-                   rows(19, {nothing_found(8)})));
+    run.take(known(rows(20, {nothing_found(8)}), rows(6, {verify_row(2, 2, State::in_flight, 2, 8)}),
+                   rows(20, {nothing_found(8)})));
     const auto queries = run.next_round();
     REQUIRE(queries.size() == 2);
     CHECK(queries[0].sql == &fresh->statements->claim);
@@ -313,7 +313,7 @@ TEST_CASE("generations that never stand still end in a fault that changed nothin
         REQUIRE(++rounds < 100);
         if (run.wants_view()) run.use(view());
         run.next_round();
-        run.take(known(rows(19, {nothing_found(99)})));
+        run.take(known(rows(20, {nothing_found(99)})));
     }
     CHECK(fault_in(run.results(), 0).certainty == StoreError::Certainty::not_applied);
 }
