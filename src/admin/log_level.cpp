@@ -36,7 +36,7 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
             return Error{"There is no route of that name."};
         setting.route = text;
     } else if (name == "duration") {
-                const auto duration = config::parse_duration(text);
+        const auto duration = config::parse_duration(text);
         if (!duration) return Error{fmt::format("duration: {}", duration.error().message)};
         if (duration->count() <= 0 || *duration > max_duration) return Error{"duration is from 1ms to 24h."};
         setting.until = steady_clock::now() + *duration;

@@ -14,7 +14,9 @@ constexpr std::size_t max_body_bytes = 8U << 20;
 constexpr std::size_t max_total_body_bytes = 64U << 20;
 
 Task<void> send_response(codec::ServerStream& stream, Response response) {
-    auto head = http::response_head(response.status, {{"Content-Type", response.content_type}, {"Cache-Control", "no-store"}, {"X-Content-Type-Options", "nosniff"}});
+    auto head = http::response_head(response.status, {{"Content-Type", response.content_type},
+                                                      {"Cache-Control", "no-store"},
+                                                      {"X-Content-Type-Options", "nosniff"}});
     for (const auto field : response.fields) head.fields.add(field.name, field.value);
     stream.start_response(std::move(head), response.body.size());
     const codec::BodyPart body{response.body, true};
@@ -28,7 +30,8 @@ Task<Result<std::string, Response>> read_request_body(codec::ServerStream& strea
         if (!part) co_return problem(part.error().status, part.error().detail);
         body.append(part->data);
         if (body.size() > max_body_bytes) break;
-        if (!memory.grow_to(body.size(), max_total_body_bytes)) co_return problem(503, "Too many large requests are in progress.", {{"Retry-After", "1"}});
+        if (!memory.grow_to(body.size(), max_total_body_bytes))
+            co_return problem(503, "Too many large requests are in progress.", {{"Retry-After", "1"}});
         if (part->last) co_return std::move(body);
     }
     co_return problem(413, "The body is longer than 8 MiB. A larger response can only be recorded through the proxy.");
@@ -61,7 +64,8 @@ Task<Response> AdminServer::read_and_respond(codec::ServerStream& stream) {
     async::Reservation memory(body_bytes_);
     Result<std::string, Response> body;
     // An unauthorized request must not consume memory.
-    if (!is_read(head.method) && route_request(head, services_.status.config()->admin)) body = co_await read_request_body(stream, memory);
+    if (!is_read(head.method) && route_request(head, services_.status.config()->admin))
+        body = co_await read_request_body(stream, memory);
     if (!body) co_return body.error();
     co_return co_await respond(head, std::move(*body), std::string(stream.peer().address));
 }
@@ -69,7 +73,8 @@ Task<Response> AdminServer::read_and_respond(codec::ServerStream& stream) {
 Task<Response> AdminServer::respond(http::RequestHead head, std::string body, std::string peer) {
     const auto match = route_request(head, services_.status.config()->admin);
     if (!match) {
-        if (match.error().status == 401) services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
+        if (match.error().status == 401)
+            services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
         co_return match.error();
     }
     // A shutdown must not leave an operator's change half done.

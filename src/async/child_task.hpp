@@ -14,7 +14,8 @@ namespace oncegate::async {
 class ChildTask {
  public:
     ChildTask(const Executor& executor, Task<void> task) : finished_(executor) {
-        asio::co_spawn(executor, std::move(task), [this](std::exception_ptr error) { finished_.set(std::move(error)); });
+        asio::co_spawn(executor, std::move(task),
+                       [this](std::exception_ptr error) { finished_.set(std::move(error)); });
     }
     ~ChildTask() { base::require(is_finished(), "a child task was not joined"); }
     ChildTask(const ChildTask&) = delete;

@@ -6,7 +6,8 @@ namespace oncegate::async {
 
 /// If the waiting coroutine is cancelled after a permit was granted, destroying `permit` passes it to the next waiter.
 struct Semaphore::Waiter {
-    explicit Waiter(Semaphore& owner) : queue(owner.queue_), permit(owner.executor_), position(queue.insert(queue.end(), this)) {}
+    explicit Waiter(Semaphore& owner)
+        : queue(owner.queue_), permit(owner.executor_), position(queue.insert(queue.end(), this)) {}
     ~Waiter() {
         if (!permit.is_set()) queue.erase(position);
     }
@@ -16,7 +17,8 @@ struct Semaphore::Waiter {
     std::list<Waiter*>::iterator position;
 };
 
-Semaphore::Semaphore(Executor executor, std::size_t capacity) : executor_(std::move(executor)), capacity_(std::max<std::size_t>(capacity, 1)) {}
+Semaphore::Semaphore(Executor executor, std::size_t capacity)
+    : executor_(std::move(executor)), capacity_(std::max<std::size_t>(capacity, 1)) {}
 
 Semaphore::Permit Semaphore::try_acquire() {
     if (in_use_ >= capacity_) return nullptr;

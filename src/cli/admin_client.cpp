@@ -16,7 +16,8 @@ AdminReply AdminClient::post(const std::string& target, const boost::json::objec
 }
 
 AdminReply AdminClient::send(const std::string& method, const std::string& target, const std::string& body) const {
-    http::RequestHead head{method, target, http::HttpVersion::http11, {{"Content-Type", "application/json"}, {"Connection", "close"}}};
+    http::RequestHead head{
+        method, target, http::HttpVersion::http11, {{"Content-Type", "application/json"}, {"Connection", "close"}}};
     if (!token_.empty()) head.fields.add("Authorization", "Bearer " + token_);
     asio::io_context context(1);
     upstream::PoolOptions options;
@@ -26,10 +27,11 @@ AdminReply AdminClient::send(const std::string& method, const std::string& targe
 
     std::optional<Result<codec::BufferedResponse, upstream::FetchError>> result;
     auto request = upstream::fetch(pool, std::move(head), body, {timeout_, timeout_, 64U << 20});
-    asio::co_spawn(context, async::with_timeout(timeout_, std::move(request)), [&](const std::exception_ptr&, auto response) {
-        result = std::move(response);
-        context.stop();
-    });
+    asio::co_spawn(context, async::with_timeout(timeout_, std::move(request)),
+                   [&](const std::exception_ptr&, auto response) {
+                       result = std::move(response);
+                       context.stop();
+                   });
     context.run();
     if (!result) throw AdminUnreachable(server_.authority + ": the request timed out");
     if (result->has_error()) throw AdminUnreachable(result->error().message);
@@ -44,7 +46,8 @@ base::Endpoint local_endpoint(const std::string& bind) {
     if (server.host == "::") server.host = "::1";
     server.port = address.port;
     const bool ipv6 = server.host.find(':') != std::string::npos;
-    server.authority = ipv6 ? fmt::format("[{}]:{}", server.host, server.port) : fmt::format("{}:{}", server.host, server.port);
+    server.authority =
+        ipv6 ? fmt::format("[{}]:{}", server.host, server.port) : fmt::format("{}:{}", server.host, server.port);
     return server;
 }
 

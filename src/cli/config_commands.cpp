@@ -3,6 +3,7 @@
 #include <iostream>
 
 #include "cli/exit_code.hpp"
+#include "cli/explain_request.hpp"
 #include "config/explain.hpp"
 #include "config/load/load.hpp"
 #include "proxy/config_snapshot.hpp"
@@ -35,7 +36,7 @@ int run_explain(const std::string& file, const std::string& method, const std::s
                 const std::vector<std::string>& headers) {
     const auto config = load_or_report(file);
     if (!config) return exit_bad_input;
-    const auto request = config::explained_request(method, url, headers);
+    const auto request = explained_request(method, url, headers);
     if (!request) {
         std::cerr << "oncegate: " << request.error().message << '\n';
         return exit_bad_input;

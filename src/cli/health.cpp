@@ -16,10 +16,12 @@ constexpr std::chrono::seconds health_timeout{3};
 
 Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {
     if (!options.config_file.empty()) {
-        if (const auto bind = config::admin_bind_of(options.config_file, config::process_environment())) return local_endpoint(*bind);
+        if (const auto bind = config::admin_bind_of(options.config_file, config::process_environment()))
+            return local_endpoint(*bind);
         return Error{options.config_file + " does not say where the admin listener is"};
     }
-    if (const auto server = config::parse_server(options.admin); server && options.admin.starts_with("http://")) return *server;
+    if (const auto server = config::parse_server(options.admin); server && options.admin.starts_with("http://"))
+        return *server;
     return Error{fmt::format("http://HOST:PORT is expected, not '{}'", options.admin)};
 }
 
@@ -32,11 +34,13 @@ int run_health(const HealthOptions& options) {
         return exit_bad_input;
     }
     try {
-        const auto reply = AdminClient(*server, {}, health_timeout).get(options.subject == HealthOptions::Subject::liveness ? "/healthz" : "/readyz");
+        const auto reply = AdminClient(*server, {}, health_timeout)
+                               .get(options.subject == HealthOptions::Subject::liveness ? "/healthz" : "/readyz");
         fmt::print(reply.status == 200 ? stdout : stderr, "{}\n", reply.body);
         return reply.status == 200 ? exit_ok : exit_bad_input;
     } catch (const AdminUnreachable& error) {
-        fmt::print(stderr, "oncegate: no answer from {} (-c FILE or --admin URL says where the admin listener is)\n", error.what());
+        fmt::print(stderr, "oncegate: no answer from {} (-c FILE or --admin URL says where the admin listener is)\n",
+                   error.what());
         return exit_bad_input;
     }
 }

@@ -4,7 +4,8 @@
 
 namespace oncegate::codec {
 
-Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head, std::string_view body, FetchLimits limits) {
+Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head,
+                                                  std::string_view body, FetchLimits limits) {
     using Clock = std::chrono::steady_clock;
     stream.start_request(head, body.size());
     const BodyPart whole{body, true};

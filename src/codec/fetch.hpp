@@ -20,7 +20,8 @@ struct FetchLimits {
 };
 
 /// Sends a request and reads the final response. The arguments must stay valid until the task ends.
-Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head, std::string_view body, FetchLimits limits);
+Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head,
+                                                  std::string_view body, FetchLimits limits);
 
 /// Returns a phrase for the error log that describes a failure to read a response.
 std::string_view describe_response_error(StreamError::Kind kind);

@@ -22,8 +22,9 @@ class Stream {
     /// Returns the length that the incoming message declares. A 304 or a response to HEAD may declare a length although
     /// its body is empty.
     virtual BodyLength declared_length() const = 0;
-    /// Returns all available body data, waiting at most `idle` each time for more to arrive. If the length is known, the
-    /// call waits for `min_bytes` or for the rest of the body. The data is valid until the next read. Errors are final.
+    /// Returns all available body data, waiting at most `idle` each time for more to arrive. If the length is known,
+    /// the call waits for `min_bytes` or for the rest of the body. The data is valid until the next read. Errors are
+    /// final.
     virtual Task<ReadResult> read(Timeout idle, std::size_t min_bytes) = 0;
     /// Like read(), but returns nullopt instead of waiting.
     virtual std::optional<ReadResult> try_read(std::size_t min_bytes) = 0;

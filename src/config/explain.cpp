@@ -242,32 +242,6 @@ std::string fingerprint_text(const core::FingerprintRule& rule, const http::Requ
 
 }  // namespace
 
-Result<http::RequestHead, Error> explained_request(const std::string& method, const std::string& url,
-                                                   const std::vector<std::string>& headers) {
-    std::string target = url;
-    std::string host = "localhost";
-    if (const auto scheme = url.find("://"); scheme != std::string::npos && url.find('/') > scheme) {
-        if (!has_http_scheme(url)) return Error{"the URL must begin with http://, https:// or /"};
-        const auto path = url.find_first_of("/?#", scheme + 3);
-        host = url.substr(scheme + 3, path - scheme - 3);
-        target = path == std::string::npos ? "/" : url.substr(path);
-        if (target.front() != '/') target.insert(0, "/");
-    }
-    target.resize(std::min(target.size(), target.find('#')));  // a fragment is never sent
-
-    std::string lines;
-    bool has_host = false;
-    for (const auto& header : headers) {
-        if (header.find_first_of("\r\n") != std::string::npos) return Error{"a header may not hold a line break"};
-        has_host = has_host || base::iequals(header.substr(0, header.find(':')), "host");
-        lines += header + "\r\n";
-    }
-    if (!has_host) lines = fmt::format("Host: {}\r\n{}", host, lines);
-    auto head = http::parse_request_head(method + " " + target + " HTTP/1.1\r\n" + lines + "\r\n");
-    if (!head) return Error{head.error().detail};
-    return std::move(*head);
-}
-
 std::string explain(const Config& config, const http::RequestHead& head) {
     std::string out = fmt::format("listeners: {}\nrequest: {} {}\n",
                                   comma_separated(config.server.listeners, listener_text), head.method, head.target);

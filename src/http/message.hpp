@@ -132,8 +132,8 @@ ResponseHead response_head(int status, Fields fields = {});
 
 /// What a client knows about a request that got no complete response.
 enum class SendState : std::uint8_t {
-    not_sent,         ///< The server cannot have received the request.
-    refused,          ///< The protocol guarantees that the server did not process it (RFC 9113, section 8.7).
+    not_sent,  ///< The server cannot have received the request.
+    refused,   ///< The protocol guarantees that the server did not process it (RFC 9113, section 8.7).
     maybe_processed,
 };
 

@@ -10,7 +10,8 @@
 namespace oncegate::http {
 
 /// The methods of RFC 9110, and PATCH.
-inline constexpr std::array<std::string_view, 9> common_methods{"GET", "POST", "HEAD", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "CONNECT"};
+inline constexpr std::array<std::string_view, 9> common_methods{"GET",    "POST",    "HEAD",  "PUT",    "PATCH",
+                                                                "DELETE", "OPTIONS", "TRACE", "CONNECT"};
 
 /// Returns the method in `known` that differs from `method` only in case, or an empty view if there is none or `method`
 /// itself is known. Methods are case-sensitive (RFC 9110, section 9.1), but many servers treat `patch` as PATCH, which
@@ -20,7 +21,8 @@ std::string_view find_miscased_method(std::string_view method, std::span<const s
 /// Returns the authority of an absolute http or https URI, or nullopt for any other target.
 std::optional<std::string_view> target_authority(std::string_view target);
 
-/// Returns the authority of an absolute target, or else the Host field, or else an empty view (RFC 9112, section 3.2.2).
+/// Returns the authority of an absolute target, or else the Host field, or else an empty view (RFC 9112,
+/// section 3.2.2).
 std::string_view effective_host(const RequestHead& head);
 
 struct TargetParts {

@@ -4,7 +4,8 @@
 
 namespace oncegate::idempotency {
 
-Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token, PendingBody& body) {
+Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token,
+                                                           PendingBody& body) {
     for (; body.offset < body.bytes.size(); body.offset += chunk_bytes, ++body.next_chunk) {
         store::PutChunk chunk{token, body.next_chunk, {}};
         const auto size = std::min<std::uint64_t>(chunk_bytes, body.bytes.size() - body.offset);

@@ -18,7 +18,8 @@ struct PendingBody {
 };
 
 /// Stores the remaining chunks. After an error, another call resumes where this one stopped.
-Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token, PendingBody& body);
+Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token,
+                                                           PendingBody& body);
 
 class ChunkWriter {
  public:

@@ -12,7 +12,7 @@ constexpr std::size_t kept_in_a_shard = 4096;
 }  // namespace
 
 std::optional<core::RecordId> DuplicateDetector::detect(const base::Digest& what, const core::RecordId& id,
-                                                      std::chrono::milliseconds window, Clock::time_point now) {
+                                                        std::chrono::milliseconds window, Clock::time_point now) {
     auto& shard = shards_[what[31] % shards_.size()];
     const std::lock_guard lock(shard.mutex);
     const auto [at, fresh] = shard.last.try_emplace(what, Seen{id, now});

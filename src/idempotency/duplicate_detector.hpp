@@ -21,7 +21,7 @@ class DuplicateDetector {
     /// Notes that `id` was first used for the request `what` (a digest over scope and fingerprint). Gives the record of
     /// another key that was used for the same within `window` before.
     std::optional<core::RecordId> detect(const base::Digest& what, const core::RecordId& id,
-                                       std::chrono::milliseconds window, Clock::time_point now = Clock::now());
+                                         std::chrono::milliseconds window, Clock::time_point now = Clock::now());
 
  private:
     struct Seen {

@@ -45,7 +45,7 @@ struct Engine {
 /// that moment.
 class PendingClaim {
  public:
-    PendingClaim(const config::Route& route, const core::RecordId& id) ;
+    PendingClaim(const config::Route& route, const core::RecordId& id);
 
     const core::OwnerToken& owner() const { return owner_; }
     store::Claim operation(const core::Fingerprint& fingerprint) const;

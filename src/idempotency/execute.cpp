@@ -29,11 +29,13 @@ core::Storability storability_of(const core::Policy& policy, const http::Fields&
 
 Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
     if (token_.attempt > 1) head.fields.set("Idempotency-Attempt", std::to_string(token_.attempt));
-    if (policy_.expose_token) head.fields.set("Idempotency-Token", core::attempt_token(token_.id, token_.owner, token_.attempt));
+    if (policy_.expose_token)
+        head.fields.set("Idempotency-Token", core::attempt_token(token_.id, token_.owner, token_.attempt));
     if (policy_.expose_token && token_.attempt > 1) {
         // Without its recovery point, the upstream would repeat the steps of the earlier attempt.
         const auto checkpoint = co_await get_checkpoint(request_, store_, token_);
-        if (!checkpoint) co_return co_await record_unsent("the store could not say how far an earlier attempt had come");
+        if (!checkpoint)
+            co_return co_await record_unsent("the store could not say how far an earlier attempt had come");
         if (*checkpoint) head.fields.set("Idempotency-Recovery-Point", (*checkpoint)->name);
     }
 
@@ -42,7 +44,8 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
     // The process may have been paused or cut off from the store, so this check directly precedes the first write.
     const bool owns_claim = co_await confirm_lease();
     if (!owns_claim) co_return co_await record_unsent("a lease passed before its request could be sent");
-    const auto response = co_await upstream_.send(std::move(head), std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
+    const auto response =
+        co_await upstream_.send(std::move(head), std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
     if (!response) co_return co_await record_failure(response.error());
     co_return co_await receive(*response);
 }
@@ -55,7 +58,8 @@ Task<bool> Execution::confirm_lease() {
     const store::Renew renewal{token_, policy_.lease};
     const auto valid_until = std::chrono::steady_clock::now() + policy_.lease - policy_.lease / 10;
     const auto renewed = co_await timed(request_, "renew", store_.renew(renewal));
-    co_return renewed.has_value() && *renewed == store::WriteResult::applied && std::chrono::steady_clock::now() < valid_until;
+    co_return renewed.has_value() &&
+        *renewed == store::WriteResult::applied&& std::chrono::steady_clock::now() < valid_until;
 }
 
 Task<Reply> Execution::record_unsent(std::string_view cause) {
@@ -63,7 +67,9 @@ Task<Reply> Execution::record_unsent(std::string_view cause) {
     request_.warn("route", fmt::format("{}; nothing was sent", cause));
     const core::UpstreamOutcome outcome = core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
     co_await recorder_.record(classify(outcome), outcome, nullptr);
-    co_return proxy::rejection(core::ProblemKind::overloaded, "The request could not be sent while its key was held for it. It was not sent: retry with the same key.");
+    co_return proxy::rejection(
+        core::ProblemKind::overloaded,
+        "The request could not be sent while its key was held for it. It was not sent: retry with the same key.");
 }
 
 Task<Reply> Execution::record_failure(core::Failure failure) {
@@ -91,7 +97,8 @@ Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
 
 Task<Reply> Execution::receive(const http::ResponseHead& received) {
     const auto outcome_field = received.fields.combined("Idempotency-Outcome").value_or("");
-    const core::UpstreamResponse outcome{received.status, storability_of(policy_, received.fields), outcome_field, http::retry_after(received.fields)};
+    const core::UpstreamResponse outcome{received.status, storability_of(policy_, received.fields), outcome_field,
+                                         http::retry_after(received.fields)};
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
     std::string body;
@@ -108,7 +115,8 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
     co_return co_await record_buffered(classify(outcome), outcome, std::move(head), std::move(body));
 }
 
-Task<Reply> Execution::record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head, std::string body) {
+Task<Reply> Execution::record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome,
+                                       http::ResponseHead head, std::string body) {
     auto response = stored_head(head);
     response->body_bytes = body.size();
     response->body = std::move(body);
@@ -117,13 +125,15 @@ Task<Reply> Execution::record_buffered(core::Disposition disposition, core::Upst
     const auto* failure = std::get_if<core::Failure>(&outcome);
     const auto* received = failure == nullptr ? response.get() : nullptr;
     if (upstream_committed()) co_return co_await committed_reply(received);
-    if (recorder_.result().write != AttemptResult::Write::applied && !transparent_) request_.response_fields.add("Idempotency-Recorded", "false");
+    if (recorder_.result().write != AttemptResult::Write::applied && !transparent_)
+        request_.response_fields.add("Idempotency-Recorded", "false");
     FirstResponse reply{std::move(head), std::move(response)};
     if (failure != nullptr) reply.outcome = proxy::outcome_of(proxy::problem_kind(*failure));
     co_return std::move(reply);
 }
 
-Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld, bool last) {
+Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld,
+                                      bool last) {
     auto response = stored_head(head);
     const auto length = upstream_.stream().declared_length();
     std::shared_ptr<const core::Record> committed;
@@ -181,7 +191,9 @@ Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamRes
 Task<Reply> Execution::committed_reply(const core::StoredResponse* received) {
     auto committed = co_await recorder_.find_committed();
     if (!committed) {
-        co_return proxy::rejection(core::ProblemKind::store_unavailable, "The request was executed, and its answer is recorded. It cannot be read just now: retry with the same key.");
+        co_return proxy::rejection(core::ProblemKind::store_unavailable,
+                                   "The request was executed, and its answer is recorded. It cannot be read just now: "
+                                   "retry with the same key.");
     }
     if (received != nullptr) matches_committed(*received, committed.get());
     co_return Committed{std::move(committed)};
@@ -192,12 +204,16 @@ bool Execution::matches_committed(const core::StoredResponse& received, const co
     if (committed != nullptr) {
         const auto& stored = *committed->response;
         const bool comparable = stored.chunks == 0 && received.body.size() == received.body_bytes;
-        const bool same_body = received.body_bytes == stored.body_bytes && (!comparable || received.body == stored.body);
+        const bool same_body =
+            received.body_bytes == stored.body_bytes && (!comparable || received.body == stored.body);
         if (received.status == stored.status && same_body) return true;
     }
     ++request_.metrics().response_mismatches;
     const auto status = committed != nullptr ? fmt::format(", {}", committed->response->status) : "";
-    request_.warn("route", fmt::format("the upstream answered {} and had recorded another answer{}; the recorded one stands: key_hash {}", received.status, status, request_.info.key_hash));
+    request_.warn(
+        "route",
+        fmt::format("the upstream answered {} and had recorded another answer{}; the recorded one stands: key_hash {}",
+                    received.status, status, request_.info.key_hash));
     return false;
 }
 
@@ -214,7 +230,8 @@ std::shared_ptr<core::StoredResponse> Execution::stored_head(const http::Respons
 /// Returns true if each part must reach the client as soon as it arrives.
 bool Execution::is_streaming(const http::ResponseHead& head) const {
     constexpr std::string_view event_stream = "text/event-stream";
-    return transparent_ || base::iequals(head.fields.find("Content-Type").value_or("").substr(0, event_stream.size()), event_stream);
+    return transparent_ ||
+           base::iequals(head.fields.find("Content-Type").value_or("").substr(0, event_stream.size()), event_stream);
 }
 
 }  // namespace oncegate::idempotency

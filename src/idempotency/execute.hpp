@@ -31,15 +31,21 @@ class Execution {
     Task<bool> confirm_lease();
     Task<Reply> record_unsent(std::string_view cause);
     Task<Reply> receive(const http::ResponseHead& received);
-    Task<Reply> receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld, bool last);
-    Task<Reply> record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head, std::string body);
+    Task<Reply> receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld,
+                               bool last);
+    Task<Reply> record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head,
+                                std::string body);
     Task<Reply> committed_reply(const core::StoredResponse* received);
     bool matches_committed(const core::StoredResponse& received, const core::Record* committed) const;
 
     std::shared_ptr<core::StoredResponse> stored_head(const http::ResponseHead& head) const;
-    core::Disposition classify(const core::UpstreamOutcome& outcome) const { return core::classify(policy_, outcome, token_.attempt); }
+    core::Disposition classify(const core::UpstreamOutcome& outcome) const {
+        return core::classify(policy_, outcome, token_.attempt);
+    }
     bool is_streaming(const http::ResponseHead& head) const;
-    bool upstream_committed() const { return !transparent_ && recorder_.result().write == AttemptResult::Write::committed; }
+    bool upstream_committed() const {
+        return !transparent_ && recorder_.result().write == AttemptResult::Write::committed;
+    }
 
     store::Store& store_;
     proxy::RequestContext& request_;

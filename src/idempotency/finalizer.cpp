@@ -26,7 +26,9 @@ class Backoff {
 };
 
 /// The sequence number goes first, so that a crash cannot leave a delivered message without it.
-Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& store, const store::AdvanceSequence& sequence, const store::Complete& complete) {
+Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& store,
+                                                                  const store::AdvanceSequence& sequence,
+                                                                  const store::Complete& complete) {
     const auto advanced = co_await store.execute(sequence);
     if (!advanced) co_return advanced.error();
     co_return co_await store.complete(complete);
@@ -34,7 +36,8 @@ Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& 
 
 }  // namespace
 
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write, const ActiveClaim& claim) {
+Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
+                                                         const ActiveClaim& claim) {
     if (const auto* complete = std::get_if<store::Complete>(&write)) {
         return claim.sequence ? advance_and_complete(store, *claim.sequence, *complete) : store.complete(*complete);
     }
@@ -44,7 +47,9 @@ Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, co
 
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
     ++route.stale_completions;
-    process.log.warn_throttled("late answers", "an answer came after its key had moved on: the request may have been executed twice; record " + process.log_ids.of_record(id));
+    process.log.warn_throttled(
+        "late answers", "an answer came after its key had moved on: the request may have been executed twice; record " +
+                            process.log_ids.of_record(id));
 }
 
 Task<void> Finalizer::retry_write(PendingWrite pending) {
@@ -53,16 +58,19 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
     async::Reservation memory(memory_bytes_);
     async::Reservation file(file_bytes_);
     const auto inline_bytes = complete != nullptr && complete->response ? complete->response->body.size() : 0;
-    if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) || !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
+    if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) ||
+        !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
         co_return process_.log.error("too many records wait for the store: one outcome is left to become unknown");
     }
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();
         store::StoreResult<store::WriteResult> result = store::WriteResult::applied;
         if (pending.body) result = co_await flush_pending(store_, pending.claim.token, *pending.body);
-        if (result && *result != store::WriteResult::stale) result = co_await apply_write(store_, pending.write, pending.claim);
+        if (result && *result != store::WriteResult::stale)
+            result = co_await apply_write(store_, pending.write, pending.claim);
         if (!result) continue;
-        if (complete != nullptr && *result == store::WriteResult::stale) log_stale_completion(process_, pending.route, pending.claim.token.id);
+        if (complete != nullptr && *result == store::WriteResult::stale)
+            log_stale_completion(process_, pending.route, pending.claim.token.id);
         co_return;
     }
 }

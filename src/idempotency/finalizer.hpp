@@ -14,7 +14,8 @@ namespace oncegate::idempotency {
 using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
 
 /// Applies `write`, after `claim.sequence` if the write is a completion. Both must stay valid until the task ends.
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write, const ActiveClaim& claim);
+Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
+                                                         const ActiveClaim& claim);
 
 /// Counts and logs a response whose claim was superseded. The request may have been executed twice.
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id);
@@ -37,7 +38,9 @@ class Finalizer {
     void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
     /// Undoes a claim that the store may have applied without confirming it. A first attempt is released, because
     /// nothing was sent. A takeover returns to the unknown state.
-    void abandon_claim(const core::RecordId& id, const core::OwnerToken& owner) { tasks_.spawn(retry_release(id, owner)); }
+    void abandon_claim(const core::RecordId& id, const core::OwnerToken& owner) {
+        tasks_.spawn(retry_release(id, owner));
+    }
 
  private:
     Task<void> retry_write(PendingWrite pending);

@@ -47,7 +47,8 @@ class Handler {
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);
         request_.info.fingerprint = request_.process.log_ids.of_fingerprint(fingerprint_.digest);
-        if (policy_.in_flight.action == core::InFlightRule::Action::wait) wait_until_ = steady_clock::now() + policy_.in_flight.wait;
+        if (policy_.in_flight.action == core::InFlightRule::Action::wait)
+            wait_until_ = steady_clock::now() + policy_.in_flight.wait;
 
         for (int round = 0; round < max_rounds; ++round) {
             if (std::exchange(waited_, false)) {
@@ -60,7 +61,8 @@ class Handler {
             }
             const auto input = decision_input();
             if (!input) co_return reject(input.error());
-            auto step = std::visit([this](auto action) { return on(action); }, core::decide(policy_, existing_.get(), *input));
+            auto step =
+                std::visit([this](auto action) { return on(action); }, core::decide(policy_, existing_.get(), *input));
             auto next = co_await std::move(step);
             if (!std::holds_alternative<DecideAgain>(next)) co_return next;
             leave_single_flight();
@@ -70,7 +72,8 @@ class Handler {
 
     /// Passes a finished record to the followers of this request. Without one, they query the store themselves.
     void leave_single_flight() {
-        const bool finished = existing_ && (existing_->state == core::State::completed || existing_->state == core::State::not_replayable);
+        const bool finished = existing_ && (existing_->state == core::State::completed ||
+                                            existing_->state == core::State::not_replayable);
         if (leader_ && finished) leader_->finish(existing_);
         leader_.reset();
         follower_.reset();
@@ -119,7 +122,8 @@ class Handler {
         auto operation = pending.operation(existing_ ? existing_->fingerprint : fingerprint_);
         operation.trace = trace;
         operation.request = stored_request_;
-        operation.take_over_unknown = existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
+        operation.take_over_unknown =
+            existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
         auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
         if (!result) co_return claim_failed(result.error(), pending.owner());
 
@@ -136,9 +140,11 @@ class Handler {
 
     Next claim_failed(const store::StoreError& error, const core::OwnerToken& owner) {
         // A message that may have been stored must stay, because its duplicates are already being acknowledged.
-        if (error.certainty == store::StoreError::Certainty::uncertain && !is_async()) engine_.finalizer.abandon_claim(identity_.id, owner);
+        if (error.certainty == store::StoreError::Certainty::uncertain && !is_async())
+            engine_.finalizer.abandon_claim(identity_.id, owner);
         const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
-        if (policy_.store_down != core::StoreDown::pass || record_exists || shadow_) return reject(ProblemKind::store_unavailable);
+        if (policy_.store_down != core::StoreDown::pass || record_exists || shadow_)
+            return reject(ProblemKind::store_unavailable);
         ++request_.metrics().unrecorded;
         request_.response_fields.add("Idempotency-Recorded", "false");
         return Bypass();
@@ -156,7 +162,8 @@ class Handler {
                 recomputed_ = std::move(*recomputed);
             }
         }
-        input.fingerprint_matches = comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
+        input.fingerprint_matches =
+            comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
         input.may_wait = existing_->state == core::State::in_flight && !shadow_ && remaining_wait() > milliseconds(0);
         return input;
     }
@@ -218,7 +225,8 @@ class Handler {
         if (!claim_ || !granted_.took_over) co_return co_await forward();
 
         auto recorder = take_claim();
-        auto probe = co_await probe_outcome(request_, identity_.key, milliseconds(unknown->now_ms - unknown->created_ms));
+        auto probe =
+            co_await probe_outcome(request_, identity_.key, milliseconds(unknown->now_ms - unknown->created_ms));
         if (probe.result == core::ProbeResult::done) {
             Execution execution(engine_.store, request_, recorder);
             co_return co_await execution.record_probe_response(std::move(probe.response));
@@ -227,11 +235,14 @@ class Handler {
         FinalWrite write = store::Release{recorder.claim().token};
         if (!not_done) {
             // The record returns to the earlier attempt, which may still complete it.
-            const auto* reason = probe.result == core::ProbeResult::not_yet ? "the upstream says that it was not done, and may still be at it" : "the upstream did not say whether it was done";
+            const auto* reason = probe.result == core::ProbeResult::not_yet
+                                     ? "the upstream says that it was not done, and may still be at it"
+                                     : "the upstream did not say whether it was done";
             write = store::MarkUnknown{recorder.claim().token, reason, store::fencing_token(*unknown)};
         }
         co_await recorder.finalize(std::move(write));
-        if (!not_done || recorder.result().write != AttemptResult::Write::applied) co_return reject(ProblemKind::outcome_unknown);
+        if (!not_done || recorder.result().write != AttemptResult::Write::applied)
+            co_return reject(ProblemKind::outcome_unknown);
         ++request_.metrics().takeovers;
         co_return DecideAgain();
     }
@@ -262,8 +273,12 @@ class Handler {
     Task<Result<void, proxy::Rejection>> reauthorize() {
         auto authorized = co_await proxy::authorize(request_);
         stored_request_.reset();  // It contains the earlier authorization fields.
-        if (!authorized || !request_.authorization || core::auth_scope_matches(policy_.scope, identity_.scope, *request_.authorization)) co_return authorized;
-        auto changed = proxy::rejection(ProblemKind::in_flight, "The authenticated identity changed while the request was waiting. Retry the request.");
+        if (!authorized || !request_.authorization ||
+            core::auth_scope_matches(policy_.scope, identity_.scope, *request_.authorization))
+            co_return authorized;
+        auto changed =
+            proxy::rejection(ProblemKind::in_flight,
+                             "The authenticated identity changed while the request was waiting. Retry the request.");
         changed.problem.retry_after = policy_.in_flight.retry_after;
         co_return changed;
     }
@@ -274,9 +289,11 @@ class Handler {
         if (kind == ProblemKind::key_reused) {
             problem.status = policy_.fingerprint.mismatch_status;
             const auto part = core::differing_part(existing_->fingerprint, comparable_fingerprint());
-            if (!part.empty()) problem.detail = fmt::format("The key was used before for a request whose {} differs.", part);
+            if (!part.empty())
+                problem.detail = fmt::format("The key was used before for a request whose {} differs.", part);
         } else if (kind == ProblemKind::in_flight || kind == ProblemKind::outcome_unknown) {
-            const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
+            const bool held =
+                kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
             problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
         }
         return reject(std::move(error));
@@ -300,21 +317,28 @@ class Handler {
         if (granted_.took_over) ++request_.metrics().takeovers;
         if (granted_.after_expiry) {
             ++request_.metrics().expired_key_retries;
-            request_.warn("expired keys of", fmt::format("route {}: a key was used again after its ttl, and its request is executed as a new one: key_hash {}", route, request_.info.key_hash));
+            request_.warn("expired keys of", fmt::format("route {}: a key was used again after its ttl, and its "
+                                                         "request is executed as a new one: key_hash {}",
+                                                         route, request_.info.key_hash));
         }
         if (granted_.took_over || policy_.suspect_window.count() == 0) return;
-        const auto content_id = core::make_record_id(identity_.scope, std::string(fingerprint_.digest.begin(), fingerprint_.digest.end()));
+        const auto content_id =
+            core::make_record_id(identity_.scope, std::string(fingerprint_.digest.begin(), fingerprint_.digest.end()));
         const auto earlier = engine_.shared.duplicates.detect(content_id, identity_.id, policy_.suspect_window);
         if (!earlier) return;
         ++request_.metrics().suspected_duplicates;
-        request_.warn("suspected duplicates of", fmt::format("route {}: a request equal to a recent one came with another key: key_hash {}, before it {}", route, request_.info.key_hash, request_.process.log_ids.of_record(*earlier)));
+        request_.warn(
+            "suspected duplicates of",
+            fmt::format("route {}: a request equal to a recent one came with another key: key_hash {}, before it {}",
+                        route, request_.info.key_hash, request_.process.log_ids.of_record(*earlier)));
         if (shadow_) request_.response_fields.add("Idempotency-Suspected", "true");
     }
 
     http::RequestHead upstream_head() const {
         auto head = request_.upstream_head();
         head.fields.remove("Upgrade");
-        if (policy_.record.accept_encoding == core::AcceptEncoding::identity && !shadow_) head.fields.set("Accept-Encoding", "identity");
+        if (policy_.record.accept_encoding == core::AcceptEncoding::identity && !shadow_)
+            head.fields.set("Accept-Encoding", "identity");
         return head;
     }
 

@@ -13,24 +13,30 @@ namespace {
 using Identified = Result<std::optional<RequestIdentity>, proxy::Rejection>;
 
 Identified without_key(const proxy::RequestContext& request, const core::KeyError& error) {
-    if (error.kind != core::KeyError::Kind::missing) return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
+    if (error.kind != core::KeyError::Kind::missing)
+        return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
     const auto& rule = request.route.policy->key;
     switch (core::when_missing(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
         case core::Keyless::refused: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
         case core::Keyless::forwarded: break;
         case core::Keyless::announced:
-            request.warn("route", fmt::format("a request without an idempotency key was forwarded; from {} on it will be refused (key.required)", config::date_text(rule.required_from)));
+            request.warn(
+                "route",
+                fmt::format(
+                    "a request without an idempotency key was forwarded; from {} on it will be refused (key.required)",
+                    config::date_text(rule.required_from)));
             break;
     }
     ++request.metrics().keyless;
     return std::nullopt;
 }
 
-Identified with_scope(const proxy::RequestContext& request, std::string key, const std::optional<boost::json::object>& claims) {
+Identified with_scope(const proxy::RequestContext& request, std::string key,
+                      const std::optional<boost::json::object>& claims) {
     core::ScopeSource source{request.route.name, request.head(), request.info.client};
     std::string subject;
     if (const auto* certificate = request.client.stream().peer().certificate) {
-        subject = core::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);
+        subject = http::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);
         source.client_cert = subject;
     }
     if (claims) source.claims = &*claims;
@@ -38,9 +44,11 @@ Identified with_scope(const proxy::RequestContext& request, std::string key, con
     auto scope = core::read_scope(request.route.policy->scope, source);
     if (!scope) {
         constexpr std::string_view prefix = "auth:";
-        const auto missing = scope.error().message;
-        if (missing.starts_with(prefix)) request.warn("route", "the answer of the authorisation service lacks " + missing.substr(prefix.size()));
-        return proxy::rejection(core::ProblemKind::principal_missing, fmt::format("The request lacks {}, which says whose key it is.", missing));
+        const auto missing = scope.error();
+        if (missing.starts_with(prefix))
+            request.warn("route", "the answer of the authorisation service lacks " + missing.substr(prefix.size()));
+        return proxy::rejection(core::ProblemKind::principal_missing,
+                                fmt::format("The request lacks {}, which says whose key it is.", missing));
     }
     const auto id = core::make_record_id(*scope, key);
     request.info.key_hash = request.process.log_ids.of_record(id);

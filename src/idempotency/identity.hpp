@@ -15,6 +15,7 @@ struct RequestIdentity {
 
 /// Returns the identity and adds it to the request's log fields. Returns nullopt if the request has no key and needs
 /// none. It reads `body` only if the key may be there.
-Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(proxy::RequestContext& request, proxy::BufferedBody& body);
+Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(proxy::RequestContext& request,
+                                                                        proxy::BufferedBody& body);
 
 }  // namespace oncegate::idempotency

@@ -7,14 +7,17 @@
 
 namespace oncegate::idempotency {
 
-Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key, std::chrono::milliseconds age) {
+Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
+                                  std::chrono::milliseconds age) {
     const auto unclear = [&request](std::string_view cause) {
-        request.process.log.warn_throttled("questions to upstream " + request.upstream().name, fmt::format("asked about an unknown outcome: {}", cause));
+        request.process.log.warn_throttled("questions to upstream " + request.upstream().name,
+                                           fmt::format("asked about an unknown outcome: {}", cause));
         return ProbeResponse();
     };
     const auto& rule = request.route.policy->ask;
     const auto target = core::probe_target(rule, key);
-    if (!target) co_return unclear("not sent, for the key could be read as another path; in the query of ask.get it could not");
+    if (!target)
+        co_return unclear("not sent, for the key could be read as another path; in the query of ask.get it could not");
 
     auto head = proxy::make_subrequest(request, *target);
     // The client may receive the response, so it must be allowed to make this request itself.

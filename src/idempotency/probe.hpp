@@ -12,6 +12,7 @@ struct ProbeResponse {
 };
 
 /// Sends the policy's probe for `key`, whose record is `age` old, and logs why a result is unclear.
-Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key, std::chrono::milliseconds age);
+Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
+                                  std::chrono::milliseconds age);
 
 }  // namespace oncegate::idempotency

@@ -6,9 +6,12 @@ namespace oncegate::idempotency {
 
 using core::Disposition;
 
-Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outcome, std::shared_ptr<const core::StoredResponse> response, std::unique_ptr<PendingBody> pending) {
+Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outcome,
+                            std::shared_ptr<const core::StoredResponse> response,
+                            std::unique_ptr<PendingBody> pending) {
     if (disposition != Disposition::complete) result_.reason = core::reason_text(outcome);
-    if (const auto* received = std::get_if<core::UpstreamResponse>(&outcome)) result_.retry_after = received->retry_after;
+    if (const auto* received = std::get_if<core::UpstreamResponse>(&outcome))
+        result_.retry_after = received->retry_after;
     if (core::may_have_begun(*request_.route.policy, outcome, disposition)) {
         const auto checkpoint = co_await get_checkpoint(request_, engine_.store, claim_.token);
         if (!checkpoint || *checkpoint) {
@@ -21,10 +24,14 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
     FinalWrite write;
     switch (disposition) {
         case Disposition::complete:
-        case Disposition::complete_failure: write = store::Complete{claim_.token, core::State::completed, std::move(response), {}}; break;
+        case Disposition::complete_failure:
+            write = store::Complete{claim_.token, core::State::completed, std::move(response), {}};
+            break;
         case Disposition::complete_unreplayable: {
             const bool no_store = std::get<core::UpstreamResponse>(outcome).storability == core::Storability::no_store;
-            const auto* reason = no_store ? "the response forbids storing (Cache-Control: no-store)" : "the response is larger than record.body_limit, or its body could not be stored";
+            const auto* reason = no_store
+                                     ? "the response forbids storing (Cache-Control: no-store)"
+                                     : "the response is larger than record.body_limit, or its body could not be stored";
             write = store::Complete{claim_.token, core::State::not_replayable, nullptr, reason};
             break;
         }
@@ -39,11 +46,13 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
 Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pending) {
     static constexpr std::array<std::string_view, 3> operations{"complete", "release", "mark_unknown"};
     store::StoreResult<store::WriteResult> written = store::StoreError();
-    if (!pending) written = co_await timed(request_, operations[write.index()], apply_write(engine_.store, write, claim_));
+    if (!pending)
+        written = co_await timed(request_, operations[write.index()], apply_write(engine_.store, write, claim_));
     if (!written) {
         result_.write = AttemptResult::Write::deferred;
         ++request_.metrics().unrecorded;
-        engine_.finalizer.retry(PendingWrite{std::move(write), std::move(claim_), request_.metrics(), std::move(pending)});
+        engine_.finalizer.retry(
+            PendingWrite{std::move(write), std::move(claim_), request_.metrics(), std::move(pending)});
         co_return;
     }
     const auto* complete = std::get_if<store::Complete>(&write);

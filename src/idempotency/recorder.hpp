@@ -31,7 +31,9 @@ class Recorder {
     const AttemptResult& result() const { return result_; }
 
     /// Makes the write that `disposition` calls for. `pending` holds any chunks of `response` that are not yet stored.
-    Task<void> record(core::Disposition disposition, core::UpstreamOutcome outcome, std::shared_ptr<const core::StoredResponse> response, std::unique_ptr<PendingBody> pending = nullptr);
+    Task<void> record(core::Disposition disposition, core::UpstreamOutcome outcome,
+                      std::shared_ptr<const core::StoredResponse> response,
+                      std::unique_ptr<PendingBody> pending = nullptr);
     /// Makes `write` and notifies local duplicates.
     Task<void> finalize(FinalWrite write, std::unique_ptr<PendingBody> pending = nullptr);
     /// Returns the record if the upstream has completed this attempt itself, which also ends the claim. Returns null if

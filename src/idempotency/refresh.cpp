@@ -24,7 +24,8 @@ std::optional<std::string> created_resource(const proxy::RequestContext& request
 
 }  // namespace
 
-Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::RequestContext& request, const core::Record& record) {
+Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::RequestContext& request,
+                                                                 const core::Record& record) {
     const auto target = created_resource(request, *record.response);
     auto get = target ? proxy::route_subrequest(request, *target) : std::nullopt;
     if (!get) co_return std::nullopt;
@@ -34,7 +35,8 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     auto response = co_await proxy::subrequest(request, proxy::make_subrequest(*get, *target));
     if (!response || response->head.status != 200) {
         const auto cause = response ? fmt::format("status {}", response->head.status) : response.error().message;
-        request.process.log.warn_throttled("upstream " + request.upstream().name, "a replay could not be refreshed: " + cause);
+        request.process.log.warn_throttled("upstream " + request.upstream().name,
+                                           "a replay could not be refreshed: " + cause);
         co_return std::nullopt;
     }
     auto& head = response->head;

@@ -9,7 +9,8 @@ namespace oncegate::idempotency {
 
 namespace {
 
-Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, const core::Record& record, http::ResponseHead head) {
+Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, const core::Record& record,
+                       http::ResponseHead head) {
     store::GetChunk next;
     next.id = record.id;
     next.attempt = record.attempt;
@@ -27,8 +28,10 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
     co_await request.client.finish(**chunk);
 }
 
-Task<void> send_stored(proxy::RequestContext& request, store::Store& store, const core::Record& record, http::Fields fields) {
-    http::ResponseHead head{http::HttpVersion::http11, record.response->status, std::string(core::recorded_reason(record)), std::move(fields)};
+Task<void> send_stored(proxy::RequestContext& request, store::Store& store, const core::Record& record,
+                       http::Fields fields) {
+    http::ResponseHead head{http::HttpVersion::http11, record.response->status,
+                            std::string(core::recorded_reason(record)), std::move(fields)};
     request.edit_response(head);
     if (record.response->chunks > 0) return send_chunks(request, store, record, std::move(head));
     return request.client.send(std::move(head), record.response->body);
@@ -41,7 +44,8 @@ http::Fields replay_fields(const proxy::RequestContext& request, const http::Fie
 Task<void> send_refreshed(proxy::RequestContext& request, store::Store& store, const core::Record& record) {
     auto current = co_await fetch_current_state(request, record);
     request.response_fields.add("Idempotency-Refreshed", current ? "true" : "false");
-    if (!current) co_return co_await send_stored(request, store, record, replay_fields(request, record.response->fields));
+    if (!current)
+        co_return co_await send_stored(request, store, record, replay_fields(request, record.response->fields));
     request.info.outcome = telemetry::Outcome::refreshed;
     current->head.fields = replay_fields(request, current->head.fields);
     request.edit_response(current->head);
@@ -71,7 +75,8 @@ struct ReplySender {
         request.info.replayed = true;
         request.info.attempt = record.attempt;
         request.info.tracing.original = record.response->span;
-        if (request.route.policy->replay.mode == core::ReplayRule::Content::refresh) return send_refreshed(request, store, record);
+        if (request.route.policy->replay.mode == core::ReplayRule::Content::refresh)
+            return send_refreshed(request, store, record);
         return send_stored(request, store, record, replay_fields(request, record.response->fields));
     }
 

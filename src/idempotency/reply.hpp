@@ -10,7 +10,7 @@ namespace oncegate::idempotency {
 
 /// The response of this attempt.
 struct FirstResponse {
-    http::ResponseHead head;                            ///< It includes the fields that the record excludes.
+    http::ResponseHead head;                             ///< It includes the fields that the record excludes.
     std::shared_ptr<const core::StoredResponse> stored;  ///< It holds the body.
     telemetry::Outcome outcome = telemetry::Outcome::forwarded;
 };

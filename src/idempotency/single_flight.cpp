@@ -36,13 +36,15 @@ void SingleFlight::Leader::finish(const RecordPtr& record) {
 SingleFlight::Follower::~Follower() {
     if (!waiter_) return;
     const std::lock_guard lock(shard_.mutex);
-    if (const auto entry = shard_.entries.find(id_); entry != shard_.entries.end()) std::erase(entry->second.waiters, waiter_);
+    if (const auto entry = shard_.entries.find(id_); entry != shard_.entries.end())
+        std::erase(entry->second.waiters, waiter_);
 }
 
 bool SingleFlight::Follower::reserve(std::size_t limit) {
     const std::lock_guard lock(shard_.mutex);
     const auto entry = shard_.entries.find(id_);
-    const bool already_notified = entry == shard_.entries.end() || std::ranges::count(entry->second.waiters, waiter_) == 0;
+    const bool already_notified =
+        entry == shard_.entries.end() || std::ranges::count(entry->second.waiters, waiter_) == 0;
     if (already_notified) return true;
     waiter_->reserved = std::cmp_less(std::ranges::count_if(entry->second.waiters, &Waiter::reserved), limit);
     return waiter_->reserved;
@@ -53,7 +55,9 @@ Task<SingleFlight::RecordPtr> SingleFlight::Follower::wait(std::chrono::millisec
     co_return std::move(record).value_or(nullptr);
 }
 
-std::variant<SingleFlight::Leader, SingleFlight::Follower> SingleFlight::join(const core::RecordId& id, const core::Fingerprint& fingerprint, const Executor& executor) {
+std::variant<SingleFlight::Leader, SingleFlight::Follower> SingleFlight::join(const core::RecordId& id,
+                                                                              const core::Fingerprint& fingerprint,
+                                                                              const Executor& executor) {
     auto& shard = shards_[id.back() % shards_.size()];
     const std::lock_guard lock(shard.mutex);
     const auto [position, inserted] = shard.entries.try_emplace(id);

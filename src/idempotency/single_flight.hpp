@@ -45,7 +45,8 @@ class SingleFlight {
 
     class Follower {
      public:
-        Follower(Shard& shard, const core::RecordId& id, std::shared_ptr<Waiter> waiter) : shard_(shard), id_(id), waiter_(std::move(waiter)) {}
+        Follower(Shard& shard, const core::RecordId& id, std::shared_ptr<Waiter> waiter)
+            : shard_(shard), id_(id), waiter_(std::move(waiter)) {}
         Follower(Follower&&) noexcept = default;
         ~Follower();
 
@@ -65,7 +66,8 @@ class SingleFlight {
     };
 
     /// Makes the caller the leader of `id` if there is none. A follower is notified on `executor`.
-    std::variant<Leader, Follower> join(const core::RecordId& id, const core::Fingerprint& fingerprint, const Executor& executor);
+    std::variant<Leader, Follower> join(const core::RecordId& id, const core::Fingerprint& fingerprint,
+                                        const Executor& executor);
     /// Returns the number of keys that have a leader.
     std::size_t size() const;
 

@@ -8,7 +8,8 @@ namespace oncegate::idempotency {
 
 /// Awaits `call`, adds it to the request's store timings under the static name `operation`, and logs an error.
 template <class T>
-Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::string_view operation, Task<store::StoreResult<T>> call) {
+Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::string_view operation,
+                                  Task<store::StoreResult<T>> call) {
     const telemetry::ScopedTimer timer(request.info.store, operation);
     auto result = co_await std::move(call);
     if (!result) {
@@ -24,7 +25,8 @@ inline auto lookup(const proxy::RequestContext& request, store::Store& store, co
     return timed(request, "lookup", store.lookup(operation));
 }
 
-inline auto get_checkpoint(const proxy::RequestContext& request, store::Store& store, const store::FencingToken& token) {
+inline auto get_checkpoint(const proxy::RequestContext& request, store::Store& store,
+                           const store::FencingToken& token) {
     return timed(request, "get_checkpoint", store.execute(store::GetCheckpoint{token.id, token.created_ms}));
 }
 

@@ -8,11 +8,15 @@
 
 namespace oncegate::idempotency {
 
-Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity, const proxy::BufferedBody& body) {
+Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(
+    const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity,
+    const proxy::BufferedBody& body) {
     const auto& policy = *request.route.policy;
     if (body.size() > max_stored_request_bytes) {
         if (policy.delivery == core::Delivery::async) {
-            return proxy::rejection(core::ProblemKind::body_too_large, fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes)));
+            return proxy::rejection(
+                core::ProblemKind::body_too_large,
+                fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes)));
         }
         request.warn("route", "a request is too large to be kept: only its client can send it again");
         return nullptr;
@@ -33,7 +37,8 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
         stored->sequence = key->sequence;
     } else {
         // Other kinds of events use the same route, and senders disable endpoints that reject them.
-        request.warn("order of", "a message without a place in the order is delivered as it comes: " + key.error().message);
+        request.warn("order of",
+                     "a message without a place in the order is delivered as it comes: " + key.error().message);
     }
     return stored;
 }

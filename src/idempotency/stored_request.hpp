@@ -11,6 +11,8 @@ inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
 
 /// Encodes the request to forward. Returns null if the body is too large and the client can still retry by itself. A
 /// message that would be acknowledged is rejected instead.
-Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity, const proxy::BufferedBody& body);
+Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(
+    const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity,
+    const proxy::BufferedBody& body);
 
 }  // namespace oncegate::idempotency

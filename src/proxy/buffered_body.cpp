@@ -11,7 +11,9 @@ Task<Result<void, Rejection>> BufferedBody::read() {
         const auto size = spool_.size() + part->data.size();
         const bool within_limit = size <= limits.memory_body || spooled_bytes_.grow_to(size, limits.spool);
         if (!within_limit || spool_.append(part->data)) {
-            request_.process.log.warn_throttled("spool", within_limit ? "a request body could not be written to a temporary file" : "buffered request bodies exceed server.limits.spool");
+            request_.process.log.warn_throttled("spool", within_limit
+                                                             ? "a request body could not be written to a temporary file"
+                                                             : "buffered request bodies exceed server.limits.spool");
             request_.client.stream().close_after_response();
             co_return rejection(core::ProblemKind::overloaded, "There is no space to buffer the request body.");
         }

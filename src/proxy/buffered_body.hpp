@@ -1,5 +1,6 @@
 #pragma once
-// The body of a keyed request. It is read completely before the claim, so that an incomplete request is never forwarded.
+// The body of a keyed request. It is read completely before the claim, so that an incomplete request is never
+// forwarded.
 
 #include "async/reservation.hpp"
 #include "core/key/fingerprint.hpp"
@@ -11,7 +12,9 @@ namespace oncegate::proxy {
 class BufferedBody {
  public:
     explicit BufferedBody(RequestContext& request)
-        : request_(request), spool_(request.server().limits.memory_body), spooled_bytes_(request.process.spooled_bytes) {}
+        : request_(request),
+          spool_(request.server().limits.memory_body),
+          spooled_bytes_(request.process.spooled_bytes) {}
 
     /// Reads and hashes the body, unless that has been done. The functions below is_read() require it.
     Task<Result<void, Rejection>> read();

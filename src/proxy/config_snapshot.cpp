@@ -221,8 +221,8 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
     return std::max<std::size_t>(1, total / workers + (index < total % workers ? 1 : 0));
 }
 
-WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, WorkerIndex place,
-                           std::atomic<int>& open_connections, const WorkerConfig* before)
+WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor,
+                           WorkerIndex place, std::atomic<int>& open_connections, const WorkerConfig* before)
     : generation_(std::move(generation)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {

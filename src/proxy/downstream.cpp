@@ -7,7 +7,8 @@
 
 namespace oncegate::proxy {
 
-Downstream::Downstream(codec::ServerStream& stream, const config::Server& server) : stream_(stream), request_(stream.request()), server_(server) {
+Downstream::Downstream(codec::ServerStream& stream, const config::Server& server)
+    : stream_(stream), request_(stream.request()), server_(server) {
     const auto peer = stream.peer();
     peer_.address = peer.address;
     peer_.scheme = peer.encrypted ? "https" : "http";
@@ -19,7 +20,8 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
     if (stream_.declared_length().value_or(0) <= limit) {
         auto part = stream_.try_read(min_bytes);
         if (!part) part = co_await stream_.read(server_.timeouts.body_idle, min_bytes);
-        if (part->has_error()) co_return rejection(core::ProblemKind::bad_request, part->error().detail, part->error().status);
+        if (part->has_error())
+            co_return rejection(core::ProblemKind::bad_request, part->error().detail, part->error().status);
         bytes_received_ += (*part)->data.size();
         if (bytes_received_ <= limit) co_return **part;
     }
@@ -56,7 +58,8 @@ std::string built_in_policy_page(const Downstream& client) {
 
 codec::BufferedResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client) {
     const auto* policy = route != nullptr && route->policy ? &*route->policy : nullptr;
-    const auto page = policy != nullptr && !policy->documentation.empty() ? policy->documentation : built_in_policy_page(client);
+    const auto page =
+        policy != nullptr && !policy->documentation.empty() ? policy->documentation : built_in_policy_page(client);
     const bool has_format = policy != nullptr && policy->mode != core::Mode::off;
     auto rendered = has_format ? core::render(problem, page, policy->errors) : core::render(problem, page);
     return {http::response_head(rendered.status, std::move(rendered.fields)), std::move(rendered.body)};

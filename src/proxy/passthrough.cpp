@@ -14,13 +14,15 @@ bool is_safe(std::string_view method) {
 }
 
 /// Relays the response. It returns an error only if nothing has been sent to the client.
-Task<Result<void, core::Failure>> relay_response(RequestContext& request, UpstreamRequest& upstream, const http::ResponseHead& received) {
+Task<Result<void, core::Failure>> relay_response(RequestContext& request, UpstreamRequest& upstream,
+                                                 const http::ResponseHead& received) {
     auto& client = request.client;
     auto part = upstream.read_available();
     if (!part) co_return part.error();
 
     const bool upgrades = received.status == 101;
-    auto head = http::for_client(received, upgrades ? std::string_view() : http_date_now(), request.route.upgrade ? http::Upgrade::keep : http::Upgrade::drop);
+    auto head = http::for_client(received, upgrades ? std::string_view() : http_date_now(),
+                                 request.route.upgrade ? http::Upgrade::keep : http::Upgrade::drop);
     request.edit_response(head);
     client.start_response(std::move(head), upstream.stream().declared_length());
     while (part && !part->last) {
@@ -36,7 +38,8 @@ Task<Result<void, core::Failure>> relay_response(RequestContext& request, Upstre
         if (!trailers.empty()) client.stream().set_trailers(http::forwarded_trailers(trailers, received.fields));
         co_await client.finish(part->data);
     }
-    if (upgrades && !client.disconnected()) co_await tunnel(client, upstream.stream().upgraded(), request.upstream().timeouts.idle);
+    if (upgrades && !client.disconnected())
+        co_await tunnel(client, upstream.stream().upgraded(), request.upstream().timeouts.idle);
     co_return Result<void, core::Failure>();
 }
 
@@ -46,7 +49,8 @@ struct ForwardOptions {
     unsigned retries = 0;
 };
 
-Task<Result<void, core::Failure>> forward_once(RequestContext& request, UpstreamRequest& upstream, const RequestBody& body, ForwardOptions options) {
+Task<Result<void, core::Failure>> forward_once(RequestContext& request, UpstreamRequest& upstream,
+                                               const RequestBody& body, ForwardOptions options) {
     auto result = co_await upstream.connect();
     if (!result) co_return result;
     const auto response = co_await upstream.send(request.upstream_head(options.upgrade), body, options.on_disconnect);
@@ -86,7 +90,8 @@ Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
         const auto result = co_await upstream.run(forward_once(request, upstream, body, options));
         if (result || request.client.disconnected()) co_return;
         // After a failure to connect, the pool has already tried every server.
-        const bool retryable = result.error().cause != core::Failure::Cause::unreachable && !upstream.response_started();
+        const bool retryable =
+            result.error().cause != core::Failure::Cause::unreachable && !upstream.response_started();
         if (retryable && attempt < options.retries) continue;
         auto error = upstream.client_error().value_or(rejection(problem_kind(result.error())));
         co_return co_await request.reject(std::move(error));

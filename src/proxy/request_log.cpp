@@ -10,10 +10,13 @@ namespace oncegate::proxy {
 
 namespace {
 
-double in_milliseconds(std::chrono::nanoseconds time) { return std::chrono::duration<double, std::milli>(time).count(); }
+double in_milliseconds(std::chrono::nanoseconds time) {
+    return std::chrono::duration<double, std::milli>(time).count();
+}
 
 std::string describe_request(std::string_view route, const http::RequestHead& head) {
-    return fmt::format("route {}: {} {:?}", route.empty() ? "-" : route, head.method, http::split_target(head.target).path);
+    return fmt::format("route {}: {} {:?}", route.empty() ? "-" : route, head.method,
+                       http::split_target(head.target).path);
 }
 
 std::string describe_call(std::string_view dependency, const telemetry::Timing& call) {
@@ -27,14 +30,16 @@ std::string describe_call(std::string_view dependency, const telemetry::Timing& 
 
 /// The summary omits the key, the query and the body, which may hold secrets.
 std::string summarize(const http::RequestHead& head, const telemetry::RequestInfo& info) {
-    auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status, name_of(info.outcome), in_milliseconds(info.total));
+    auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status,
+                            name_of(info.outcome), in_milliseconds(info.total));
     if (info.would_be) text += fmt::format("; would have been {}", name_of(*info.would_be));
     if (!info.rejection.empty()) text += fmt::format("; told: {}", info.rejection);
     if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 
     std::multimap<std::chrono::steady_clock::time_point, std::string> calls;
     const auto add = [&calls](std::string_view dependency, const telemetry::Timings& timings) {
-        for (std::size_t i = 0; i < timings.size(); ++i) calls.emplace(timings[i].start, describe_call(dependency, timings[i]));
+        for (std::size_t i = 0; i < timings.size(); ++i)
+            calls.emplace(timings[i].start, describe_call(dependency, timings[i]));
     };
     add("authorize", info.authorization);
     add("store", info.store);
@@ -49,10 +54,12 @@ std::string summarize(const http::RequestHead& head, const telemetry::RequestInf
 
 void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info) {
     if (!process.log.watches(info.route)) return;
-    process.log.detail(fmt::format("{} begins; client {}; trace_id {}", describe_request(info.route, head), info.client, info.tracing.span.trace()));
+    process.log.detail(fmt::format("{} begins; client {}; trace_id {}", describe_request(info.route, head), info.client,
+                                   info.tracing.span.trace()));
 }
 
-void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client, telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start) {
+void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
+                     telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start) {
     const auto& head = client.request();
     info.method = head.method;
     info.path = http::split_target(head.target).path;

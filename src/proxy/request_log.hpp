@@ -10,6 +10,7 @@ namespace oncegate::proxy {
 void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info);
 
 /// Completes `info` from `client`, writes the access log, and writes spans and the slow and debug logs if they apply.
-void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client, telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start);
+void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
+                     telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start);
 
 }  // namespace oncegate::proxy

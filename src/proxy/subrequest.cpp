@@ -9,7 +9,8 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
     head.method = "GET";
     head.target = std::move(target);
     for (const std::string_view prefix : {"Content-", "If-", "X-HTTP-Method"}) {
-        head.fields.remove_if([&](const http::FieldView& field) { return base::iequals(field.name.substr(0, prefix.size()), prefix); });
+        head.fields.remove_if(
+            [&](const http::FieldView& field) { return base::iequals(field.name.substr(0, prefix.size()), prefix); });
     }
     for (const auto* name : {"X-Method-Override", "Range", "Prefer"}) head.fields.remove(name);
     if (request.route.policy && request.route.policy->record.accept_encoding == core::AcceptEncoding::identity) {
@@ -27,7 +28,8 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
     return RequestContext{request.process, request.worker_config, request.client, request.info, *index};
 }
 
-Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head, codec::FetchLimits limits, telemetry::Timings& timings) {
+Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
+                                  codec::FetchLimits limits, telemetry::Timings& timings) {
     const telemetry::ScopedTimer timer(timings, "GET");
     auto& timing = timings.current();
     auto response = co_await fetch(request.worker_config.pool(upstream), std::move(head), "", limits, &timing.server);
@@ -42,7 +44,8 @@ Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t ups
 
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head) {
     const auto& server = request.server();
-    const codec::FetchLimits limits{server.timeouts.write_idle, request.upstream().timeouts.response, static_cast<std::size_t>(server.limits.memory_body)};
+    const codec::FetchLimits limits{server.timeouts.write_idle, request.upstream().timeouts.response,
+                                    static_cast<std::size_t>(server.limits.memory_body)};
     return subrequest(request, request.route.upstream, std::move(head), limits, request.info.upstream);
 }
 

@@ -17,7 +17,8 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
 std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
 /// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.
-Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head, codec::FetchLimits limits, telemetry::Timings& timings);
+Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
+                                  codec::FetchLimits limits, telemetry::Timings& timings);
 /// Sends `head` to the route's upstream with that upstream's timeouts.
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head);
 

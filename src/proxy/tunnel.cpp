@@ -37,7 +37,8 @@ struct Tunnel {
             if (from.buffered().empty()) {
                 step = co_await from.fill(max_read_bytes);
                 // Many TLS peers close without sending close_notify.
-                if (step.error == asio::error::eof || step.error == net::tls_truncated()) co_return to.stream().close_sending();
+                if (step.error == asio::error::eof || step.error == net::tls_truncated())
+                    co_return to.stream().close_sending();
             } else {
                 step = co_await to.stream().write(data);
                 from.consume(data[0].size());

@@ -18,10 +18,12 @@ constexpr codec::Timeout watch_client_after{500};
 
 core::ProblemKind problem_kind(const core::Failure& failure) {
     if (failure.state != http::SendState::maybe_processed) return core::ProblemKind::upstream_unreachable;
-    return failure.cause == core::Failure::Cause::timeout ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_failed;
+    return failure.cause == core::Failure::Cause::timeout ? core::ProblemKind::upstream_timeout
+                                                          : core::ProblemKind::upstream_failed;
 }
 
-void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<ErrorKind> kind, std::string_view message) {
+void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<ErrorKind> kind,
+                          std::string_view message) {
     using Label = telemetry::Metrics::Failure;
     auto label = kind ? Label::reset : Label::connect;
     if (kind == ErrorKind::timeout) label = Label::timeout;
@@ -52,7 +54,8 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect() {
     co_return Result<void, core::Failure>();
 }
 
-Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::RequestHead head, RequestBody body, OnDisconnect on_disconnect) {
+Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::RequestHead head, RequestBody body,
+                                                                      OnDisconnect on_disconnect) {
     const auto write_idle = request_.server().timeouts.write_idle;
     head_ = std::move(head);
     if (!head_.fields.contains("Host")) head_.fields.add("Host", connection_->server().authority);
@@ -71,7 +74,8 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::Requ
     const auto first_timeout = on_disconnect == OnDisconnect::cancel ? std::min(timeout, watch_client_after) : timeout;
     for (;;) {
         auto response = co_await stream().read_head(first_timeout);
-        const bool slow = !response && response.error().kind == ErrorKind::timeout && first_timeout < timeout && !sending_;
+        const bool slow =
+            !response && response.error().kind == ErrorKind::timeout && first_timeout < timeout && !sending_;
         if (slow) response = co_await read_head_or_cancel();
         if (response && response->status == 101 && !http::is_valid_upgrade_response(head_, *response)) {
             response = codec::malformed("The upstream switched to a protocol that was not requested.");
@@ -154,7 +158,8 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
 
 core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
     if (!cancelled_by_client_ && !request_.process.draining) {
-        auto message = fmt::format("{}: {}", connection_->server().authority, codec::describe_response_error(error.kind));
+        auto message =
+            fmt::format("{}: {}", connection_->server().authority, codec::describe_response_error(error.kind));
         if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
         log_upstream_failure(request_, request_.route.upstream, error.kind, message);

@@ -39,7 +39,8 @@ class UpstreamRequest {
     Task<Result<void, core::Failure>> connect();
     /// Sends the request and returns the final response head, or a 101 that `head` asked for. Informational responses
     /// go to the client. The data of `body` must stay valid until finish().
-    Task<Result<http::ResponseHead, core::Failure>> send(http::RequestHead head, RequestBody body, OnDisconnect on_disconnect);
+    Task<Result<http::ResponseHead, core::Failure>> send(http::RequestHead head, RequestBody body,
+                                                         OnDisconnect on_disconnect);
     /// Reads the next part of the response body. The data is valid until the next read or finish().
     Task<Result<codec::BodyPart, core::Failure>> read();
     /// Like read(), but returns an empty part instead of waiting.
@@ -74,7 +75,8 @@ class UpstreamRequest {
 };
 
 /// Counts and logs a failure of the upstream with index `upstream`. A `kind` of nullopt is a failure to connect.
-void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<codec::StreamError::Kind> kind, std::string_view message);
+void log_upstream_failure(const RequestContext& request, std::size_t upstream,
+                          std::optional<codec::StreamError::Kind> kind, std::string_view message);
 /// Returns the error type of a span, or an empty view if the default applies.
 std::string_view span_error(std::optional<codec::StreamError::Kind> kind);
 

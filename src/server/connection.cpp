@@ -64,7 +64,8 @@ void Connection::log_handshake_error(HandshakeStage stage, const error_code& err
     ++worker_.process.metrics.handshake_errors[stage];
     // Load balancers check the port by connecting and closing.
     if (error == asio::error::eof || error == asio::error::connection_reset || error == net::tls_truncated()) return;
-    worker_.process.log.warn_throttled("listener " + worker_.config->config().server.listeners[listener_].bind,
+    worker_.process.log.warn_throttled(
+        "listener " + worker_.config->config().server.listeners[listener_].bind,
         fmt::format("no {}: {}", stage == HandshakeStage::tls ? "TLS handshake" : "PROXY header", error.message()));
 }
 

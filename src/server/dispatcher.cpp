@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "async/reservation.hpp"
 #include "config/preflight.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
@@ -13,7 +14,6 @@
 #include "proxy/filters/max_forwards.hpp"
 #include "proxy/passthrough.hpp"
 #include "proxy/request_log.hpp"
-#include "async/reservation.hpp"
 
 namespace oncegate::server {
 
@@ -23,14 +23,18 @@ using core::ProblemKind;
 using proxy::rejection;
 
 bool is_enforced(const config::Route& route, std::string_view method) {
-    return route.policy && route.policy->mode != core::Mode::off && std::ranges::count(route.enforced_methods, method) > 0;
+    return route.policy && route.policy->mode != core::Mode::off &&
+           std::ranges::count(route.enforced_methods, method) > 0;
 }
 
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
     ActiveRequest(Worker& worker, codec::ServerStream& stream)
-        : engine_(worker.engine), process_(worker.process), worker_config_(worker.config), client_(stream, config_.server) {
+        : engine_(worker.engine),
+          process_(worker.process),
+          worker_config_(worker.config),
+          client_(stream, config_.server) {
         info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
         info_.client = client_.address();
     }
@@ -45,7 +49,8 @@ class ActiveRequest {
         const auto preflight = config::preflight_route(routes(), config_, head_);
         auto index = preflight ? *preflight : find_route();
         if (!index) return reject(std::move(index).error());
-        const auto& request = context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
+        const auto& request =
+            context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
         info_.route = request.route.name;
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
@@ -84,19 +89,24 @@ class ActiveRequest {
 
     Result<void, proxy::Rejection> admit() {
         if (process_.draining) {
-            return and_close(rejection(ProblemKind::overloaded, "This proxy is shutting down. Nothing was done; retry with the same key."));
+            return and_close(rejection(ProblemKind::overloaded,
+                                       "This proxy is shutting down. Nothing was done; retry with the same key."));
         }
-        if (!admission_.grow_to(1, config_.server.limits.in_flight)) return and_close(rejection(ProblemKind::overloaded));
+        if (!admission_.grow_to(1, config_.server.limits.in_flight))
+            return and_close(rejection(ProblemKind::overloaded));
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
             return rejection(ProblemKind::bad_request, "The only supported expectation is 100-continue.", 417);
         }
         // The response to `head` has a body, which the client may not expect.
         if (const auto method = http::find_miscased_method(head_.method, routes().methods()); !method.empty()) {
-            return and_close(rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
+            return and_close(
+                rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
         }
-        if (head_.method == "CONNECT") return and_close(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
+        if (head_.method == "CONNECT")
+            return and_close(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
         if (http::has_via_loop(head_.fields, process_.pseudonym)) {
-            return rejection(ProblemKind::bad_request, "Forwarding loop: this proxy has already forwarded the request.", 508);
+            return rejection(ProblemKind::bad_request, "Forwarding loop: this proxy has already forwarded the request.",
+                             508);
         }
         return {};
     }
@@ -110,7 +120,8 @@ class ActiveRequest {
         const auto index = routes().find(head_);
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
-        return and_close(rejection(ProblemKind::bad_request, "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
+        return and_close(rejection(ProblemKind::bad_request,
+                                   "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
     }
 
     Task<void> authorize_and_handle() {

@@ -57,8 +57,7 @@ Server::Server(std::string file, config::Config config)
       access_log_(config.log),
       log_(config.log),
       log_names_(random_secret()),
-      process_{metrics_,   access_log_,
-              log_,       log_names_, std::string("oncegate-").append(telemetry::random_hex(4))},
+      process_{metrics_, access_log_, log_, log_names_, std::string("oncegate-").append(telemetry::random_hex(4))},
       reloader_(main_context_.get_executor(), std::move(file), std::move(config), metrics_, log_),
       signals_(main_context_),
       exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
@@ -69,7 +68,7 @@ Server::Server(std::string file, config::Config config)
                          [this](std::exception_ptr) { log_.debug("a connection of the admin listener broke off"); }) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
     metrics_.access_lines_dropped = &access_log_.dropped();
-metrics_.error_lines_dropped = &log_.dropped();
+    metrics_.error_lines_dropped = &log_.dropped();
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     if (!active.log.hash_key.empty()) log_names_.set_shared_secret(active.log.hash_key);
@@ -92,8 +91,8 @@ void Server::make_workers() {
             config.store.connections == 0 ? 0 : proxy::per_worker_limit(config.store.connections, i, threads);
         auto& thread = threads_.emplace_back(log_);
         thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
-                                                          store_->make_store(thread.executor(), each),
-                                                          proxy::WorkerIndex{i, threads}));
+                                                   store_->make_store(thread.executor(), each),
+                                                   proxy::WorkerIndex{i, threads}));
     }
 }
 

@@ -26,7 +26,7 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
 }
 
 Result<void, Error> StoreSupervisor::prepare_schema() {
-    if (auto error = config_.migrate ? database_->migrate() : database_->check(); !error.empty()) return Error{error};
+    if (auto schema = config_.migrate ? database_->migrate() : database_->check(); !schema) return schema;
     if (const auto name = database_->begun(); !name.empty())
         log_.info(fmt::format(
             "a new database was begun: {} (keys that were accepted with another one are unknown here)", name));
@@ -55,7 +55,7 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
 
 void StoreSupervisor::apply_config(const proxy::ConfigSnapshot& snapshot) {
     keys_.replace(snapshot.sealing_keys());
-    database_->reach_by(snapshot.config().store.url);
+    database_->set_url(snapshot.config().store.url);
 }
 
 Result<void, Error> StoreSupervisor::status() const {
@@ -78,10 +78,7 @@ Task<void> StoreSupervisor::monitor(store::Store& store, async::BlockingThread& 
     for (;;) {
         if (!schema) schema = co_await blocking.run(prepare);
         auto current = schema;
-        if (schema) {
-            const auto error = co_await store.probe();
-            if (!error.empty()) current = Error{error};
-        }
+        if (schema) current = co_await store.probe();
         set_status(current);
         timer.expires_after(store_poll_interval);
         co_await timer.async_wait(use_task);
@@ -99,8 +96,8 @@ Task<void> StoreSupervisor::reap_expired(store::Store& store) {
             const auto step = co_await store.reap(reap_step);
             more = step.has_value() && step->more;
             if (step.has_value() && step->records > 0) metrics_.reaped += step->records;
-            if (step.has_value() && step->census) {
-                metrics_.set_records(step->census);
+            if (step.has_value() && step->counts) {
+                metrics_.set_records(step->counts);
                 counted_at = std::chrono::steady_clock::now();
             }
         }

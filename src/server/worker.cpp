@@ -18,11 +18,14 @@ void log_task_failure(proxy::ProcessContext& process, const std::exception_ptr& 
 
 }  // namespace
 
-Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared, std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store, proxy::WorkerIndex worker_index)
+Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,
+               std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store,
+               proxy::WorkerIndex worker_index)
     : process(process_context),
       index(worker_index),
       store(std::move(worker_store)),
-      config(std::make_shared<proxy::WorkerConfig>(std::move(snapshot), executor, index, process.metrics.upstream_connections(), nullptr)),
+      config(std::make_shared<proxy::WorkerConfig>(std::move(snapshot), executor, index,
+                                                   process.metrics.upstream_connections(), nullptr)),
       tasks(executor, [this](const std::exception_ptr& error) { log_task_failure(process, error); }),
       engine{executor, *store, shared, draining, {executor, *store, tasks}, {*store, tasks, process, draining}},
       deliveries(engine, process, tasks, config) {
@@ -30,7 +33,8 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
 }
 
 void Worker::apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot) {
-    auto next = std::make_shared<proxy::WorkerConfig>(std::move(snapshot), engine.executor, index, process.metrics.upstream_connections(), config.get());
+    auto next = std::make_shared<proxy::WorkerConfig>(std::move(snapshot), engine.executor, index,
+                                                      process.metrics.upstream_connections(), config.get());
     config->retire(next.get());
     config = std::move(next);
     deliveries.apply_config(config);

@@ -7,7 +7,9 @@ namespace oncegate::server {
 
 /// It belongs to one event loop. `tasks` must be empty before it is destroyed.
 struct Worker {
-    Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared, std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store, proxy::WorkerIndex worker_index);
+    Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,
+           std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store,
+           proxy::WorkerIndex worker_index);
 
     /// Uses `snapshot` for requests that start from now on.
     void apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot);

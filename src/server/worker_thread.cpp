@@ -12,8 +12,11 @@ void WorkerThread::start() {
     // Rejecting a connection takes resources too. Beyond this number, new ones wait in the kernel's queue.
     constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
-        auto accept = [this, index](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream), index)); };
-        add_service(listener.run(accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
+        auto accept = [this, index](std::unique_ptr<net::Stream> stream) {
+            worker_->tasks.spawn(serve(std::move(stream), index));
+        };
+        add_service(
+            listener.run(accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
         ++index;
     }
     add_service(worker_->engine.leases.run());
@@ -43,7 +46,9 @@ Task<void> WorkerThread::run_drain(std::chrono::milliseconds timeout) {
     Timer deadline(executor(), timeout);
     deadline.async_wait([this](const error_code& cancelled) {
         if (cancelled || worker_->tasks.size() == 0) return;
-        worker_->process.log.warning("the drain time is over: requests in progress are aborted; forwarded keyed requests become unknown when their leases expire");
+        worker_->process.log.warning(
+            "the drain time is over: requests in progress are aborted; forwarded keyed requests become unknown when "
+            "their leases expire");
         worker_->tasks.cancel_all();
     });
     co_await worker_->tasks.wait_empty();

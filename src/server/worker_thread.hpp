@@ -20,7 +20,9 @@ class WorkerThread {
     void set_worker(std::unique_ptr<Worker> worker) { worker_ = std::move(worker); }
     Worker& worker() { return *worker_; }
     /// Binds the next listener of the configuration and returns its port. Throws boost::system::system_error.
-    std::uint16_t listen(const net::BindAddress& address) { return listeners_.emplace_back(executor(), address).port(); }
+    std::uint16_t listen(const net::BindAddress& address) {
+        return listeners_.emplace_back(executor(), address).port();
+    }
     /// Adds a loop that is cancelled at the end of the drain.
     void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
     void start();

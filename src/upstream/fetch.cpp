@@ -4,7 +4,8 @@
 
 namespace oncegate::upstream {
 
-Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body, codec::FetchLimits limits, const base::Endpoint** server) {
+Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body,
+                                                        codec::FetchLimits limits, const base::Endpoint** server) {
     using Kind = codec::StreamError::Kind;
     const bool has_host = head.fields.contains("Host");
     for (;;) {

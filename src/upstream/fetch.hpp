@@ -15,6 +15,8 @@ struct FetchError {
 ///
 /// The request must be safe to repeat: it is retried if the server has closed a pooled connection (RFC 9112, section
 /// 9.3.1). A missing Host field is added. If `server` is not null, it receives the server that was used last.
-Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body, codec::FetchLimits limits, const base::Endpoint** server = nullptr);
+Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body,
+                                                        codec::FetchLimits limits,
+                                                        const base::Endpoint** server = nullptr);
 
 }  // namespace oncegate::upstream

@@ -63,13 +63,13 @@ class Health {
     /// The sum of all servers' falls.
     std::uint64_t falls() const { return falls_.load(std::memory_order_acquire); }
 
-/// Returns the number of requests that all threads have in progress on the server.
-std::atomic<int>& active_requests(std::size_t server) { return servers_[server].active_requests; }
+    /// Returns the number of requests that all threads have in progress on the server.
+    std::atomic<int>& active_requests(std::size_t server) { return servers_[server].active_requests; }
     std::size_t servers() const { return servers_.size(); }
 
  private:
     struct Server {
-std::atomic<int> active_requests = 0;
+        std::atomic<int> active_requests = 0;
         std::atomic<bool> down = false;
         std::atomic<clock::rep> out_until = 0;  ///< 0: not ejected; later than now: left out
         std::atomic<unsigned> failures = 0;     ///< in a row

@@ -19,7 +19,8 @@ using clock = std::chrono::steady_clock;
 
 using CheckResult = Result<void, Error>;
 
-Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const std::string& path, std::chrono::milliseconds limit) {
+Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const std::string& path,
+                             std::chrono::milliseconds limit) {
     auto stream = co_await connector.connect(server, limit);
     if (!stream) co_return Error{stream.error().text()};
     net::BufferedStream connection(std::move(*stream));

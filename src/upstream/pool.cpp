@@ -50,7 +50,7 @@ struct Pool::State {
           connector(executor, connector_options()),
           idle(executor, options.servers.size()),
           slots(executor, options.max_connections) {
-if (!options.health) options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0});
+        if (!options.health) options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0});
         for (const auto& address : options.servers) {
             Server server;
             server.address = address;
@@ -67,7 +67,7 @@ if (!options.health) options.health = std::make_shared<Health>(options.servers.s
         return result;
     }
 
-int load(std::size_t server) const { return options.health->active_requests(server); }
+    int load(std::size_t server) const { return options.health->active_requests(server); }
     /// Servers in the order in which they are to be tried.
     std::size_t in_turn(std::size_t offset) const { return (next_server + offset) % servers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
@@ -105,9 +105,9 @@ std::vector<std::size_t> Pool::State::by_preference() const {
     for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = in_turn(offset);
     if (options.balance == base::Balance::least_requests) {
         // Other threads change the counts, so the sort needs a copy.
-std::vector<int> loads;
-for (std::size_t server = 0; server < servers.size(); ++server) loads.push_back(load(server));
-std::ranges::stable_sort(order, {}, [&](std::size_t server) { return loads[server]; });
+        std::vector<int> loads;
+        for (std::size_t server = 0; server < servers.size(); ++server) loads.push_back(load(server));
+        std::ranges::stable_sort(order, {}, [&](std::size_t server) { return loads[server]; });
     }
     return order;
 }
@@ -232,11 +232,14 @@ void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) 
     auto used = std::move(*this);
     auto& state = *used.pool_->state_;
     auto keep = state.options.idle;
-    if (server_idle) keep = std::min<std::chrono::milliseconds>(keep, std::clamp(*server_idle, idle_margin, longest_hint) - idle_margin);
+    if (server_idle)
+        keep = std::min<std::chrono::milliseconds>(keep,
+                                                   std::clamp(*server_idle, idle_margin, longest_hint) - idle_margin);
 
     auto& idle = *used.connection_;
     const auto* name = state.servers[used.index_].name;
-    const bool address_removed = name != nullptr && name->version() != used.dns_version_ && !name->covers(idle.stream().peer_address());
+    const bool address_removed =
+        name != nullptr && name->version() != used.dns_version_ && !name->covers(idle.stream().peer_address());
     // Bytes after the final response would be read as the response to another client's request.
     if (state.shut || keep.count() <= 0 || address_removed || !idle.buffered().empty()) return;
     idle.stream().no_deadline();

@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "async/semaphore.hpp"
-#include "codec/http1/client_connection.hpp"
 #include "base/endpoint.hpp"
 #include "base/result.hpp"
+#include "codec/http1/client_connection.hpp"
 #include "net/buffered_stream.hpp"
 #include "net/resolver.hpp"
 #include "net/tls/client_context.hpp"
@@ -109,7 +109,7 @@ class Pool {
 
     std::size_t idle() const;
     std::size_t in_use() const;
-std::size_t capacity() const;
+    std::size_t capacity() const;
 
     /// Closes idle connections; those in use close when they come back.
     void shut_down();
@@ -117,8 +117,8 @@ std::size_t capacity() const;
  private:
     friend class PooledConnection;
     struct State;
-/// Returns a handle for `server` that has an idle connection, or none if the caller must connect.
-PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now);
+    /// Returns a handle for `server` that has an idle connection, or none if the caller must connect.
+    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now);
     std::unique_ptr<State> state_;
 };
 

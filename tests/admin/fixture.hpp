@@ -81,7 +81,7 @@ class Desk {
 
     admin::Response ask(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
         return run(here_.io, server_.respond(request(std::move(method), std::move(target), std::move(fields)),
-                                            std::move(body), "192.0.2.1"));
+                                             std::move(body), "192.0.2.1"));
     }
     boost::json::value get(std::string target) { return boost::json::parse(ask("GET", std::move(target)).body); }
 

@@ -1,18 +1,19 @@
 #include "config/explain.hpp"
+#include "cli/explain_request.hpp"
 
 #include "config/support.hpp"
 
 namespace explain_test {
 
 using namespace config_test;
+using oncegate::cli::explained_request;
 using oncegate::config::explain;
-using oncegate::config::explained_request;
 
 namespace {
 
 std::string explained(const Config& config, const std::string& method, const std::string& url,
                       const std::vector<std::string>& headers = {}) {
-    const auto head = explained_request(method, url, headers);
+    const auto head = oncegate::cli::explained_request(method, url, headers);
     UNSCOPED_INFO(head.error().message);
     REQUIRE(head.has_value());
     return explain(config, *head);
@@ -23,7 +24,7 @@ bool has_line(const std::string& text, const std::string& line) {
 }
 
 std::string refusal(const std::string& method, const std::string& url, const std::vector<std::string>& headers) {
-    const auto result = explained_request(method, url, headers);
+    const auto result = oncegate::cli::explained_request(method, url, headers);
     return result ? "accepted" : result.error().message;
 }
 

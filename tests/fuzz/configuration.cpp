@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "cli/explain_request.hpp"
 #include "config/explain.hpp"
 #include "fuzz.hpp"
 
@@ -20,7 +21,7 @@ void fuzz::run(std::string_view input) {
         expect(!error.message.empty() && error.message.find('\n') == std::string::npos, "an error is one line");
     }
     if (!loaded.config) return;
-    const auto request = oncegate::config::explained_request("POST", "/v1/payments?a=1",
-                                                             {"Host: api.example.com", "Idempotency-Key: \"k\""});
+    const auto request = oncegate::cli::explained_request("POST", "/v1/payments?a=1",
+                                                          {"Host: api.example.com", "Idempotency-Key: \"k\""});
     expect(request && !oncegate::config::explain(*loaded.config, *request).empty(), "every configuration is explained");
 }

@@ -28,12 +28,14 @@ class DemoServer final : public codec::RequestHandler {
         std::string body;
         for (bool last = false; !last;) {
             auto part = co_await stream.read(timeout, 1);
-            if (part && body.size() + part->data.size() > 64U << 20) part = codec::malformed("The body is too large.", 413);
+            if (part && body.size() + part->data.size() > 64U << 20)
+                part = codec::malformed("The body is too large.", 413);
             if (!part) co_return co_await reject(stream, part.error());
             body += part->data;
             last = part->last;
         }
-        auto response = payments_.handle(stream.request(), body, std::chrono::system_clock::to_time_t(std::chrono::system_clock::now()));
+        auto response = payments_.handle(stream.request(), body,
+                                         std::chrono::system_clock::to_time_t(std::chrono::system_clock::now()));
         Timer delay(co_await asio::this_coro::executor, response.delay);
         if (response.delay.count() > 0) co_await delay.async_wait(as_result);
         stream.start_response(std::move(response.head), response.body.size());
@@ -74,7 +76,8 @@ int run_demo_upstream(const std::string& bind, std::ostream& out) {
     async::TaskSet tasks(context.get_executor(), [&](const std::exception_ptr&) {
         if (!stopping) out << "a connection failed\n";
     });
-    tasks.spawn(listener.run([&](std::unique_ptr<net::Stream> stream) { tasks.spawn(server.serve(std::move(stream))); }));
+    tasks.spawn(
+        listener.run([&](std::unique_ptr<net::Stream> stream) { tasks.spawn(server.serve(std::move(stream))); }));
     signals.async_wait([&](const error_code&, int) {
         stopping = true;
         listener.close();

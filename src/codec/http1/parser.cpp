@@ -17,14 +17,17 @@ constexpr std::size_t max_leading_empty_lines = 4;
 /// Sixteen hexadecimal digits and CR LF.
 constexpr std::size_t plain_chunk_line = 18;
 
-http::HttpVersion to_version(int version) { return version == 10 ? http::HttpVersion::http10 : http::HttpVersion::http11; }
+http::HttpVersion to_version(int version) {
+    return version == 10 ? http::HttpVersion::http10 : http::HttpVersion::http11;
+}
 
 bool is_control(unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; }
 
 /// Beast reports an unsupported version and a malformed one with the same error.
 bool has_unsupported_version(std::string_view line) {
     const auto version = line.substr(line.rfind(' ') + 1);
-    return std::ranges::count(line, ' ') == 2 && version.size() == 10 && version.starts_with("HTTP/") && base::is_digit(version[5]) && version[6] == '.' && base::is_digit(version[7]);
+    return std::ranges::count(line, ' ') == 2 && version.size() == 10 && version.starts_with("HTTP/") &&
+           base::is_digit(version[5]) && version[6] == '.' && base::is_digit(version[7]);
 }
 
 }  // namespace
@@ -104,7 +107,8 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
     head_.fields.reserve(16, lines.size());
     ErrorCode error;
     this->put(boost::asio::const_buffer(lines.data(), lines.size()), error);
-    if (error && (error == ParseError::bad_field || error == ParseError::bad_value || error == ParseError::bad_line_ending)) {
+    if (error &&
+        (error == ParseError::bad_field || error == ParseError::bad_value || error == ParseError::bad_line_ending)) {
         return discard_head(malformed("A header field has an invalid name or value."));
     }
     const auto bad_length = malformed("Content-Length or Transfer-Encoding is invalid, or both are present.");
@@ -124,7 +128,8 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
     return {};
 }
 
-/// Passes the lines between two chunks to Beast. Returns the number of bytes consumed, or nullopt if they are malformed.
+/// Passes the lines between two chunks to Beast. Returns the number of bytes consumed, or nullopt if they are
+/// malformed.
 template <bool IsRequest>
 std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view input) {
     for (;;) {

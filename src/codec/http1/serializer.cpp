@@ -36,9 +36,11 @@ class LineBuffer {
 };
 
 /// Formats a head whose start line consists of the three given words.
-std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields, const Framing& framing) {
+std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields,
+                        const Framing& framing) {
     constexpr std::size_t max_generated_bytes = 128;
-    LineBuffer lines(fields, start[0].size() + start[1].size() + start[2].size() + framing.connection.size() + max_generated_bytes);
+    LineBuffer lines(
+        fields, start[0].size() + start[1].size() + start[2].size() + framing.connection.size() + max_generated_bytes);
     lines.add_line(start[0], " ", start[1], " ", start[2]);
     const fmt::format_int length(framing.length.value_or(0));
     bool length_pending = framing.length.has_value();

@@ -31,7 +31,8 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
         if (*size == 0) return false;
         connection_.consume(*size);
         keep_alive_ = keeps_alive(request().version, request().fields);
-        expects_continue_ = is_http11() && !parser_->is_done() && base::iequals(request().fields.find("Expect").value_or(""), "100-continue");
+        expects_continue_ = is_http11() && !parser_->is_done() &&
+                            base::iequals(request().fields.find("Expect").value_or(""), "100-continue");
         return true;
     }
 
@@ -99,7 +100,8 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
             error = filled.error;
         }
         // Simple tools half-close after a request that they marked as their last, and still expect the response.
-        const bool half_closed = (error == asio::error::eof || error == net::tls_truncated()) && !keeps_alive(request().version, request().fields);
+        const bool half_closed = (error == asio::error::eof || error == net::tls_truncated()) &&
+                                 !keeps_alive(request().version, request().fields);
         if (!half_closed && error != asio::error::no_buffer_space) co_return;
         Timer forever(connection_.stream().executor(), Timer::time_point::max());
         co_await forever.async_wait(as_result);

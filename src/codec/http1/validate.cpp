@@ -45,7 +45,8 @@ StreamError unsupported_codings(std::string_view codings) {
         well_formed = well_formed && base::is_token(coding) && !ends_with_chunked;
         ends_with_chunked = base::iequals(coding, "chunked");
     });
-    if (well_formed && ends_with_chunked) return malformed("A transfer coding other than chunked is not implemented.", 501);
+    if (well_formed && ends_with_chunked)
+        return malformed("A transfer coding other than chunked is not implemented.", 501);
     return malformed("Transfer-Encoding must be exactly \"chunked\".");
 }
 
@@ -61,7 +62,8 @@ Result<void, StreamError> validate_target(const http::RequestHead& head) {
     if (!host && head.version == http::HttpVersion::http10) return {};
     if (!host) return malformed("Host is missing.");
     if (head.fields.count("Host") > 1) return malformed("Host is present more than once.");
-    if (!http::is_host_and_port(*host, http::PortRule::optional)) return malformed("Host is not a host with an optional port.");
+    if (!http::is_host_and_port(*host, http::PortRule::optional))
+        return malformed("Host is not a host with an optional port.");
     return {};
 }
 
@@ -69,7 +71,8 @@ Result<void, StreamError> validate_framing(http::HttpVersion version, const http
     const auto length = fields.find("Content-Length");
     if (const auto codings = fields.combined("Transfer-Encoding")) {
         if (length) return malformed("Transfer-Encoding and Content-Length are both present.");
-        if (version == http::HttpVersion::http10) return malformed("Transfer-Encoding is present in an HTTP/1.0 message.");
+        if (version == http::HttpVersion::http10)
+            return malformed("Transfer-Encoding is present in an HTTP/1.0 message.");
         if (!base::iequals(*codings, "chunked")) return unsupported_codings(*codings);
     } else if (length && (fields.count("Content-Length") > 1 || !std::ranges::all_of(*length, base::is_digit))) {
         return malformed("Content-Length is not one decimal number.");

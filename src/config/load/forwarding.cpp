@@ -193,8 +193,8 @@ void load_origins(const Node& node, std::vector<std::string>& origins, Diagnosti
     for (const Node* item :
          items_of(node, errors, "must name at least one origin; leave the block out to allow none")) {
         if (!text(*item, errors)) continue;
-        if (const auto error = http::origin_fault(item->text); item->text != "*" && !error.empty()) {
-            errors.add(*item, "'{}' {}", item->text, error);
+        if (const auto valid = http::validate_origin(item->text); item->text != "*" && !valid) {
+            errors.add(*item, "'{}' {}", item->text, valid.error().message);
             continue;
         }
         if (std::ranges::count(origins, item->text) > 0) errors.add(*item, "is already in this list");

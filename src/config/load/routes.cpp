@@ -55,10 +55,10 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
     if (const Node* path = section.optional("path")) {
         const auto written = text(*path, errors);
         if (written) {
-auto pattern = http::PathPattern::parse(*written);
-if (pattern) match.path = std::move(*pattern);
-if (!pattern) errors.add(*path, "'{}' is not a path pattern: {}", *written, pattern.error().message);
-}
+            auto pattern = http::PathPattern::parse(*written);
+            if (pattern) match.path = std::move(*pattern);
+            if (!pattern) errors.add(*path, "'{}' is not a path pattern: {}", *written, pattern.error().message);
+        }
     }
     section.finish();
 }

@@ -23,7 +23,7 @@ std::optional<core::ErrorTemplate> read_template(const Node& node, Diagnostics& 
     section.finish();
     if (errors.count() != before) return std::nullopt;
     const auto valid = core::validate_template(out);
- if (valid) return out;
+    if (valid) return out;
     return errors.reject(*node.find("body"), "{}", valid.error().message);
 }
 

@@ -128,9 +128,9 @@ std::string show_required(const Policy& policy) {
 void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
     const auto written = text(node, errors);
     if (!written) return;
-auto compiled = core::KeyPattern::compile(*written);
-if (!compiled) {
-errors.add(node, "not a regular expression (RE2): {}", compiled.error().message);
+    auto compiled = core::KeyPattern::compile(*written);
+    if (!compiled) {
+        errors.add(node, "not a regular expression (RE2): {}", compiled.error().message);
         return;
     }
     policy.key.pattern_text = *written;

@@ -128,7 +128,7 @@ std::optional<std::string> media_type(const Node& node, Diagnostics& errors) {
     auto written = text(node, errors);
     if (!written) return std::nullopt;
     const auto valid = core::validate_media_type(*written);
- if (valid) return written;
+    if (valid) return written;
     return errors.reject(node, "'{}' {}", *written, valid.error().message);
 }
 

@@ -15,8 +15,7 @@ namespace {
 Disposition nothing_done(std::uint32_t attempt) { return attempt == 1 ? Disposition::release : Disposition::unknown; }
 
 Disposition kept(Storability storability) {
-    return storability == Storability::replayable ? Disposition::complete
-                                                            : Disposition::complete_unreplayable;
+    return storability == Storability::replayable ? Disposition::complete : Disposition::complete_unreplayable;
 }
 
 Disposition nobody_knows(const Policy& policy, Storability storability) {
@@ -54,7 +53,8 @@ Disposition of_message(const Policy& policy, const UpstreamResponse& answer) {
 
 Disposition of_message(const Policy& policy, const UpstreamOutcome& outcome) {
     if (const auto* answer = std::get_if<UpstreamResponse>(&outcome)) return of_message(policy, *answer);
-    return std::get<Failure>(outcome).state != http::SendState::maybe_processed ? Disposition::retryable : Disposition::unknown;
+    return std::get<Failure>(outcome).state != http::SendState::maybe_processed ? Disposition::retryable
+                                                                                : Disposition::unknown;
 }
 
 /// Whether every server takes `key` for a part of one segment: some decode a path before they split it, or twice.

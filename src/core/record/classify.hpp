@@ -31,7 +31,7 @@ struct UpstreamResponse {
     Storability storability = Storability::replayable;
     /// `Idempotency-Outcome` of the upstream, when the policy lets it decide; empty: it said nothing.
     std::string_view outcome_field;
-std::chrono::seconds retry_after{0};
+    std::chrono::seconds retry_after{0};
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
@@ -39,11 +39,11 @@ using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
 enum class Disposition : std::uint8_t {
     complete,               ///< record the response
     complete_unreplayable,  ///< record that it was executed, without the response
-    complete_failure,  ///< `unknown_outcome: fail`: record the proxy's own 502/504 (or the upstream's) as the result
-    release,           ///< nothing was done: the key is free
-    unknown,           ///< it may have been done
-    retryable,         ///< with Delivery::async: nothing was done, and the message is sent again
-    permanent_failure,       ///< with Delivery::async: the upstream will not have it, however often it is sent
+    complete_failure,   ///< `unknown_outcome: fail`: record the proxy's own 502/504 (or the upstream's) as the result
+    release,            ///< nothing was done: the key is free
+    unknown,            ///< it may have been done
+    retryable,          ///< with Delivery::async: nothing was done, and the message is sent again
+    permanent_failure,  ///< with Delivery::async: the upstream will not have it, however often it is sent
 };
 
 /// `attempt`: 1 for the first forward. From the second on a release becomes unknown: an earlier attempt may have acted.

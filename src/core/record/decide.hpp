@@ -13,8 +13,8 @@
 namespace oncegate::core {
 
 struct DecisionInput {
-bool fingerprint_matches = true;
-bool may_wait = true;  ///< The request has time left to wait for one that is in flight.
+    bool fingerprint_matches = true;
+    bool may_wait = true;  ///< The request has time left to wait for one that is in flight.
 };
 
 struct Forward {};        ///< nothing stands in the way: with a claim of ours reach the upstream, else claim anew

@@ -44,8 +44,8 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
     bool date_due = !http_date.empty();
     for (const auto field : received.fields) {
         const auto known = known_field(field.name);
-        const bool dropped = known.is(FieldTrait::hop_by_hop) ||
-                             known.id == FieldId::idempotency_outcome || options.nominates(field.name);
+        const bool dropped = known.is(FieldTrait::hop_by_hop) || known.id == FieldId::idempotency_outcome ||
+                             options.nominates(field.name);
         if (dropped) continue;
         if (known.id == FieldId::date) date_due = false;
         head.fields.add(field.name, field.value);

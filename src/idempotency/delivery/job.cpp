@@ -36,7 +36,8 @@ store::Reschedule reschedule(const store::FencingToken& token, std::optional<mil
 
 }  // namespace
 
-DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message)
+DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config,
+                         std::size_t route, QueuedRequest message)
     : engine_(engine),
       message_(std::move(message)),
       stream_(store::decode_request_head(message_.request->head).value_or(http::RequestHead())),
@@ -74,7 +75,8 @@ Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
     for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
         const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
         if (!lock) break;
-        if (*lock == EntityLock::taken) message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
+        if (*lock == EntityLock::taken)
+            message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
         if (*lock == EntityLock::taken || *lock == EntityLock::overtaken) co_return *lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
@@ -83,7 +85,8 @@ Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
 }
 
 Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
-    const auto limit = std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
+    const auto limit =
+        std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
     const auto permit = co_await queues.acquire("upstream " + request_.upstream().name, limit);
     bool marked = false;
     if (permit) marked = co_await mark_sending();
@@ -125,7 +128,9 @@ Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
     if (decision.step == Step::give_up) {
         command.after = std::nullopt;
         command.maybe_executed = result.disposition == core::Disposition::unknown;
-        request_.warn("deliveries of", fmt::format("a request was given up: {}{}; key_hash {}", command.maybe_executed ? "perhaps executed: " : "", result.reason, info_.key_hash));
+        request_.warn("deliveries of",
+                      fmt::format("a request was given up: {}{}; key_hash {}",
+                                  command.maybe_executed ? "perhaps executed: " : "", result.reason, info_.key_hash));
     }
     const auto written = co_await timed(request_, "reschedule", engine_.store.execute(command));
     if (!written) engine_.finalizer.retry(command);
@@ -133,9 +138,12 @@ Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
 }
 
 Task<void> DeliveryJob::drop_superseded() {
-    request_.warn("order of", "a message came too late: a newer one about the same entity was delivered before; key_hash " + info_.key_hash);
+    request_.warn(
+        "order of",
+        "a message came too late: a newer one about the same entity was delivered before; key_hash " + info_.key_hash);
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
-    FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr, "dropped: a newer message about the same entity was delivered before"};
+    FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr,
+                                       "dropped: a newer message about the same entity was delivered before"};
     co_await recorder.finalize(std::move(write));
     log(DeliveryLabel::superseded);
 }

@@ -11,7 +11,8 @@ namespace oncegate::idempotency {
 class DeliveryJob {
  public:
     /// `route` is an index into `config`. All references must outlive the job.
-    DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
+    DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
+                QueuedRequest message);
 
     /// `queues` orders the messages of each entity and limits concurrent deliveries to each upstream.
     Task<void> run(async::KeyedSemaphore& queues);

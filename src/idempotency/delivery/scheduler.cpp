@@ -72,7 +72,8 @@ Task<void> DeliveryScheduler::run(milliseconds interval) {
 }
 
 Task<void> DeliveryScheduler::dequeue_due() {
-    for (int batch = 0, window = 0; batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
+    for (int batch = 0, window = 0;
+         batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
         store::DequeueDue command;
         command.hold_for = visibility_timeout;
         for (const auto& route : config_->config().routes) {
@@ -135,7 +136,8 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
 }
 
 /// Returns nullopt if another request owns the key, the key has expired, or the store fails.
-Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Route& route, store::DueRequest& due, const core::Record& record) {
+Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Route& route, store::DueRequest& due,
+                                                                const core::Record& record) {
     auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
     auto* leader = std::get_if<SingleFlight::Leader>(&role);
     if (leader == nullptr) {
@@ -148,7 +150,8 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
     operation.take_over_unknown = true;
     const auto result = co_await engine_.store.claim(std::move(operation));
     if (!result) {
-        if (result.error().certainty == store::StoreError::Certainty::uncertain) engine_.finalizer.abandon_claim(due.id, pending.owner());
+        if (result.error().certainty == store::StoreError::Certainty::uncertain)
+            engine_.finalizer.abandon_claim(due.id, pending.owner());
         co_return std::nullopt;
     }
     const auto* granted = std::get_if<store::Claimed>(&*result);
@@ -166,7 +169,12 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
         co_return std::nullopt;
     }
     claim.leader.mark_running();
-    co_return QueuedRequest{due.route, record.fingerprint, std::move(claim), std::make_shared<const store::StoredRequest>(std::move(due.request)), core::own_attempts(*route.policy, due.tries, granted->attempt), count_if_unsent(due)};
+    co_return QueuedRequest{due.route,
+                            record.fingerprint,
+                            std::move(claim),
+                            std::make_shared<const store::StoredRequest>(std::move(due.request)),
+                            core::own_attempts(*route.policy, due.tries, granted->attempt),
+                            count_if_unsent(due)};
 }
 
 Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay) {
@@ -194,7 +202,8 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     process_.log.warn_throttled("deliveries of " + due.route, command.reason);
     const auto written = co_await engine_.store.execute(command);
     using Label = telemetry::Metrics::Delivery;
-    if (written) ++process_.metrics.route(due.route).deliveries[command.after ? Label::rescheduled : Label::undelivered];
+    if (written)
+        ++process_.metrics.route(due.route).deliveries[command.after ? Label::rescheduled : Label::undelivered];
 }
 
 }  // namespace oncegate::idempotency

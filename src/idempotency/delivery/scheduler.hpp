@@ -12,7 +12,8 @@ namespace oncegate::idempotency {
 /// It belongs to one event loop. Deliveries run in `tasks`.
 class DeliveryScheduler final : public DeliveryQueue {
  public:
-    DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks, std::shared_ptr<proxy::WorkerConfig> config)
+    DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks,
+                      std::shared_ptr<proxy::WorkerConfig> config)
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
     void enqueue(QueuedRequest message) override { tasks_.spawn(deliver_new(std::move(message))); }
@@ -34,7 +35,8 @@ class DeliveryScheduler final : public DeliveryQueue {
     Task<void> dequeue_due();
     Task<void> deliver_new(QueuedRequest message);
     Task<void> deliver_due(store::DueRequest due);
-    Task<std::optional<QueuedRequest>> take_over(const config::Route& route, store::DueRequest& due, const core::Record& record);
+    Task<std::optional<QueuedRequest>> take_over(const config::Route& route, store::DueRequest& due,
+                                                 const core::Record& record);
     Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay);
     Task<void> handle_missing_route(const store::DueRequest& due);
 

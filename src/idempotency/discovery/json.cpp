@@ -83,7 +83,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"delivery", to_string(policy.delivery)},
             {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
             {"background_retry", policy.unknown_outcome == core::UnknownOutcome::retry && policy.keeps_requests()},
-            {"request_body_limit", is_async ? std::min(body_limit, kept_content_max) : body_limit},
+            {"request_body_limit", is_async ? std::min(body_limit, max_stored_request_bytes) : body_limit},
             {"record",
              {{"free_statuses", policy.record.free_statuses.describe()},
               {"unknown_statuses", policy.record.unknown_statuses.describe()},

@@ -34,14 +34,17 @@ std::string_view key_status(const std::optional<core::Record>& record) {
 }  // namespace
 
 bool is_key_status_request(const http::RequestHead& head) {
-    return http::split_target(head.target).path == "/.well-known/idempotency/status" && (head.method == "GET" || head.method == "HEAD");
+    return http::split_target(head.target).path == "/.well-known/idempotency/status" &&
+           (head.method == "GET" || head.method == "HEAD");
 }
 
 std::optional<std::size_t> key_status_route(const config::Config& config, const http::RequestHead& head) {
     const auto name = route_parameter(http::split_target(head.target).query);
     for (std::size_t index = 0; index < config.routes.size(); ++index) {
         const auto& route = config.routes[index];
-        if (route.name == name && route.policy && route.policy->status_endpoint && route.policy->mode != core::Mode::off) return index;
+        if (route.name == name && route.policy && route.policy->status_endpoint &&
+            route.policy->mode != core::Mode::off)
+            return index;
     }
     return std::nullopt;
 }

@@ -20,17 +20,23 @@ constexpr std::array<std::string_view, 14> original_request_fields{
 bool is_sent_to_service(const config::Authorize& rule, std::string_view name) {
     using enum http::FieldId;
     const auto id = http::known_field(name).id;
-    if (id == via || id == forwarded || id == x_forwarded_for || id == x_forwarded_host || id == x_forwarded_proto) return true;
-    if (!rule.all_headers) return std::ranges::any_of(rule.headers, [&](const auto& listed) { return base::iequals(listed, name); });
-    const auto starts_with = [&](std::string_view prefix) { return base::iequals(name.substr(0, prefix.size()), prefix); };
+    if (id == via || id == forwarded || id == x_forwarded_for || id == x_forwarded_host || id == x_forwarded_proto)
+        return true;
+    if (!rule.all_headers)
+        return std::ranges::any_of(rule.headers, [&](const auto& listed) { return base::iequals(listed, name); });
+    const auto starts_with = [&](std::string_view prefix) {
+        return base::iequals(name.substr(0, prefix.size()), prefix);
+    };
     if (starts_with("Content-") || starts_with("If-") || base::iequals(name, "Range")) return false;
-    return std::ranges::none_of(original_request_fields, [&](auto reserved) { return base::cgi_name_equals(name, reserved); });
+    return std::ranges::none_of(original_request_fields,
+                                [&](auto reserved) { return base::cgi_name_equals(name, reserved); });
 }
 
 /// Describes the request in the fields that services written for nginx, Traefik, Caddy and Envoy expect.
 http::RequestHead authorization_request(const RequestContext& request, std::string_view subrequest_target) {
     const auto& rule = *request.route.authorize;
-    auto head = http::for_upstream(request.head(), request.client.peer(), request.process.pseudonym, {std::string_view()});
+    auto head =
+        http::for_upstream(request.head(), request.client.peer(), request.process.pseudonym, {std::string_view()});
     if (!subrequest_target.empty()) {
         head.method = "GET";
         head.target = subrequest_target;
@@ -39,7 +45,8 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
     fields.remove_if([&](const http::FieldView& field) { return !is_sent_to_service(rule, field.name); });
     for (const auto* name : {"X-Forwarded-Method", "X-Original-Method"}) fields.set(name, head.method);
     for (const auto* name : {"X-Forwarded-Uri", "X-Original-URI"}) fields.set(name, head.target);
-    fields.set("X-Original-URL", fmt::format("{}://{}{}", fields.find("X-Forwarded-Proto").value_or("http"), fields.find("X-Forwarded-Host").value_or(""), head.target));
+    fields.set("X-Original-URL", fmt::format("{}://{}{}", fields.find("X-Forwarded-Proto").value_or("http"),
+                                             fields.find("X-Forwarded-Host").value_or(""), head.target));
     fields.set("X-Real-IP", request.client.address());
     const auto& info = request.info;
     inject_trace(info.tracing, child_number(telemetry::Dependency::authorization, info.authorization.count()), fields);
@@ -49,10 +56,12 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
 }
 
 Rejection service_failed(const RequestContext& request, const upstream::FetchError& error) {
-    log_upstream_failure(request, request.route.authorize->upstream, error.kind, fmt::format("authorisation of route {}: {}", request.route.name, error.message));
+    log_upstream_failure(request, request.route.authorize->upstream, error.kind,
+                         fmt::format("authorisation of route {}: {}", request.route.name, error.message));
     const bool timeout = error.kind == codec::StreamError::Kind::timeout;
     return rejection(timeout ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_unreachable,
-                     fmt::format("The authorisation service {}. Nothing was done: the same request can be sent again.", timeout ? "did not answer in time" : "could not be asked"));
+                     fmt::format("The authorisation service {}. Nothing was done: the same request can be sent again.",
+                                 timeout ? "did not answer in time" : "could not be asked"));
 }
 
 }  // namespace
@@ -61,10 +70,12 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
     if (const auto& rule = request.route.authorize) {
         const codec::FetchLimits limits{rule->timeout, rule->timeout, 64U << 10};
         auto head = authorization_request(request, subrequest_target);
-        auto response = co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization);
+        auto response =
+            co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization);
         if (!response) co_return service_failed(request, response.error());
         response->head = http::for_client(response->head, {});
-        if (response->head.status >= 300) co_return Rejection{core::problem_of(core::ProblemKind::unauthorized), std::move(*response)};
+        if (response->head.status >= 300)
+            co_return Rejection{core::problem_of(core::ProblemKind::unauthorized), std::move(*response)};
         request.authorization = std::move(response->head.fields);
     }
     co_return Result<void, Rejection>();

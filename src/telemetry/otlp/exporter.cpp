@@ -121,21 +121,21 @@ Task<SpanExporter::Sent> SpanExporter::send(upstream::Pool& pool, const config::
     head.target = collector.target;
     head.fields.add("Content-Type", "application/json");
     head.fields.add("User-Agent", std::string("oncegate/").append(source_.version));
-const auto response = co_await upstream::fetch(pool, std::move(head), body, limits);
-if (!response) {
-note(response.error().message);
-co_return Sent::try_again;
-}
-const auto status = response->head.status;
-if (status < 300) {
-note(rejects_some(response->body) ? collector.server.authority + ": it rejects some spans" : "");
-co_return Sent::yes;
-}
-note(fmt::format("{}: status {}", collector.server.authority, status));
-// The OTLP/HTTP specification lists the retryable statuses.
-if (status != 429 && status != 502 && status != 503 && status != 504) co_return Sent::no;
-asked_to_wait_ = http::retry_after(response->head.fields);
-co_return Sent::try_again;
+    const auto response = co_await upstream::fetch(pool, std::move(head), body, limits);
+    if (!response) {
+        note(response.error().message);
+        co_return Sent::try_again;
+    }
+    const auto status = response->head.status;
+    if (status < 300) {
+        note(rejects_some(response->body) ? collector.server.authority + ": it rejects some spans" : "");
+        co_return Sent::yes;
+    }
+    note(fmt::format("{}: status {}", collector.server.authority, status));
+    // The OTLP/HTTP specification lists the retryable statuses.
+    if (status != 429 && status != 502 && status != 503 && status != 504) co_return Sent::no;
+    asked_to_wait_ = http::retry_after(response->head.fields);
+    co_return Sent::try_again;
 }
 
 void SpanExporter::note(const std::string& complaint) {

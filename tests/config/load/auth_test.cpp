@@ -1,5 +1,6 @@
 // `authorize` and `jwt` where they are sound: what becomes of them.
 
+#include "cli/explain_request.hpp"
 #include "config/explain.hpp"
 #include "config/support.hpp"
 
@@ -71,7 +72,7 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
         "    authorize: { url: 'http://auth.internal/check', forward: [X-User], timeout: 2s }\n"
         "    jwt: { keys: /dev/null, audience: pay, algorithms: [ES256, RS256] }\n"
         "    idempotency: { scope: [route, 'jwt:sub', 'auth:X-Tenant'], key: { syntax: any } }\n");
-    const auto head = config::explained_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
+    const auto head = oncegate::cli::explained_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
     REQUIRE(head.has_value());
     const auto text = config::explain(config, *head);
     CAPTURE(text);
@@ -92,7 +93,7 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
         has("  jwt:sub        the token's claim (the token is not verified here)\n"
             "  auth:X-Tenant  the authorisation service's word\n"));
 
-    const auto without = config::explained_request("POST", "/", {"Idempotency-Key: k"});
+    const auto without = oncegate::cli::explained_request("POST", "/", {"Idempotency-Key: k"});
     REQUIRE(without.has_value());
     CHECK(config::explain(config, *without).find("refused (400 principal-missing): the request lacks jwt:sub") !=
           std::string::npos);
@@ -110,12 +111,12 @@ TEST_CASE("explain says that a preflight is answered by the proxy", "[R2][R100]"
         "  - { name: rest, match: { path: /** }, upstream: app }\n");
     const std::string origin = "Origin: https://shop.example";
     const auto preflight =
-        config::explained_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
+        oncegate::cli::explained_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
     REQUIRE(preflight.has_value());
     const auto text = config::explain(config, *preflight);
     CHECK(text.find("route: pay") != std::string::npos);
     CHECK(text.find("preflight: answered by the proxy itself") != std::string::npos);
-    const auto other = config::explained_request("OPTIONS", "/pay", {origin});
+    const auto other = oncegate::cli::explained_request("OPTIONS", "/pay", {origin});
     REQUIRE(other.has_value());
     CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
 }

@@ -67,7 +67,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
     access_log_ = std::make_unique<telemetry::AccessLog>(config.log);
     log_ = std::make_unique<telemetry::Logger>(config.log);
     generation_ = *proxy::ConfigSnapshot::make(std::move(config), *metrics_, *log_, nullptr);
-    shared_.reset(new proxy::ProcessContext{in_flight_, *metrics_, *access_log_, *log_, log_names_, "oncegate-test"});
+    shared_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_names_, "oncegate-test"});
 
     const auto executor = io_.get_executor();
     std::vector<std::unique_ptr<store::Backend>> backends;
@@ -80,14 +80,15 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
         metrics_->cache = &*cache_;
         store = store::make_cached_store(std::move(store), *cache_);
     }
-    worker_ = std::make_unique<proxy::Worker>(executor, *shared_, generation_, std::move(store), proxy::Place{});
+    worker_ = std::make_unique<server::Worker>(executor, *shared_, idempotency_, generation_, std::move(store),
+                                               proxy::WorkerIndex{});
     services_ = std::make_unique<async::TaskSet>(executor, [](std::exception_ptr) {});
     listener_ = std::make_unique<net::Listener>(executor, net::BindAddress{"127.0.0.1", 0});
     port_ = listener_->port();
     services_->spawn(listener_->run(
         [this](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream))); }));
-    services_->spawn(worker_->leases.run());
-    services_->spawn(worker_->deliverer.run(std::chrono::milliseconds(5)));
+    services_->spawn(worker_->engine.leases.run());
+    services_->spawn(worker_->deliveries.run(std::chrono::milliseconds(5)));
     if (cache_) services_->spawn(store::poll_invalidations(*worker_->store, *cache_));
     thread_ = std::thread([this] { io_.run(); });
 }
@@ -98,14 +99,14 @@ ProxyUnderTest::~ProxyUnderTest() {
         listener_->close();
         services_->cancel_all();
         worker_->tasks.cancel_all();
-        worker_->generation->retire(nullptr);
+        worker_->config->retire(nullptr);
     });
     thread_.join();  // nothing is left to wait for once every task has ended
 }
 
 Task<void> ProxyUnderTest::serve(std::unique_ptr<net::Stream> stream) {
-    proxy::Session session(*worker_, std::move(stream), 0);
-    co_await session.run();
+    server::Connection connection(*worker_, 0);
+    co_await connection.run(std::move(stream));
 }
 
 test::RawSocket::Message ProxyUnderTest::ask(std::string_view request) const {

@@ -13,8 +13,7 @@
 #include "async/task.hpp"
 #include "config/config.hpp"
 #include "net/listener.hpp"
-#include "proxy/session.hpp"
-#include "proxy/worker.hpp"
+#include "server/connection.hpp"
 #include "store/cache/response_cache.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/store/memory_backend.hpp"
@@ -52,7 +51,7 @@ class ProxyUnderTest {
  private:
     Task<void> serve(std::unique_ptr<net::Stream> stream);
 
-    idempotency::SingleFlight in_flight_;
+    idempotency::SharedState idempotency_;
     std::unique_ptr<telemetry::Metrics> metrics_;
     std::unique_ptr<telemetry::AccessLog> access_log_;
     std::unique_ptr<telemetry::Logger> log_;
@@ -62,7 +61,7 @@ class ProxyUnderTest {
     MemoryDatabase store_;
     std::unique_ptr<store::ResponseCache> cache_;
     boost::asio::io_context io_{1};
-    std::unique_ptr<proxy::Worker> worker_;
+    std::unique_ptr<server::Worker> worker_;
     std::unique_ptr<net::Listener> listener_;
     std::unique_ptr<async::TaskSet> services_;
     std::uint16_t port_ = 0;
