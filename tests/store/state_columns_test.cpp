@@ -96,7 +96,7 @@ TEST_CASE("an upgrade from version 4 preserves the state in reasons") {
     db.add_dead_letter(3, "the upstream answered 404");
     const auto token = db.add_committed(4);
     db.downgrade_to_version_4();
-    REQUIRE(db.sut->open()->migrate().has_value());
+    REQUIRE(db.sut->database().migrate().has_value());
 
     db.sql("UPDATE requests SET reason = 'reworded'");
     for (const auto number : {1U, 2U, 3U}) {
