@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "codec/http1/parser.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::cli {
 
@@ -11,7 +12,7 @@ Result<http::RequestHead, Error> explained_request(const std::string& method, co
     std::string target = url;
     std::string host = "localhost";
     if (const auto scheme = url.find("://"); scheme != std::string::npos && url.find('/') > scheme) {
-        if (!has_http_scheme(url)) return Error{"the URL must begin with http://, https:// or /"};
+        if (!http::target_authority(url)) return Error{"the URL must begin with http://, https:// or /"};
         const auto path = url.find_first_of("/?#", scheme + 3);
         host = url.substr(scheme + 3, path - scheme - 3);
         target = path == std::string::npos ? "/" : url.substr(path);

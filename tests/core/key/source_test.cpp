@@ -22,7 +22,7 @@ KeyRule rule_from(std::vector<std::vector<KeyLocation>> from, KeySyntax syntax =
     return rule;
 }
 
-KeyRule parse_fingerprint_spec(Kind kind, const char* name, KeySyntax syntax = KeySyntax::bare) {
+KeyRule rule_of(Kind kind, const char* name, KeySyntax syntax = KeySyntax::bare) {
     return rule_from({{KeyLocation{kind, name}}}, syntax);
 }
 
@@ -61,7 +61,7 @@ RequestHead structured_event() {
 }  // namespace
 
 TEST_CASE("a key is read from the query", "[R8][R39]") {
-    const auto rule = parse_fingerprint_spec(Kind::query, "ClientToken");
+    const auto rule = rule_of(Kind::query, "ClientToken");
     CHECK(outcome(of_query(rule, "/?Action=Run&ClientToken=t-1")) == "[t-1]");
     CHECK(outcome(of_query(rule, "/?Client%54oken=a+b%2Fc")) == "[a b/c]");
     CHECK(outcome(of_query(rule, "http://host/p?ClientToken=t-1")) == "[t-1]");
@@ -73,22 +73,22 @@ TEST_CASE("a key is read from the query", "[R8][R39]") {
 }
 
 TEST_CASE("a parameter or field that is given twice is refused even when both are alike", "[R12][R13]") {
-    CHECK(outcome(of_query(parse_fingerprint_spec(Kind::query, "k"), "/?k=a&k=b")) == "invalid");
-    CHECK(outcome(of_query(parse_fingerprint_spec(Kind::query, "k"), "/?k=a&%6B=a")) == "invalid");
-    CHECK(outcome(of_form(parse_fingerprint_spec(Kind::form, "k"), "k=a&x=1&k=a")) == "invalid");
+    CHECK(outcome(of_query(rule_of(Kind::query, "k"), "/?k=a&k=b")) == "invalid");
+    CHECK(outcome(of_query(rule_of(Kind::query, "k"), "/?k=a&%6B=a")) == "invalid");
+    CHECK(outcome(of_form(rule_of(Kind::form, "k"), "k=a&x=1&k=a")) == "invalid");
 }
 
 TEST_CASE("a key is read from a string in JSON whatever the content type", "[R8]") {
-    const auto rule = parse_fingerprint_spec(Kind::json, "/data/id");
+    const auto rule = rule_of(Kind::json, "/data/id");
     CHECK(outcome(of_json(rule, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
     CHECK(outcome(of_json(rule, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
-    CHECK(outcome(of_json(parse_fingerprint_spec(Kind::json, "/0/a~1b"), R"([{"a/b":"x"}])")) == "[x]");
+    CHECK(outcome(of_json(rule_of(Kind::json, "/0/a~1b"), R"([{"a/b":"x"}])")) == "[x]");
     const auto head = request("/", {{"Content-Type", "text/plain"}});
     CHECK(outcome(read_key(rule, head, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
 }
 
 TEST_CASE("an absent member or one that is no string is no key", "[R8]") {
-    const auto rule = parse_fingerprint_spec(Kind::json, "/id");
+    const auto rule = rule_of(Kind::json, "/id");
     const auto body = GENERATE(
         values<std::string_view>({"{}", R"({"id":1})", R"({"id":null})", R"({"id":{"id":"x"}})", R"({"id":["x"]})",
                                   R"(["x"])", "", "id=1", R"({"id":"x")", R"({"id":"x","id":"y"})"}));
@@ -97,14 +97,14 @@ TEST_CASE("an absent member or one that is no string is no key", "[R8]") {
 }
 
 TEST_CASE("a missing key in JSON says what the body is lacking", "[R8]") {
-    const auto rule = parse_fingerprint_spec(Kind::json, "/id");
+    const auto rule = rule_of(Kind::json, "/id");
     CHECK(mentions(of_json(rule, "id=1").error().detail, "not JSON"));
     CHECK(mentions(of_json(rule, R"({"id":42})").error().detail, "/id is not a string"));
     CHECK(mentions(of_json(rule, "{}").error().detail, "as a string at /id of a JSON body"));
 }
 
 TEST_CASE("a key is read from a form field of either kind", "[R8]") {
-    const auto rule = parse_fingerprint_spec(Kind::form, "ClientToken");
+    const auto rule = rule_of(Kind::form, "ClientToken");
     CHECK(outcome(of_form(rule, "Action=Run&ClientToken=t-1")) == "[t-1]");
     CHECK(outcome(of_form(rule, "Action=Run")) == "missing");
     const std::string body = "--b\r\nContent-Disposition: form-data; name=\"ClientToken\"\r\n\r\nt-1\r\n--b--\r\n";
@@ -116,12 +116,12 @@ TEST_CASE("a key is read from a form field of either kind", "[R8]") {
 
 TEST_CASE("a body with two content types is no form", "[R8]") {
     const Fields two{{"Content-Type", "application/x-www-form-urlencoded"}, {"Content-Type", "application/json"}};
-    CHECK(outcome(read_key(parse_fingerprint_spec(Kind::form, "k"), request("/", two), "k=a")) == "missing");
+    CHECK(outcome(read_key(rule_of(Kind::form, "k"), request("/", two), "k=a")) == "missing");
 }
 
 TEST_CASE("text from query and JSON and forms is taken as it is", "[R141]") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
-    const auto rule = parse_fingerprint_spec(Kind::json, "/id", syntax);
+    const auto rule = rule_of(Kind::json, "/id", syntax);
     CHECK(outcome(of_json(rule, R"({"id":"a, b"})")) == "[a, b]");
     CHECK(outcome(of_json(rule, R"({"id":"\"quoted\""})")) == "[\"quoted\"]");
     CHECK(outcome(of_json(rule, R"({"id":"a\\b"})")) == "[a\\b]");
@@ -131,13 +131,13 @@ TEST_CASE("text from query and JSON and forms is taken as it is", "[R141]") {
 }
 
 TEST_CASE("text that is empty or holds control characters or is not UTF-8 is refused", "[R19][R24]") {
-    const auto rule = parse_fingerprint_spec(Kind::json, "/id");
+    const auto rule = rule_of(Kind::json, "/id");
     for (const auto* body : {R"({"id":""})", R"({"id":"  "})", R"({"id":"a\u0000"})", R"({"id":"a\u001fb"})",
                              R"({"id":"a\tb"})", R"({"id":"a\u007f"})", R"({"id":"\u0085"})"}) {
         INFO(body);
         CHECK(outcome(of_json(rule, body)) == "invalid");
     }
-    const auto query = parse_fingerprint_spec(Kind::query, "k");
+    const auto query = rule_of(Kind::query, "k");
     for (const auto* target : {"/?k=%00", "/?k=a%0Ab", "/?k=%C3", "/?k=%C0%A0", "/?k=%ED%A0%80", "/?k=%FF"}) {
         INFO(target);
         CHECK(outcome(of_query(query, target)) == "invalid");
@@ -145,7 +145,7 @@ TEST_CASE("text that is empty or holds control characters or is not UTF-8 is ref
 }
 
 TEST_CASE("lengths count characters and not bytes", "[R25][R26]") {
-    auto rule = parse_fingerprint_spec(Kind::json, "/id");
+    auto rule = rule_of(Kind::json, "/id");
     rule.min_length = 3;
     rule.max_length = 3;
     CHECK(outcome(of_json(rule, "{\"id\":\"\xC3\xA9\xE2\x82\xAC\xF0\x9F\x98\x80\"}")) ==
@@ -262,15 +262,15 @@ TEST_CASE("parts of a compound key are held apart and told again", "[R8]") {
 }
 
 TEST_CASE("only rules that name the content need it", "[R8]") {
-    CHECK_FALSE(reads_content(parse_fingerprint_spec(Kind::header, "Idempotency-Key")));
-    CHECK_FALSE(reads_content(parse_fingerprint_spec(Kind::query, "key")));
-    CHECK(reads_content(parse_fingerprint_spec(Kind::json, "/id")));
+    CHECK_FALSE(reads_content(rule_of(Kind::header, "Idempotency-Key")));
+    CHECK_FALSE(reads_content(rule_of(Kind::query, "key")));
+    CHECK(reads_content(rule_of(Kind::json, "/id")));
     CHECK(reads_content(rule_from({{KeyLocation{Kind::header, "A"}}, {KeyLocation{Kind::form, "a"}}})));
     CHECK(reads_content(cloudevents()));
 }
 
 TEST_CASE("personal data in a key is refused with its kind and without the key", "[R40]") {
-    auto rule = parse_fingerprint_spec(Kind::header, "Idempotency-Key", KeySyntax::any);
+    auto rule = rule_of(Kind::header, "Idempotency-Key", KeySyntax::any);
     const auto ask = [&](std::string_view value) { return read_key(rule, request("/", {{"Idempotency-Key", value}})); };
     const auto* email = "order-jane@example.com";
     CHECK(outcome(ask(email)) == "[order-jane@example.com]");
