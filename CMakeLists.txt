@@ -59,6 +59,8 @@ target_compile_options(oncegate_options INTERFACE
     $<$<CXX_COMPILER_ID:Clang>:-Wno-deprecated-declarations>
     # The libraries bring -pthread; a precompiled header must be made with it to be usable beside them.
     -pthread
+    # Calls into shared libraries skip one jump.
+    -fno-plt
     # GCC checks a precompiled header against the flags it was made with; ccache needs the preprocessed form.
     $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
 if(CMAKE_UNITY_BUILD)
@@ -69,16 +71,15 @@ else()
 endif()
 target_compile_definitions(oncegate_options INTERFACE
     BOOST_ASIO_NO_DEPRECATED BOOST_ASIO_SEPARATE_COMPILATION BOOST_ASIO_DISABLE_BOOST_COROUTINE
-    # Coroutine frames come from operator new instead of aligned_alloc, which glibc serves far more slowly, and more of
-    # them are kept: a request is some twenty frames deep.
-    BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN BOOST_ASIO_RECYCLING_ALLOCATOR_CACHE_SIZE=8)
+    # Asio's cache of coroutine frames rarely has one of the right size, and it hides use after free from ASan.
+    BOOST_ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING
+    # Handlers come from operator new instead of aligned_alloc, which is much slower in glibc.
+    BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN)
 if(ONCEGATE_SANITIZE)
   target_compile_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE}
       -fno-sanitize-recover=all -fno-omit-frame-pointer)
   target_link_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE})
-  # Asio recycles coroutine frames, which hides uses of a dead frame from ASan.
-  target_compile_definitions(oncegate_options INTERFACE
-      BOOST_ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING BOOST_ASIO_DISABLE_SMALL_BLOCK_RECYCLING)
+  target_compile_definitions(oncegate_options INTERFACE BOOST_ASIO_DISABLE_SMALL_BLOCK_RECYCLING)
   if(ONCEGATE_SANITIZE MATCHES "thread")
     target_compile_options(oncegate_options INTERFACE $<$<CXX_COMPILER_ID:GNU>:-Wno-tsan>)
   endif()

@@ -8,7 +8,8 @@ void Fields::add(std::string_view name, std::string_view value) {
     const auto at = static_cast<std::uint32_t>(text_.size());
     text_.append(name).append(value);
     const auto name_bytes = static_cast<std::uint32_t>(name.size());
-    lines_.push_back({at, name_bytes, at + name_bytes, static_cast<std::uint32_t>(value.size())});
+name_bits_ |= name_bit(name);
+    lines_.push_back({at, name_bytes, static_cast<std::uint32_t>(value.size())});
 }
 
 void Fields::set(std::string_view name, std::string_view value) {
@@ -17,10 +18,11 @@ void Fields::set(std::string_view name, std::string_view value) {
 }
 
 std::size_t Fields::remove(std::string_view name) {
+if (!may_contain(name)) return 0;
     return remove_if([&](const FieldView& line) { return base::iequals(line.name, name); });
 }
 
-std::optional<std::string_view> Fields::find(std::string_view name) const {
+std::optional<std::string_view> Fields::search(std::string_view name) const {
     for (const auto& line : lines_) {
         const auto field = view(line);
         if (base::iequals(field.name, name)) return field.value;
@@ -29,6 +31,7 @@ std::optional<std::string_view> Fields::find(std::string_view name) const {
 }
 
 std::size_t Fields::count(std::string_view name) const {
+if (!may_contain(name)) return 0;
     std::size_t found = 0;
     for (const auto& line : lines_) found += base::iequals(view(line).name, name) ? 1U : 0U;
     return found;
@@ -36,6 +39,7 @@ std::size_t Fields::count(std::string_view name) const {
 
 std::optional<std::string> Fields::combined(std::string_view name) const {
     std::optional<std::string> joined;
+if (!may_contain(name)) return joined;
     for (const auto& line : lines_) {
         const auto field = view(line);
         if (!base::iequals(field.name, name)) continue;

@@ -77,7 +77,7 @@ class Fields {
     }
 
     /// The value of the first line called `name`.
-    std::optional<std::string_view> find(std::string_view name) const;
+    std::optional<std::string_view> find(std::string_view name) const { return may_contain(name) ? search(name) : std::nullopt; }
 
     std::size_t count(std::string_view name) const;
     bool contains(std::string_view name) const { return find(name).has_value(); }
@@ -99,16 +99,24 @@ class Fields {
     friend bool operator==(const Fields& a, const Fields& b);
 
  private:
+    /// The value directly follows the name in `text_`.
     struct Line {
-        std::uint32_t name_at, name_bytes, value_at, value_bytes;
+        std::uint32_t offset, name_bytes, value_bytes;
     };
     FieldView view(const Line& line) const {
-        const std::string_view text(text_);
-        return {text.substr(line.name_at, line.name_bytes), text.substr(line.value_at, line.value_bytes)};
+        const char* name = text_.data() + line.offset;
+        return {{name, line.name_bytes}, {name + line.name_bytes, line.value_bytes}};
     }
+    /// Hashes a name to one bit, ignoring case.
+    static constexpr std::uint64_t name_bit(std::string_view name) {
+        return 1ULL << (name.empty() ? 0 : (name.size() * 5 + (static_cast<unsigned char>(name.back()) & 31U)) % 64);
+    }
+    bool may_contain(std::string_view name) const { return (name_bits_ & name_bit(name)) != 0; }
+    std::optional<std::string_view> search(std::string_view name) const;
 
     std::string text_;
     std::vector<Line> lines_;
+    std::uint64_t name_bits_ = 0;  ///< Most lookups are for absent names, which this filter answers without a search.
 };
 
 enum class HttpVersion : std::uint8_t { http10, http11 };

@@ -235,7 +235,8 @@ class SocketStream final : public Stream {
         IoResult result;
         ssize_t taken = 0;
         do {
-            taken = ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+            // send() saves the kernel from copying in a message header and a vector.
+taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL) : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         } while (taken < 0 && errno == EINTR);
         if (taken < 0) {
             result.error = last_socket_error();

@@ -1,6 +1,9 @@
 #pragma once
 // Integer encoding for the stored formats.
 
+#include <array>
+#include <bit>
+#include <boost/endian/conversion.hpp>
 #include <concepts>
 #include <cstdint>
 #include <string>
@@ -10,8 +13,8 @@ namespace oncegate::store {
 /// Appends the `sizeof(Integer)` bytes of `value` to `out`, most significant byte first.
 template <std::integral Integer>
 void append_big_endian(std::string& out, Integer value) {
-    for (int shift = static_cast<int>(sizeof(Integer) - 1) * 8; shift >= 0; shift -= 8)
-        out.push_back(static_cast<char>(static_cast<std::uint8_t>(value >> shift)));
+const auto bytes = std::bit_cast<std::array<char, sizeof value>>(boost::endian::native_to_big(value));
+out.append(bytes.data(), bytes.size());
 }
 
 }  // namespace oncegate::store

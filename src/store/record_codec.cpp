@@ -151,7 +151,7 @@ std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     out.reserve(1 + 4 + fingerprint.spec.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
     out.push_back(fingerprint_version);
     put_text(out, fingerprint.spec);
-    for (const auto byte : fingerprint.digest) out.push_back(static_cast<char>(byte));
+    out.append(reinterpret_cast<const char*>(fingerprint.digest.data()), fingerprint.digest.size());
     append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
     for (const auto part : fingerprint.parts) append_big_endian(out, part);
     return out;

@@ -36,7 +36,7 @@ class Sha256 {
     void flush();
 
     Context context_{nullptr, &EVP_MD_CTX_free};  ///< null until the buffer overflows
-    std::array<char, 512> buffer_{};
+    std::array<char, 512> buffer_;
     std::size_t size_ = 0;
 };
 

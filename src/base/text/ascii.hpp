@@ -2,6 +2,7 @@
 // ASCII letters as HTTP compares them (RFC 9110 §5.1: field names are case-insensitive). No locale takes part.
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <optional>
 #include <string>
@@ -15,8 +16,13 @@ constexpr bool is_digit(char c) { return c >= '0' && c <= '9'; }
 
 constexpr bool is_alpha(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
+/// Compares two strings of equal length. It is separate so that the length check in iequals() is always inlined.
+[[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {
+    return a == b || std::equal(a.begin(), a.end(), b.begin(), [](char x, char y) { return lower(x) == lower(y); });
+}
+
 constexpr bool iequals(std::string_view a, std::string_view b) {
-    return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](char x, char y) { return lower(x) == lower(y); });
+    return a.size() == b.size() && equal_ignoring_case(a, b);
 }
 
 /// Whether `field` is another spelling of the field name `name` for servers that make one variable of `X-User` and
@@ -76,9 +82,15 @@ std::optional<T> parse_integer(std::string_view text) {
 }
 
 /// tchar of RFC 9110 §5.6.2.
-constexpr bool is_tchar(char c) {
-    return is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
-}
+inline constexpr auto token_characters = [] {
+    std::array<bool, 256> table{};
+    for (char c = '!'; c <= '~'; ++c) {
+        table[static_cast<unsigned char>(c)] = is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
+    }
+    return table;
+}();
+
+constexpr bool is_tchar(char c) { return token_characters[static_cast<unsigned char>(c)]; }
 
 constexpr bool is_token(std::string_view text) {
     return !text.empty() && std::all_of(text.begin(), text.end(), [](char c) { return is_tchar(c); });

@@ -47,15 +47,4 @@ void append_digits(std::string& out, std::uint64_t value) {
     out.append(digits.data(), end);
 }
 
-void append_three_digits(std::string& out, std::uint64_t value) {
-    for (const std::uint64_t unit : {100U, 10U, 1U}) out.push_back(static_cast<char>('0' + value / unit % 10));
-}
-
-void append_milliseconds(std::string& out, std::chrono::nanoseconds duration) {
-    const auto us = static_cast<std::uint64_t>(std::max<std::int64_t>(0, (duration.count() + 500) / 1000));
-    append_digits(out, us / 1000);
-    out.push_back('.');
-    append_three_digits(out, us % 1000);
-}
-
 }  // namespace oncegate::base

@@ -2,7 +2,6 @@
 // How values are written into log lines and spans, which are made for every request: appended to one text, without a
 // document in between.
 
-#include <chrono>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -15,10 +14,6 @@ void append_quoted(std::string& out, std::string_view text);
 
 void append_digits(std::string& out, std::uint64_t value);
 
-/// `value` in three digits, with leading zeros; below 1000.
-void append_three_digits(std::string& out, std::uint64_t value);
 
-/// Milliseconds with three decimals.
-void append_milliseconds(std::string& out, std::chrono::nanoseconds duration);
 
 }  // namespace oncegate::base

@@ -17,10 +17,8 @@ class LineBuffer {
     LineBuffer(const http::Fields& fields, std::size_t other_bytes)
         : text_(fields.text_bytes() + 4 * fields.size() + other_bytes, '\0'), end_(text_.data()) {}
 
-    void add_line(auto... pieces) {
-        ((end_ = std::ranges::copy(std::string_view(pieces), end_).out), ...);
-        *end_++ = '\r';
-        *end_++ = '\n';
+    [[gnu::always_inline]] void add_line(const auto&... pieces) {
+        (add(pieces), ..., add("\r\n"));
     }
 
     /// Adds the empty line that ends a field section and returns the text.
@@ -31,6 +29,8 @@ class LineBuffer {
     }
 
  private:
+[[gnu::always_inline]] void add(std::string_view text) { end_ = std::copy(text.begin(), text.end(), end_); }
+
     std::string text_;
     char* end_;
 };
