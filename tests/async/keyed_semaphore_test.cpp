@@ -20,18 +20,18 @@ namespace {
 
 struct Fixture {
     asio::io_context io;
-    std::atomic<bool> draining = false;
+    oncegate::async::Event draining;
     KeyedSemaphore lanes{io.get_executor(), draining};
     oncegate::async::TaskSet tasks{io.get_executor(), [](std::exception_ptr) {}};
-    std::vector<std::pair<int, std::unique_ptr<KeyedSemaphore::Place>>> inside;
+    std::vector<std::pair<int, std::unique_ptr<KeyedSemaphore::Permit>>> inside;
     int turned_away = 0;
 
     oncegate::Task<void> visit(std::string name, std::size_t places, int number) {
-        auto place = co_await lanes.enter(std::move(name), places);
+        auto place = co_await lanes.acquire(std::move(name), places);
         if (!place) {
             ++turned_away;
         } else {
-            inside.emplace_back(number, std::make_unique<KeyedSemaphore::Place>(std::move(*place)));
+            inside.emplace_back(number, std::make_unique<KeyedSemaphore::Permit>(std::move(*place)));
         }
     }
     void send(const std::string& name, std::size_t places, int number) { tasks.spawn(visit(name, places, number)); }
@@ -66,7 +66,7 @@ TEST_CASE("whoever waits when the drain begins is turned away") {
     all.send("a", 1, 1);
     all.send("a", 1, 2);
     all.expect_inside({1});
-    all.draining = true;
+    all.draining.set();
     run_until(all.io, [&] { return all.turned_away == 1; });
     all.inside.clear();
     CHECK(all.inside.empty());

@@ -7,10 +7,29 @@ namespace addresses_test {
 using namespace oncegate::config;
 
 TEST_CASE("a host name can start with an IPv4 address") {
-    const auto server = parse_server("http://10.0.0.1.example:81").value();
-    CHECK(server.host == "10.0.0.1.example");
+    const std::string host = GENERATE("10.0.0.1.example", "10.0.0.1.example.com", "10.0.0.1-a.example", "10.0.0.1x");
+    CAPTURE(host);
+    const auto server = parse_server("http://" + host + ":81").value();
+    CHECK(server.host == host);
     CHECK(server.port == 81);
-    CHECK(is_http_url("https://10.0.0.1.example/docs?a=b"));
+    CHECK(parse_service_url("https://" + host + "/check").value().server.host == host);
+    CHECK(is_http_url("https://" + host + "/docs?a=b"));
+    CHECK(is_host_with_port(host + ":81"));
+    CHECK(parse_bind(host + ":81").has_error());
+}
+
+TEST_CASE("a port above 65535 does not wrap around") {
+    const std::string host = GENERATE("example.com", "10.0.0.1", "[::1]");
+    CHECK(parse_server("http://" + host + ":65535").value().port == 65'535);
+    for (const auto* port : {":65536", ":65616", ":99999", ":131152", ":4294967376", ":18446744073709551696"}) {
+        const auto authority = host + port;
+        CAPTURE(authority);
+        CHECK(parse_server("http://" + authority).has_error());
+        CHECK(parse_service_url("http://" + authority + "/check").has_error());
+        CHECK(parse_bind(authority).has_error());
+        CHECK_FALSE(is_http_url("http://" + authority + "/docs"));
+        CHECK_FALSE(is_host_with_port(authority));
+    }
 }
 
 TEST_CASE("a malformed authority is rejected") {

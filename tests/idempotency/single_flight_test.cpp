@@ -1,4 +1,4 @@
-// The registry of keys in flight: one permit a key, watchers woken by what happens to it.
+// The registry of keys in flight: one leader a key, followers woken by what happens to it.
 
 #include "idempotency/single_flight.hpp"
 
@@ -31,117 +31,116 @@ struct Registry {
     SingleFlight keys;
     boost::asio::io_context io{1};
 
-    SingleFlight::Entered enter(std::uint8_t number) {
-        return keys.enter(id_of(number), some_fingerprint(), io.get_executor());
+    auto join(std::uint8_t number) { return keys.join(id_of(number), some_fingerprint(), io.get_executor()); }
+    SingleFlight::Leader leader(std::uint8_t number) { return std::get<SingleFlight::Leader>(join(number)); }
+    SingleFlight::Follower follower(std::uint8_t number) { return std::get<SingleFlight::Follower>(join(number)); }
+
+    /// Throws if the follower is not notified, because the wait outlasts the timeout of run().
+    SingleFlight::RecordPtr notification(SingleFlight::Follower& follower) {
+        return test::run(io, follower.wait(test::patience * 3));
     }
-    SingleFlight::Permit permit(std::uint8_t number) { return std::get<SingleFlight::Permit>(enter(number)); }
-    SingleFlight::Watch watch(std::uint8_t number) { return std::get<SingleFlight::Watch>(enter(number)); }
 };
 
 }  // namespace
 
-TEST_CASE("the first to come holds the permit and the next ones watch", "[R56]") {
+TEST_CASE("the first to come leads and the next ones follow", "[R56]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    const auto watch = registry.watch(1);
-    CHECK(watch.phase() == SingleFlight::Phase::looking);
-    CHECK(watch.fingerprint() == some_fingerprint());
+    auto leader = registry.leader(1);
+    const auto follower = registry.follower(1);
+    CHECK(follower.phase() == SingleFlight::Phase::claiming);
+    CHECK(follower.fingerprint() == some_fingerprint());
     CHECK(registry.keys.size() == 1);
-    const auto other = registry.permit(2);
+    const auto other = registry.leader(2);
     CHECK(registry.keys.size() == 2);
 }
 
-TEST_CASE("a permit tells whether anybody waits for its key", "[R59]") {
+TEST_CASE("a leader tells whether anybody waits for its key", "[R59]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    const auto other = registry.permit(2);
-    CHECK_FALSE(permit.watched());
+    auto leader = registry.leader(1);
+    const auto other = registry.leader(2);
+    CHECK_FALSE(leader.has_followers());
     {
-        const auto watch = registry.watch(1);
-        CHECK(permit.watched());
-        CHECK_FALSE(other.watched());
+        const auto follower = registry.follower(1);
+        CHECK(leader.has_followers());
+        CHECK_FALSE(other.has_followers());
     }
-    CHECK_FALSE(permit.watched());
-    permit.leave(nullptr);
-    CHECK_FALSE(permit.watched());
+    CHECK_FALSE(leader.has_followers());
+    leader.finish(nullptr);
+    CHECK_FALSE(leader.has_followers());
 }
 
 TEST_CASE("so many may wait, and only those who wait have a place", "[R58][R59]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    permit.running();
-    const auto refused_for_its_content = registry.watch(1);
-    auto second = registry.watch(1);
+    auto leader = registry.leader(1);
+    leader.mark_running();
+    const auto refused_for_its_content = registry.follower(1);
+    auto second = registry.follower(1);
     {
-        auto first = registry.watch(1);
-        CHECK(first.take_place(1));
-        CHECK_FALSE(second.take_place(1));
-        CHECK(second.take_place(2));
-        CHECK_FALSE(registry.watch(1).take_place(2));
+        auto first = registry.follower(1);
+        CHECK(first.reserve(1));
+        CHECK_FALSE(second.reserve(1));
+        CHECK(second.reserve(2));
+        CHECK_FALSE(registry.follower(1).reserve(2));
     }
-    CHECK(registry.watch(1).take_place(2));
-    CHECK_FALSE(registry.watch(1).take_place(1));
-    permit.leave(nullptr);
-    CHECK(second.take_place(0));  // it has its news already
+    CHECK(registry.follower(1).reserve(2));
+    CHECK_FALSE(registry.follower(1).reserve(1));
+    leader.finish(nullptr);
+    CHECK(second.reserve(0));  // it has its news already
 }
 
-TEST_CASE("a watcher is woken with the finished record", "[R59]") {
+TEST_CASE("a follower is woken with the finished record", "[R59]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    auto watch = registry.watch(1);
+    auto leader = registry.leader(1);
+    auto follower = registry.follower(1);
     const auto record = std::make_shared<const core::Record>();
-    permit.leave(record);
-    const auto news = test::run(registry.io, watch.news(milliseconds(60'000)));
-    REQUIRE(news);
-    CHECK(news->over);
-    CHECK(news->record == record);
+    leader.finish(record);
+    const auto result = registry.notification(follower);
+    CHECK(result == record);
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("a permit that is dropped tells its watchers to look again", "[R59]") {
+TEST_CASE("a leader that is dropped tells its followers to look again", "[R59]") {
     Registry registry;
-    std::optional<SingleFlight::Permit> permit(registry.permit(1));
-    auto watch = registry.watch(1);
-    permit.reset();
-    const auto news = test::run(registry.io, watch.news(milliseconds(60'000)));
-    REQUIRE(news);
-    CHECK(news->over);
-    CHECK_FALSE(news->record);
+    std::optional<SingleFlight::Leader> leader(registry.leader(1));
+    auto follower = registry.follower(1);
+    leader.reset();
+    const auto result = registry.notification(follower);
+    CHECK(registry.keys.size() == 0);
+    CHECK_FALSE(result);
 }
 
 TEST_CASE("those who came during the look-up hear that the key runs", "[R56]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    auto watch = registry.watch(1);
-    permit.running();
-    const auto news = test::run(registry.io, watch.news(milliseconds(60'000)));
-    REQUIRE(news);
-    CHECK(news->phase == SingleFlight::Phase::running);
-    CHECK_FALSE(news->over);
-    CHECK(registry.watch(1).phase() == SingleFlight::Phase::running);
+    auto leader = registry.leader(1);
+    auto follower = registry.follower(1);
+    leader.mark_running();
+    const auto result = registry.notification(follower);
+    CHECK_FALSE(result);
+    CHECK(registry.keys.size() == 1);
+    CHECK(registry.follower(1).phase() == SingleFlight::Phase::running);
 }
 
 TEST_CASE("a wait ends by its limit and leaves nothing behind", "[R59]") {
     Registry registry;
-    auto permit = registry.permit(1);
+    auto leader = registry.leader(1);
     {
-        auto watch = registry.watch(1);
-        CHECK_FALSE(test::run(registry.io, watch.news(milliseconds(1))));
+        auto follower = registry.follower(1);
+        CHECK_FALSE(test::run(registry.io, follower.wait(milliseconds(1))));
     }
-    permit.leave(nullptr);  // must not wake the watcher that is gone
+    leader.finish(nullptr);  // must not wake the follower that is gone
     registry.io.restart();
     registry.io.poll();
 }
 
-TEST_CASE("a watcher on one thread is woken by a permit on another", "[R59]") {
+TEST_CASE("a follower on one thread is woken by a leader on another", "[R59]") {
     Registry registry;
-    auto permit = registry.permit(1);
-    auto watch = registry.watch(1);
-    std::thread other([held = std::move(permit)]() mutable { held.leave(nullptr); });
-    const auto news = test::run(registry.io, watch.news(milliseconds(60'000)));
+    auto leader = registry.leader(1);
+    auto follower = registry.follower(1);
+    std::thread other([held = std::move(leader)]() mutable { held.finish(nullptr); });
+    const auto result = registry.notification(follower);
     other.join();
-    REQUIRE(news);
-    CHECK(news->over);
+    CHECK_FALSE(result);
+    CHECK(registry.keys.size() == 0);
 }
 
 TEST_CASE("many threads never hold one key at once", "[R56]") {
@@ -154,12 +153,12 @@ TEST_CASE("many threads never hold one key at once", "[R56]") {
             boost::asio::io_context io(1);
             for (int round = 0; round < 2'000; ++round) {
                 auto entered =
-                    keys.enter(id_of(static_cast<std::uint8_t>(round % 3)), some_fingerprint(), io.get_executor());
-                auto* permit = std::get_if<SingleFlight::Permit>(&entered);
-                if (permit == nullptr || round % 3 != 0) continue;
+                    keys.join(id_of(static_cast<std::uint8_t>(round % 3)), some_fingerprint(), io.get_executor());
+                auto* leader = std::get_if<SingleFlight::Leader>(&entered);
+                if (leader == nullptr || round % 3 != 0) continue;
                 if (holding.fetch_add(1) != 0) shared = true;
                 holding.fetch_sub(1);
-                permit->leave(nullptr);
+                leader->finish(nullptr);
             }
         });
     }

@@ -65,14 +65,15 @@ struct Ending {
 };
 
 const Ending& unreached() {
-    static const Ending ending{"cannot reach the upstream", core::Failure{core::Failure::Cause::unreachable, 0}, false};
+    static const Ending ending{"cannot reach the upstream",
+                               core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent}, false};
     return ending;
 }
 
 const std::array<Ending, 8>& endings() {
     using core::UpstreamResponse;
-    const core::Failure broken{core::Failure::Cause::broken, 100};
-    const auto answered = [](int status, Storability keeping = Storability::replayable) {
+    const core::Failure broken{core::Failure::Cause::broken, http::SendState::maybe_processed};
+    const auto answered = [](int status, core::Storability keeping = core::Storability::replayable) {
         UpstreamResponse answer;
         answer.status = status;
         answer.storability = keeping;
@@ -83,7 +84,7 @@ const std::array<Ending, 8>& endings() {
         {"is lost on its way to the upstream", broken, false},
         {"is executed, and the upstream breaks off", broken, true},
         {"is executed, and answered 201", answered(201), true},
-        {"is executed, and answered with more than is kept", answered(201, Storability::too_large), true},
+        {"is executed, and answered with more than is kept", answered(201, core::Storability::too_large), true},
         {"is answered 503: nothing was done", answered(503), false},
         {"is answered 502 by a gateway that did not pass it on", answered(502), false},
         {"is executed behind a gateway that answers 502", answered(502), true},
@@ -165,7 +166,7 @@ void Steps::look(const World& world, std::uint8_t index, const Visit& visit) con
 void Steps::act_on(World& world, Client& client, State standing) const {
     core::Record record;
     record.state = standing;
-    const auto action = rules_.decide(policy_, &record, {core::Sameness::same, core::Patience::exhausted});
+    const auto action = rules_.decide(policy_, &record, {.may_wait = false});
     const auto take_over = [&](Phase then) {
         client.phase = Phase::taking_over;
         client.after_take_over = then;

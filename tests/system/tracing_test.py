@@ -13,7 +13,7 @@ from harness.client import keyed
 from harness.collector import CLIENT, Collector
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
-from harness.upstream import Gate
+from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
@@ -91,6 +91,49 @@ class Spans(TracingCase):
         self.assert_replay_of(first, proxy.post('"k"', fields=traced(REPLAY)))
         original, replay = collector.requests(2)
         self.assertEqual(replay.links, [(FIRST, original.id)])
+
+
+class StoreTimings(TracingCase):
+    def store_calls(self, collector, count):
+        """Returns the store operations of each of `count` requests by trace ID, and checks them against `store_ms`."""
+        logged = {entry["trace_id"]: entry for entry in self.running.access_log(count)}
+        calls = {}
+        for request in collector.requests(count):
+            spans = [span for span in collector.below(request) if "db.operation.name" in span.attributes]
+            total_ms = sum(span.ended - span.began for span in spans) / 1e6
+            self.assertAlmostEqual(logged[request.trace]["store_ms"], total_ms, delta=0.01)
+            calls[request.trace] = [span.name for span in spans]
+        return calls
+
+    def test_a_takeover_claim_is_timed(self):
+        collector = self.collector()
+        upstream, proxy = self.setup_traced(collector, CLOSE)
+        self.assert_problem(proxy.post("k", fields=traced(FIRST)), "upstream-failed")
+        tracing = {"otlp": f"http://127.0.0.1:{collector.port}", "sample": 1}
+        proxy.reload(self.config(upstream, {"unknown_outcome": "fail"}, tracing=tracing))
+        self.assertEqual(proxy.post("k", fields=traced(REPLAY)).status, 502)
+        self.assertEqual(self.store_calls(collector, 2)[REPLAY], ["claim", "claim", "complete"])
+
+    def test_chunk_writes_and_reads_are_timed(self):
+        collector = self.collector()
+        _, proxy = self.setup_traced(collector, response_bytes(201, bytes(400_000)))
+        first = proxy.post("k", fields=traced(FIRST))
+        self.assert_replay_of(first, proxy.post("k", fields=traced(REPLAY)))
+        calls = self.store_calls(collector, 2)
+        self.assertEqual(calls[FIRST], ["claim", "put_chunk", "put_chunk", "complete"])
+        self.assertEqual(calls[REPLAY].count("get_chunk"), 2)
+
+    def test_the_lookups_of_a_waiting_request_are_timed(self):
+        collector = self.collector()
+        upstream, proxy = self.setup_traced(collector, Gate(), policy={"in_flight": {"action": "wait", "wait": "1s"}})
+        # After the restart, the key belongs to another process, so the duplicate must poll the store.
+        with proxy.connect() as connection:
+            connection.send(request_bytes("POST", "/pay", keyed("k"), BODY))
+            upstream.wait_for(1)
+            proxy.kill()
+        proxy.restart()
+        self.assert_problem(proxy.post("k", BODY, "/pay", traced(WAITER)), "in-flight")
+        self.assertEqual([span.name for span in collector.below(collector.requests(1)[0])][:2], ["claim", "lookup"])
 
 
 class Sampling(TracingCase):

@@ -74,7 +74,9 @@ struct TwoAddresses {
     upstream::PoolOptions options;
 };
 
-std::string address_of(Taken& taken) { return taken.has_value() ? taken->stream().peer_address() : "none"; }
+std::string address_of(Taken& taken) {
+    return taken.has_value() ? taken->connection().stream().peer_address() : "none";
+}
 
 }  // namespace
 
@@ -100,6 +102,32 @@ TEST_CASE("least_requests turns to the server with the fewest requests under way
     CHECK(more->server().port != still_more->server().port);
     std::move(*at_once).release();
     CHECK(port_of_next(io, pool) == b.port());
+}
+
+TEST_CASE("least_requests counts the requests of all pools that share a Health") {
+    ScriptedPeer a(answer_pings);
+    ScriptedPeer b(answer_pings);
+    asio::io_context io;
+    auto options = loopback_upstream({a.port(), b.port()});
+    options.balance = base::Balance::least_requests;
+    options.health = health_of(2, {2, 1h});
+    Pool first(io.get_executor(), options);
+    Pool second(io.get_executor(), options);
+    {
+        auto slow = run(io, first.acquire());
+        REQUIRE(slow.has_value());
+        REQUIRE(slow->server().port == a.port());
+        for (int i = 0; i < 6; ++i) CHECK(port_of_next(io, second) == b.port());
+        SECTION("the connection is released") { std::move(*slow).release(); }
+        SECTION("the connection is closed") {}
+        SECTION("the request ends before the connection is closed") {
+            slow->end_active_request();
+            CHECK(options.health->active_requests(0) == 0);
+        }
+    }
+    CHECK(options.health->active_requests(0) == 0);
+    CHECK(options.health->active_requests(1) == 0);
+    CHECK(port_of_next(io, second) == a.port());
 }
 
 TEST_CASE("with least_requests idle servers take turns") {
@@ -295,9 +323,9 @@ TEST_CASE("https connections are kept, and a handshake that fails moves on to th
         auto taken = run(io, pool.acquire());
         REQUIRE(taken.has_value());
         CHECK(taken->server().port == well.port());
-        CHECK(taken->bytes_sent() == 0);
+        CHECK(taken->request().send_state() == http::SendState::not_sent);
         CHECK(run(io, ping(*taken)) == "pong");
-        CHECK(taken->bytes_sent() != 0);
+        CHECK(taken->request().send_state() == http::SendState::maybe_processed);
         std::move(*taken).release();
     }
     CHECK(well.handshakes() == 1);
@@ -324,7 +352,7 @@ TEST_CASE("when a name moves, idle connections to its old addresses are closed")
     {
         auto before = pool.try_acquire();  // starts a look-up and does not wait for it
         REQUIRE(before.has_value());
-        CHECK(before->stream().peer_address() == "127.0.0.2");
+        CHECK(before->connection().stream().peer_address() == "127.0.0.2");
         std::move(*before).release();
     }
     CHECK(pool.idle() == 1);

@@ -137,10 +137,9 @@ TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
         GENERATE(Case{"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", "status 503"},
                  Case{"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "status 404"},
                  Case{"SSH-2.0-OpenSSH_9.2\r\n", "the response is malformed"},
-                 Case{"HTTP/1.1 200 OK\r\nContent-Length: 5, 6\r\n\r\nhello!", "the response's framing is malformed"},
-                 Case{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
-                      "the response's body broke off or its framing is malformed"},
-                 Case{"HTTP/1.1 200 OK\r\nX: ", "the response broke off"}, Case{"", "no answer in time"});
+                 Case{"HTTP/1.1 200 OK\r\nContent-Length: 5, 6\r\n\r\nhello!", "the response is malformed"},
+                 Case{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "the response is malformed"},
+                 Case{"HTTP/1.1 200 OK\r\nX: ", "the response is incomplete"}, Case{"", "the response timed out"});
     const int good = GENERATE(200, 204, 302);
     if (good != 200 && std::string(bad.reason) != "status 503") return;
 
@@ -202,7 +201,7 @@ TEST_CASE("fewer failures in a row than configured change nothing") {
     checking.options.interval = 100ms;
     checking.start();
     test::run_until(io, [&] { return asked >= 8; });
-    for (const auto& heard : checking.heard) CHECK(heard.reason == "no answer in time");
+    for (const auto& heard : checking.heard) CHECK(heard.reason == "the response timed out");
 }
 
 TEST_CASE("interim responses before the answer are passed over") {

@@ -8,7 +8,6 @@
 #include <string>
 
 #include "async/task.hpp"
-#include "codec/http1/message_writer.hpp"
 #include "support/catch.hpp"
 #include "support/net/fake_names.hpp"
 #include "support/net/ping_peer.hpp"
@@ -71,7 +70,7 @@ struct Taking {
 
 }  // namespace
 
-TEST_CASE("a connection given back is used again and counts its bytes anew") {
+TEST_CASE("a released connection is reused with a new send state") {
     ScriptedPeer peer(answer_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
@@ -79,9 +78,9 @@ TEST_CASE("a connection given back is used again and counts its bytes anew") {
         auto first = run(io, pool.acquire());
         REQUIRE(first.has_value());
         CHECK_FALSE(first->reused());
-        CHECK(first->bytes_sent() == 0);
+        CHECK(first->request().send_state() == http::SendState::not_sent);
         CHECK(run(io, ping(*first)) == "pong");
-        CHECK(first->bytes_sent() == 4);
+        CHECK(first->request().send_state() == http::SendState::maybe_processed);
         CHECK(pool.in_use() == 1);
         std::move(*first).release();
     }
@@ -90,7 +89,7 @@ TEST_CASE("a connection given back is used again and counts its bytes anew") {
     auto second = run(io, pool.acquire());
     REQUIRE(second.has_value());
     CHECK(second->reused());
-    CHECK(second->bytes_sent() == 0);
+    CHECK(second->request().send_state() == http::SendState::not_sent);
     CHECK(run(io, ping(*second)) == "pong");
     CHECK(peer.connections() == 1);
 }
@@ -156,7 +155,7 @@ TEST_CASE("bytes read beyond the response keep a connection out of the pool", "[
     REQUIRE(taken.has_value());
     const std::string text = "ping";
     const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
-    run(io, taken->stream().write(pieces));
+    run(io, taken->connection().stream().write(pieces));
     while (taken->connection().buffered().size() < 13) run(io, taken->connection().fill(100));
     taken->connection().consume(4);
     std::move(*taken).release();
@@ -172,13 +171,13 @@ TEST_CASE("the youngest idle connection is used first") {
     auto second = run(io, pool.acquire());
     REQUIRE(first.has_value());
     REQUIRE(second.has_value());
-    const net::Stream* youngest = &second->stream();
+    const net::Stream* youngest = &second->connection().stream();
     std::move(*first).release();
     std::move(*second).release();
     CHECK(pool.idle() == 2);
     const auto third = run(io, pool.acquire());
     REQUIRE(third.has_value());
-    CHECK(&const_cast<PooledConnection&>(*third).stream() == youngest);
+    CHECK(&const_cast<PooledConnection&>(*third).connection().stream() == youngest);
 }
 
 TEST_CASE("an idle connection is had at once, without a coroutine") {
@@ -199,11 +198,11 @@ TEST_CASE("an idle connection is had at once, without a coroutine") {
         auto again = pool.try_acquire();
         REQUIRE(again.has_value());
         CHECK(again->reused());
-        CHECK(again->bytes_sent() == 0);
+        CHECK(again->request().send_state() == http::SendState::not_sent);
         CHECK(pool.in_use() == 2);
         CHECK(pool.idle() == 0);
         CHECK(run(io, ping(*again)) == "pong");
-        CHECK(again->bytes_sent() == 4);
+        CHECK(again->request().send_state() == http::SendState::maybe_processed);
     }
     CHECK(pool.in_use() == 1);
     CHECK_FALSE(pool.try_acquire().has_value());

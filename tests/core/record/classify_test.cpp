@@ -11,6 +11,7 @@
 namespace record_classify_test {
 
 using namespace oncegate::core;
+using oncegate::http::SendState;
 using namespace std::chrono_literals;
 
 namespace {
@@ -36,18 +37,17 @@ TEST_CASE("a failure with nothing sent frees the key whatever the cause", "[R61]
     for (const auto cause : {Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout}) {
         for (const auto rule :
              {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail}) {
-            CHECK(first(with(rule), Failure{cause, 0}) == Disposition::release);
+            CHECK(first(with(rule), Failure{cause, SendState::not_sent}) == Disposition::release);
         }
     }
 }
 
 TEST_CASE("a failure after the first byte leaves the outcome unknown", "[R62]") {
     for (const auto cause : {Failure::Cause::broken, Failure::Cause::timeout}) {
-        for (const std::uint64_t bytes : {1ULL, 4096ULL, 1ULL << 40}) {
-            CHECK(first(with(UnknownOutcome::hold), Failure{cause, bytes}) == Disposition::unknown);
-            CHECK(first(with(UnknownOutcome::retry), Failure{cause, bytes}) == Disposition::unknown);
-            CHECK(first(with(UnknownOutcome::fail), Failure{cause, bytes}) == Disposition::complete_failure);
-        }
+        CHECK(first(with(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) == Disposition::unknown);
+        CHECK(first(with(UnknownOutcome::retry), Failure{cause, SendState::maybe_processed}) == Disposition::unknown);
+        CHECK(first(with(UnknownOutcome::fail), Failure{cause, SendState::maybe_processed}) ==
+              Disposition::complete_failure);
     }
 }
 
@@ -72,13 +72,13 @@ TEST_CASE("under fail a doubtful status is the result", "[R63]") {
 TEST_CASE("from the second attempt on nothing frees the key", "[R62]") {
     const auto policy = with(UnknownOutcome::retry);
     CHECK(classify(policy, answered(429), 2) == Disposition::unknown);
-    CHECK(classify(policy, Failure{Failure::Cause::unreachable, 0}, 2) == Disposition::unknown);
+    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 2) == Disposition::unknown);
     CHECK(classify(policy, answered(201), 2) == Disposition::complete);
 }
 
 TEST_CASE("only an attempt that has told its name and would free its key may have noted more", "[R61][R62]") {
     Policy policy;
-    const UpstreamOutcome unsent = Failure{Failure::Cause::unreachable, 0};
+    const UpstreamOutcome unsent = Failure{Failure::Cause::unreachable, SendState::not_sent};
     CHECK_FALSE(may_have_begun(policy, answered(503), Disposition::release));
     policy.expose_token = true;
     CHECK(may_have_begun(policy, answered(503), Disposition::release));
@@ -137,9 +137,12 @@ TEST_CASE("an upstream that is asked can say done, not done, or nothing of use",
 }
 
 TEST_CASE("an unknown record says for people why it is unknown", "[R62]") {
-    CHECK(reason_text(Failure{Failure::Cause::timeout, 1}) == "the upstream did not answer in time");
-    CHECK(reason_text(Failure{Failure::Cause::broken, 1}) == "the upstream broke off after the request was sent");
-    CHECK(reason_text(Failure{Failure::Cause::unreachable, 0}) == "the upstream could not be reached");
+    CHECK(reason_text(Failure{Failure::Cause::timeout, SendState::maybe_processed}) ==
+          "the upstream did not answer in time");
+    CHECK(reason_text(Failure{Failure::Cause::broken, SendState::maybe_processed}) ==
+          "the upstream broke off after the request was sent");
+    CHECK(reason_text(Failure{Failure::Cause::unreachable, SendState::not_sent}) ==
+          "the upstream could not be reached");
     CHECK(reason_text(answered(502)) == "the upstream answered 502");
 }
 
@@ -152,6 +155,20 @@ TEST_CASE("the upstream overrules the table only where the policy lets it", "[R9
     CHECK(first(policy, answered(200, "unknown")) == Disposition::unknown);
     CHECK(first(policy, answered(200, "nonsense")) == Disposition::complete);
     CHECK(classify(policy, answered(200, "free"), 2) == Disposition::unknown);
+}
+
+TEST_CASE("a request that the server refused counts as not sent", "[R61]") {
+    const auto cause = GENERATE(Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout);
+    auto policy =
+        with(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));
+    const Failure refused{cause, SendState::refused};
+    const Failure not_sent{cause, SendState::not_sent};
+    CHECK(first(policy, refused) == Disposition::release);
+    CHECK(classify(policy, refused, 2) == classify(policy, not_sent, 2));
+    policy.expose_token = true;
+    CHECK_FALSE(may_have_begun(policy, refused, Disposition::release));
+    policy.delivery = Delivery::async;
+    CHECK(first(policy, refused) == Disposition::retryable);
 }
 
 }  // namespace record_classify_test

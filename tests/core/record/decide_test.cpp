@@ -19,8 +19,6 @@ constexpr std::array states{State::in_flight, State::unknown, State::completed, 
 constexpr std::array in_flight_actions{InFlightRule::Action::reject, InFlightRule::Action::wait};
 constexpr std::array unknown_rules{UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry,
                                    UnknownOutcome::fail};
-constexpr std::array samenesses{Sameness::same, Sameness::differs};
-constexpr std::array patiences{Patience::fresh, Patience::exhausted};
 
 Record standing_in(State state) {
     Record record;
@@ -44,13 +42,13 @@ void for_every_case(Check check) {
     for (const auto state : states) {
         for (const auto action : in_flight_actions) {
             for (const auto rule : unknown_rules) {
-                for (const auto sameness : samenesses) {
-                    for (const auto patience : patiences) {
+                for (const bool matches : {true, false}) {
+                    for (const bool may_wait : {true, false}) {
                         Policy policy;
                         policy.in_flight.action = action;
                         policy.unknown_outcome = rule;
                         const auto record = standing_in(state);
-                        const DecisionInput facts{sameness, patience};
+                        const DecisionInput facts{matches, may_wait};
                         check(policy, record, facts, decide(policy, &record, facts));
                     }
                 }
@@ -73,29 +71,29 @@ TEST_CASE("only an unknown record of the same request is ever touched by another
         if (expired) return;  // a claim finds nothing there
         if (!reaches_upstream(action) && !std::holds_alternative<RecordFailure>(action)) return;
         CHECK(record.state == State::unknown);
-        CHECK(facts.fingerprint == Sameness::same);
+        CHECK(facts.fingerprint_matches);
         CHECK(policy.unknown_outcome != UnknownOutcome::hold);
     });
 }
 
 TEST_CASE("another request under the same key is refused whatever became of the first", "[R41][R53]") {
     for_every_case([](const Policy&, const Record& record, const DecisionInput& facts, const Action& action) {
-        if (facts.fingerprint == Sameness::same || record.state == State::tombstone) return;
+        if (facts.fingerprint_matches || record.state == State::tombstone) return;
         CHECK(is_rejected_as(action, ProblemKind::key_reused));
     });
 }
 
 TEST_CASE("a replay is given for a completed record of the same request and for nothing else", "[R74]") {
     for_every_case([](const Policy&, const Record& record, const DecisionInput& facts, const Action& action) {
-        const bool due = record.state == State::completed && facts.fingerprint == Sameness::same;
+        const bool due = record.state == State::completed && facts.fingerprint_matches;
         CHECK(std::holds_alternative<Replay>(action) == due);
     });
 }
 
 TEST_CASE("waiting needs a policy that waits and a request that still may", "[R59]") {
     for_every_case([](const Policy& policy, const Record& record, const DecisionInput& facts, const Action& action) {
-        const bool due = record.state == State::in_flight && facts.fingerprint == Sameness::same &&
-                         policy.in_flight.action == InFlightRule::Action::wait && facts.patience == Patience::fresh;
+        const bool due = record.state == State::in_flight && facts.fingerprint_matches &&
+                         policy.in_flight.action == InFlightRule::Action::wait && facts.may_wait;
         CHECK(std::holds_alternative<Wait>(action) == due);
     });
 }
@@ -104,7 +102,7 @@ TEST_CASE("with the fingerprint off no request is ever another one", "[R50]") {
     Policy policy;
     policy.fingerprint.off = true;
     const auto record = standing_in(State::completed);
-    CHECK(std::holds_alternative<Replay>(decide(policy, &record, {Sameness::differs, Patience::fresh})));
+    CHECK(std::holds_alternative<Replay>(decide(policy, &record, {.fingerprint_matches = false})));
 }
 
 TEST_CASE("an unknown outcome is answered by the policy", "[R62][R63]") {
@@ -125,7 +123,7 @@ TEST_CASE("a running request is answered 409 at once or when patience is over", 
     Policy policy;
     CHECK(is_rejected_as(decide(policy, &record, {}), ProblemKind::in_flight));
     policy.in_flight.action = InFlightRule::Action::wait;
-    CHECK(is_rejected_as(decide(policy, &record, {Sameness::same, Patience::exhausted}), ProblemKind::in_flight));
+    CHECK(is_rejected_as(decide(policy, &record, {.may_wait = false}), ProblemKind::in_flight));
 }
 
 TEST_CASE("what is executed but not kept has a problem of its own", "[R86]") {
@@ -137,12 +135,12 @@ TEST_CASE("a remembered key is refused as expired without comparing requests", "
     const auto record = standing_in(State::tombstone);
     Policy policy;
     policy.after_ttl = AfterTtl::reject;
-    CHECK(is_rejected_as(decide(policy, &record, {Sameness::differs, Patience::fresh}), ProblemKind::key_expired));
+    CHECK(is_rejected_as(decide(policy, &record, {.fingerprint_matches = false}), ProblemKind::key_expired));
 }
 
 TEST_CASE("a key that expires while it is looked at is claimed anew where it may be", "[R106]") {
     const auto record = standing_in(State::tombstone);
-    CHECK(std::holds_alternative<Forward>(decide(Policy(), &record, {Sameness::differs, Patience::fresh})));
+    CHECK(std::holds_alternative<Forward>(decide(Policy(), &record, {.fingerprint_matches = false})));
 }
 
 }  // namespace record_decide_test

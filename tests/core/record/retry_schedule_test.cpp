@@ -9,6 +9,7 @@
 namespace record_retry_schedule_test {
 
 using namespace oncegate::core;
+using oncegate::http::SendState;
 
 namespace {
 
@@ -51,7 +52,7 @@ TEST_CASE("duplicates of a message get the accepted answer whatever became of it
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
         const auto record = standing_in(state);
         CHECK(std::holds_alternative<Accept>(decide(policy, &record, {})));
-        const auto other = decide(policy, &record, {Sameness::differs, Patience::fresh});
+        const auto other = decide(policy, &record, {.fingerprint_matches = false});
         CHECK(std::get<Reject>(other).kind == ProblemKind::key_reused);
     }
     const auto expired = standing_in(State::tombstone);
@@ -73,8 +74,8 @@ TEST_CASE("only success completes a message, and nothing frees its key") {
     CHECK(after_status(200, "free") == Disposition::retryable);
     CHECK(after_status(200, "unknown") == Disposition::unknown);
     const auto policy = inbox(UnknownOutcome::retry);
-    CHECK(classify(policy, Failure{Failure::Cause::unreachable, 0}, 1) == Disposition::retryable);
-    CHECK(classify(policy, Failure{Failure::Cause::timeout, 1}, 1) == Disposition::unknown);
+    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 1) == Disposition::retryable);
+    CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, 1) == Disposition::unknown);
 }
 
 TEST_CASE("a kept request is sent while its outcome is open, waited for while somebody is at it, else forgotten",

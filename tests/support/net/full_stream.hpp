@@ -11,7 +11,7 @@
 namespace oncegate::test {
 
 /// A stream that has no room for writes while the test says so.
-class FullStream final : public net::Stream {
+class FullStream : public net::Stream {
  public:
     FullStream(std::unique_ptr<net::Stream> below, const bool& full)
         : below_(std::move(below)), full_(full), pause_(below_->executor()) {}

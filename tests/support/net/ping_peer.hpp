@@ -26,7 +26,7 @@ inline void answer_pings(RawSocket& client) {
 inline Task<std::string> ping(upstream::PooledConnection& connection) {
     const std::string text = "ping";
     const std::array<boost::asio::const_buffer, 1> pieces{boost::asio::buffer(text)};
-    co_await connection.stream().write(pieces);
+    co_await connection.connection().stream().write(pieces);
     while (connection.connection().buffered().size() < 4) {
         const auto read = co_await connection.connection().fill(100);
         if (read.error) break;

@@ -61,7 +61,7 @@ store::FencingToken hold_of(std::string_view token) {
 
 }  // namespace
 
-ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust) {
+ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, WrapStream wrap) : wrap_(std::move(wrap)) {
     metrics_ = std::make_unique<telemetry::Metrics>("test");
     auto config = adjusted(upstream, adjust);
     access_log_ = std::make_unique<telemetry::AccessLog>(config.log);
@@ -104,7 +104,12 @@ ProxyUnderTest::~ProxyUnderTest() {
     thread_.join();  // nothing is left to wait for once every task has ended
 }
 
+void ProxyUnderTest::cancel_tasks() {
+    asio::post(io_, [this] { worker_->tasks.cancel_all(); });
+}
+
 Task<void> ProxyUnderTest::serve(std::unique_ptr<net::Stream> stream) {
+    if (wrap_) stream = wrap_(std::move(stream));
     server::Connection connection(*worker_, 0);
     co_await connection.run(std::move(stream));
 }

@@ -23,11 +23,12 @@ namespace oncegate::test {
 class ProxyUnderTest {
  public:
     using Adjust = std::function<void(config::Config&)>;
+    using WrapStream = std::function<std::unique_ptr<net::Stream>(std::unique_ptr<net::Stream>)>;
 
     /// Routes: "pay" (POST /pay, enforced, scope [route], key syntax any) and "rest" (everything, plain), both to
     /// 127.0.0.1:`upstream`; nothing is remembered unless store.cache has a size. `adjust` may change the configuration
-    /// before it is used.
-    explicit ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust = {});
+    /// before it is used. `wrap` may replace each accepted stream.
+    explicit ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust = {}, WrapStream wrap = {});
     ~ProxyUnderTest();
     ProxyUnderTest(const ProxyUnderTest&) = delete;
     ProxyUnderTest& operator=(const ProxyUnderTest&) = delete;
@@ -36,6 +37,10 @@ class ProxyUnderTest {
     test::RawSocket connect() const { return test::RawSocket::connect(port_); }
     const config::Config& config() const { return generation_->config(); }
     std::string metrics() const { return metrics_->text(); }
+    const proxy::ProcessContext& process() const { return *shared_; }
+
+    /// Cancels all connection tasks, as the end of a drain does. It does not wait for them.
+    void cancel_tasks();
 
     /// Sends `request` on a connection of its own and reads one answer.
     test::RawSocket::Message ask(std::string_view request) const;
@@ -51,6 +56,7 @@ class ProxyUnderTest {
  private:
     Task<void> serve(std::unique_ptr<net::Stream> stream);
 
+    WrapStream wrap_;
     idempotency::SharedState idempotency_;
     std::unique_ptr<telemetry::Metrics> metrics_;
     std::unique_ptr<telemetry::AccessLog> access_log_;

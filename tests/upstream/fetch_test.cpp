@@ -1,4 +1,4 @@
-#include "proxy/subrequest.hpp"
+#include "upstream/fetch.hpp"
 
 #include <boost/asio/io_context.hpp>
 
@@ -7,7 +7,7 @@
 #include "support/net/scripted_peer.hpp"
 #include "support/run.hpp"
 
-namespace subrequest_test {
+namespace fetch_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
@@ -36,10 +36,9 @@ TEST_CASE("a connection whose request did not go out whole is not used again", "
     });
     boost::asio::io_context io;
     upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
-    telemetry::Timings waits;
     const std::string large(32U << 20, 'x');  // more than any socket buffer takes
-    const proxy::SideLimits limits{50ms, 10s, 1000};
-    const auto answer = run(io, proxy::side_request(pool, post(), limits, waits, large));
+    const codec::FetchLimits limits{50ms, 10s, 1000};
+    const auto answer = run(io, upstream::fetch(pool, post(), large, limits));
     over.open();
     REQUIRE(answer.has_value());
     CHECK(answer->head.status == 200);
@@ -54,11 +53,10 @@ TEST_CASE("a connection whose request and answer were whole is used again", "[R1
     });
     boost::asio::io_context io;
     upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
-    telemetry::Timings waits;
-    const proxy::SideLimits limits{10s, 10s, 1000};
-    CHECK(run(io, proxy::side_request(pool, post(), limits, waits, "{}")).has_value());
+    const codec::FetchLimits limits{10s, 10s, 1000};
+    CHECK(run(io, upstream::fetch(pool, post(), "{}", limits)).has_value());
     CHECK(pool.idle() == 1);
     pool.shut_down();
 }
 
-}  // namespace subrequest_test
+}  // namespace fetch_test
