@@ -97,8 +97,8 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         auto& head = parser_->head();
         head_timeout_.reset();
         // If a 204 declares a body, the server may send one, and it would be read as the next response.
-        const bool stray_body =
-            head.status == 204 && (parser_->length() > 0U || head.fields.contains("Transfer-Encoding"));
+        const bool stray_body = head.status == 204 && parser_->length() != 0U &&
+                                (head.fields.contains("Content-Length") || head.fields.contains("Transfer-Encoding"));
         keep_alive_ = head.status >= 200 && !stray_body && keeps_alive(head.version, head.fields);
         idle_timeout_ = announced_idle_timeout(head.fields);
         return std::move(head);

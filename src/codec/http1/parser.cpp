@@ -5,6 +5,7 @@
 #include <limits>
 
 #include "codec/http1/validate.hpp"
+#include "http/status.hpp"
 
 namespace oncegate::codec::http1 {
 
@@ -22,6 +23,11 @@ http::HttpVersion to_version(int version) {
 }
 
 bool is_control(unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; }
+
+/// `line` must end with CR LF.
+bool is_last_chunk(std::string_view line) {
+    return line.front() == '0' && line.find_first_not_of('0') == line.find_first_of("\r; \t");
+}
 
 /// Beast reports an unsupported version and a malformed one with the same error.
 bool has_unsupported_version(std::string_view line) {
@@ -42,7 +48,8 @@ Parser<IsRequest>::Parser(std::size_t head_limit, bool responds_to_head) : head_
 /// Returns the next unchecked line with its CR LF, or an empty view if that line is incomplete.
 template <bool IsRequest>
 Result<std::string_view, StreamError> Parser<IsRequest>::next_line(std::string_view input) {
-    const auto end = input.find('\n', checked_);
+    const auto end = input.find('\n', checked_ + searched_);
+    searched_ = end == std::string_view::npos ? input.size() - checked_ : 0;
     if (end == std::string_view::npos) return std::string_view();
     const auto line = input.substr(checked_, end + 1 - checked_);
     if (line.size() < 2 || input[end - 1] != '\r') return malformed("A line does not end with CR LF.");
@@ -103,10 +110,39 @@ Result<void, StreamError> Parser<IsRequest>::parse_start_line(std::string_view l
 }
 
 template <bool IsRequest>
+bool Parser<IsRequest>::is_bodiless_response() const {
+    if constexpr (IsRequest) {
+        return false;
+    } else {
+        return !http::response_has_body(this->skip() ? "HEAD" : "GET", head_.status);
+    }
+}
+
+/// Passes a field section to Beast. Beast stops before a line that it rejects. Parsing resumes after that line if its
+/// value cannot affect the framing, because rejecting a response would make the outcome of the request unknown.
+template <bool IsRequest>
+beast::error_code Parser<IsRequest>::put_fields(std::string_view lines) {
+    for (;;) {
+        ErrorCode error;
+        lines.remove_prefix(this->put(boost::asio::const_buffer(lines.data(), lines.size()), error));
+        if (!error) return error;
+        const auto line = lines.substr(0, lines.find("\r\n"));
+        const auto name = line.substr(0, line.find(':'));
+        if (name == line || std::ranges::any_of(line, is_control)) return error;
+        if (base::iequals(name, "Content-Length") || base::iequals(name, "Transfer-Encoding")) {
+            if (!is_bodiless_response()) return error;
+        } else if (!base::iequals(name, "Connection") && !base::iequals(name, "Proxy-Connection")) {
+            return error;
+        }
+        head_.fields.add(name, base::trim_ows(line.substr(name.size() + 1)));
+        lines.remove_prefix(line.size() + 2);
+    }
+}
+
+template <bool IsRequest>
 Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines) {
     head_.fields.reserve(16, lines.size());
-    ErrorCode error;
-    this->put(boost::asio::const_buffer(lines.data(), lines.size()), error);
+    const auto error = put_fields(lines);
     if (error &&
         (error == ParseError::bad_field || error == ParseError::bad_value || error == ParseError::bad_line_ending)) {
         return discard_head(malformed("A header field has an invalid name or value."));
@@ -117,10 +153,11 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
     }
     if (error) return bad_length;
     const auto declared = this->content_length();
-    if (declared && *declared > std::uint64_t{std::numeric_limits<std::int64_t>::max()}) return bad_length;
-    if (const auto valid = validate_framing(head_.version, head_.fields); !valid) return valid;
+    auto framing = validate_framing(head_.version, head_.fields);
+    if (declared && *declared > std::uint64_t{std::numeric_limits<std::int64_t>::max()}) framing = bad_length;
+    if (!framing && !is_bodiless_response()) return framing;
 
-    if (declared) {
+    if (declared && framing) {
         length_ = *declared;
     } else if (!IsRequest || this->chunked()) {
         length_ = std::nullopt;
@@ -128,25 +165,35 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
     return {};
 }
 
-/// Passes the lines between two chunks to Beast. Returns the number of bytes consumed, or nullopt if they are
-/// malformed.
+/// Passes the lines between two chunks to Beast once all of them have arrived. Returns the number of bytes consumed, or
+/// nullopt if they are malformed.
 template <bool IsRequest>
 std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view input) {
-    for (;;) {
-        const auto line = next_line(input);
-        if (!line) return std::nullopt;
-        if (line->empty()) return input.size() - checked_ > max_overhead ? std::nullopt : std::optional<std::size_t>(0);
-        const bool may_be_trailer = line->find(':') != std::string_view::npos;
-        overhead_ += line->size() - (may_be_trailer ? 0 : std::min(line->size(), plain_chunk_line));
-        if (overhead_ > max_overhead || checked_ > 2 * max_overhead) return std::nullopt;
-        if (std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
-
-        ErrorCode error;
-        const auto consumed = this->put(boost::asio::const_buffer(input.data(), checked_), error);
-        if (error && error != ParseError::need_more) return std::nullopt;
-        checked_ -= consumed;
-        if (consumed > 0) return consumed;
+    if (chunk_part_ == ChunkPart::data_end) {
+        if (input == "\r") return 0;
+        if (!input.starts_with("\r\n")) return std::nullopt;
+        checked_ = 2;
+        chunk_part_ = ChunkPart::size_line;
     }
+    for (bool complete = false; !complete;) {
+        const auto line = next_line(input);
+        if (!line || searched_ > max_overhead + plain_chunk_line) return std::nullopt;
+        if (line->empty()) return 0;
+        if (chunk_part_ == ChunkPart::trailers) {
+            complete = line->size() == 2;
+            if (!complete) overhead_ += line->size();
+        } else {
+            complete = !is_last_chunk(*line);
+            if (!complete) chunk_part_ = ChunkPart::trailers;
+            overhead_ += line->size() - std::min(line->size(), plain_chunk_line);
+        }
+        if (overhead_ > max_overhead || std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
+    }
+    // Here need_more is an error too: Beast would look for the end of an open quoted string in later lines.
+    ErrorCode error;
+    const auto consumed = this->put(boost::asio::const_buffer(input.data(), std::exchange(checked_, 0)), error);
+    if (error) return std::nullopt;
+    return consumed;
 }
 
 template <bool IsRequest>
@@ -155,7 +202,7 @@ typename Parser<IsRequest>::Decoded Parser<IsRequest>::parse_body(std::span<char
     std::span<char> data;
     while (!is_done() && decoded.consumed < input.size() && !decoded.malformed) {
         const auto rest = input.subspan(decoded.consumed);
-        if (this->chunked() && !in_chunk_) {
+        if (this->chunked() && chunk_part_ != ChunkPart::data) {
             const auto consumed = parse_chunk_lines({rest.data(), rest.size()});
             if (consumed == 0U) break;
             decoded.malformed = !consumed;
@@ -207,7 +254,7 @@ void Parser<IsRequest>::on_trailer_field_impl(beast::http::field id, Text name, 
 
 template <bool IsRequest>
 std::size_t Parser<IsRequest>::on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) {
-    in_chunk_ = data.size() < remaining;
+    if (data.size() == remaining) chunk_part_ = ChunkPart::data_end;
     return data.size();
 }
 

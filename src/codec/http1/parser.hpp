@@ -33,7 +33,8 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
     /// Returns the parsed head. After an error it is empty, unless the error concerns only the framing of a request.
     Head& head() { return head_; }
     const Head& head() const { return head_; }
-    /// Returns the declared length of the body. It is zero for a request without framing fields.
+    /// Returns the declared length of the body. It is zero for a request without framing fields. Invalid framing fields
+    /// in a response that cannot have a body are ignored (RFC 9112, section 6.3).
     BodyLength length() const { return length_; }
 
     struct Decoded {
@@ -52,9 +53,12 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
  private:
     using ErrorCode = beast::error_code;
     using Text = beast::string_view;
+    enum class ChunkPart : std::uint8_t { size_line, data, data_end, trailers };
 
     Result<std::string_view, StreamError> next_line(std::string_view input);
     Result<void, StreamError> parse_start_line(std::string_view line);
+    bool is_bodiless_response() const;
+    ErrorCode put_fields(std::string_view lines);
     Result<void, StreamError> parse_fields(std::string_view lines);
     std::optional<std::size_t> parse_chunk_lines(std::string_view input);
     StreamError discard_head(StreamError error);
@@ -67,7 +71,7 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
     void on_header_impl(ErrorCode&) override {}
     void on_body_init_impl(const boost::optional<std::uint64_t>&, ErrorCode&) override {}
     std::size_t on_body_impl(Text data, ErrorCode&) override { return data.size(); }
-    void on_chunk_header_impl(std::uint64_t size, Text, ErrorCode&) override { in_chunk_ = size > 0; }
+    void on_chunk_header_impl(std::uint64_t, Text, ErrorCode&) override { chunk_part_ = ChunkPart::data; }
     std::size_t on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) override;
     void on_finish_impl(ErrorCode&) override {}
 
@@ -76,9 +80,10 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
     BodyLength length_ = 0;
     std::size_t head_limit_;
     std::size_t checked_ = 0;        ///< The offset in the unconsumed input up to which lines have been checked.
+    std::size_t searched_ = 0;       ///< The number of bytes after `checked_` that are known to contain no LF.
     std::size_t fields_offset_ = 0;  ///< It is zero until the start line has been parsed.
     std::size_t overhead_ = 0;
-    bool in_chunk_ = false;
+    ChunkPart chunk_part_ = ChunkPart::size_line;
 };
 
 extern template class Parser<true>;
