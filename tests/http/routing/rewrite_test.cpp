@@ -260,6 +260,7 @@ TEST_CASE("a first delivery keeps the end-to-end fields in order and nothing of 
     CHECK(head.fields == Fields{{"Set-Cookie", "a=1"},
                                 {"content-TYPE", "text/plain"},
                                 {"Date", then},
+                                {"Content-Length", "5"},
                                 {"Idempotent-Replayed", "true"},
                                 {"x-should-retry", "true"},
                                 {"set-cookie", "b=\xE9"},

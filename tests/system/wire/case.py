@@ -95,6 +95,7 @@ class Expect:
     starts: bytes | None = None     # how the status line begins at the client
     has_date: bool = False          # one valid Date there
     gives: tuple = ()               # whole field lines at the client
+    ordered: bool = False           # the lines of `gives` must arrive in that order
     withholds: tuple = ()           # names that must not be at the client
     body: bytes | tuple | None = None
     trailers: tuple | None = None   # trailer lines at the client

@@ -122,7 +122,9 @@ CASES = [
     cut_answer("answer-last-chunk-bare-lf", CHUNK, reply(TE, body=b"2\r\nok\r\n0\n\n"), body=b"ok"),
     bad_chunks("answer-extension-bare-lf", b"2;x\nok\r\n" + END),
     bad_chunks("answer-extension-open-quote", b'2;x="\r\nok\r\n' + END),
-    bad_chunks("answer-extension-endless", b"2;" + b"x" * 100_000 + b"\r\nok\r\n" + END, level=STRICT, or_whole=True),
+    # A plain route may forward the head before the extension has exceeded its limit.
+    answered("answer-extension-endless", CHUNK, reply(TE, body=b"2;" + b"x" * 100_000 + b"\r\nok\r\n" + END + b"\r\n" + STRAY),
+             broken=True, reuses=False, key="unknown", keyed={"broken": False, "status": (502,)}, level=STRICT, also=(Expect(),)),
 
     short("short-length", reply("Content-Length: 10", body=b"half"), body=b"half"),
     short("short-length-nothing", reply("Content-Length: 10"), body=b""),
@@ -161,6 +163,8 @@ CASES = [
              reuses=False),
     bodiless("no-content-with-chunks", 204, reply(TE, status=NO_CONTENT, body=b"2\r\nok\r\n" + END), withholds=("Transfer-Encoding",),
              reuses=False),
+    bodiless("no-content-with-two-lengths", 204, reply("Content-Length: 0", "Content-Length: 0", status=NO_CONTENT), level=SHOULD),
+    bodiless("no-content-with-length-and-coding", 204, reply("Content-Length: 0", TE, status=NO_CONTENT), reuses=False, level=SHOULD),
     bodiless("no-content-with-a-stray-body", 204, reply(status=NO_CONTENT, body=b"hello"), reuses=False),
     bodiless("not-modified", 304, reply('ETag: "x"', status=NOT_MODIFIED), gives=('ETag: "x"',), reuses=True),
     bodiless("not-modified-with-a-length", 304, reply("Content-Length: 500", status=NOT_MODIFIED), keyed={"gives": ()}, reuses=True),

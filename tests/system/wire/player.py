@@ -142,6 +142,9 @@ class Player:
     def _compare_downstream(self, expect, heard):
         last = heard.responses[-1]
         faults = missing(expect.gives, last.lines, "the client") + unwanted(expect.withholds, last, "the client")
+        given = [words.as_bytes(line) for line in expect.gives]
+        if expect.ordered and [line for line in last.lines if line in given] != given:
+            faults.append(f"the client did not get {given} in this order")
         if expect.body is not None:
             bodies = expect.body if isinstance(expect.body, tuple) else (expect.body,)
             faults += [f"body {short(response.body)}, not {short(body)}"
