@@ -84,6 +84,7 @@ install_dependencies() {
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 shellcheck \
         python3 python3-psycopg python3-yaml
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
+    if [ "$tier" = full ]; then install_missing libhttp-parser-dev; fi
     install_postgresql
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm
     install_programs promtool:promtool  # a separate package since Debian 13

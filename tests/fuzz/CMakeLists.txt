@@ -38,3 +38,8 @@ oncegate_fuzz_target(token_keys)
 oncegate_fuzz_target(form)
 oncegate_fuzz_target(proxy_header)
 oncegate_fuzz_target(forwarded)
+
+# The HTTP/1 targets compare the results with those of a parser that shares no code with Beast.
+find_library(HTTP_PARSER_LIBRARY http_parser REQUIRED)
+target_link_libraries(fuzz_message_head PRIVATE ${HTTP_PARSER_LIBRARY})
+target_link_libraries(fuzz_chunked_body PRIVATE ${HTTP_PARSER_LIBRARY})

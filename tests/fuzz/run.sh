@@ -31,7 +31,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 
-install_build_packages clang-19 libclang-rt-19-dev
+install_build_packages clang-19 libclang-rt-19-dev libhttp-parser-dev
 cmake --preset fuzz >/dev/null
 cmake --build build/fuzz -j "$(build_jobs)" </dev/null
 built=build/fuzz/tests/fuzz
