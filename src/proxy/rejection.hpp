@@ -10,7 +10,7 @@ namespace oncegate::proxy {
 struct Rejection {
     core::Problem problem;
     /// The authorization service's own response. If present, it is sent instead of the problem.
-    std::optional<codec::BufferedResponse> response = std::nullopt;
+    std::shared_ptr<codec::BufferedResponse> response = nullptr;
 };
 
 /// Returns a rejection with a problem of `kind`. Overload and store errors ask the client to retry after one second.

@@ -83,7 +83,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::Requ
         if (!response) co_return co_await fail_without_response(response.error());
         response_started_ = true;
         if (response->status < 200 && response->status != 101) {
-            co_await request_.client.stream().send_informational(http::for_client(*response, {}), write_idle);
+            co_await request_.client.stream().send_informational(http::for_client(*response, ""), write_idle);
             continue;
         }
         auto& timing = request_.info.upstream.current();

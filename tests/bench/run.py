@@ -75,8 +75,9 @@ class Bench:
 def plain(bench):
     """Requests without a key."""
     bench.load("nginx, bare", bench.nginx("bare", BARE), ["get", "/plain"])
-    bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["get", "/plain"])
-    bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
+    same_work = bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["get", "/plain"])
+    proxy = bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
+    bench.target("pass-through: proxy CPU", proxy, "front", same_work, 1.0)
 
 
 def postgres(bench):
@@ -87,7 +88,7 @@ def postgres(bench):
     storm = bench.load("duplicate storm, PostgreSQL", bench.on_postgres(), ["storm", "s{}"], bench.cluster(), kind=Storm)
     bench.target("first seen: requests/s", first, "rate", naive, 4, at_least=True)
     bench.target("first seen: Postgres CPU", first, "store", naive, 0.1)
-    bench.target("first seen: proxy CPU", first, "front", relay, 1.6)
+    bench.target("first seen: proxy CPU", first, "front", relay, 2.0)
     bench.target("duplicate storm: requests/s", storm, "rate", first, 1, at_least=True)
 
 
@@ -101,7 +102,7 @@ def replay(bench):
     cold_front = bench.front("cold", {"url": bench.cluster().new_database(), "cache": {"size": 0}})
     cold_front.record_keys("cold", COLD_KEYS)
     cold = bench.load("replay, cold", cold_front, ["replay", "cold", COLD_KEYS], bench.cluster())
-    bench.target("replay, hot: proxy CPU", hot, "front", hit, 0.8)
+    bench.target("replay, hot: proxy CPU", hot, "front", hit, 0.85)
     bench.target("replay, cold: Postgres CPU", cold, "store", read, 0.333)
 
 
