@@ -135,7 +135,7 @@ routes:                                        # required; the first that matche
     upstream: payments
 
 log:
-  level: info                                  # debug | info | warning | error: of the program's own log, on standard error
+  level: info                                  # debug | info | warning | error: of the error log, on standard error
   format: json                                 # json | text
   access: true                                 # false disables the access log
   keys: hash                                   # plain shows idempotency keys in the access log
