@@ -1,8 +1,5 @@
 #include "idempotency/stored_request.hpp"
 
-#include <fmt/format.h>
-
-#include "config/units.hpp"
 #include "core/record/ordering.hpp"
 #include "store/record_codec.hpp"
 
@@ -13,11 +10,6 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     const proxy::BufferedBody& body) {
     const auto& policy = *request.route.policy;
     if (body.size() > max_stored_request_bytes) {
-        if (policy.delivery == core::Delivery::async) {
-            return proxy::rejection(
-                core::ProblemKind::body_too_large,
-                fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes)));
-        }
         request.warn("route", "a request is too large to be kept: only its client can send it again");
         return nullptr;
     }

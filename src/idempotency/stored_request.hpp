@@ -9,8 +9,7 @@ namespace oncegate::idempotency {
 /// A larger body would delay the other operations in its database transaction.
 inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
 
-/// Encodes the request to forward. Returns null if the body is too large and the client can still retry by itself. A
-/// message that would be acknowledged is rejected instead.
+/// Encodes the request to forward. Returns null if the body is too large; only the client can then retry it.
 Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(
     const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity,
     const proxy::BufferedBody& body);

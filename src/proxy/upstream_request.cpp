@@ -67,7 +67,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::Requ
         sending_ = true;
         reads_client_ = !body.first.last && body.spool == nullptr;
         const auto executor = co_await asio::this_coro::executor;
-        pump_.emplace(executor, pump_body(std::move(body)));
+        pump_.emplace(executor, async::on_exception(pump_body(std::move(body)), [this] { return abort_request(); }));
     }
 
     const auto timeout = request_.upstream().timeouts.response;
@@ -131,6 +131,9 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     }
     sending_ = false;
 }
+
+/// The response timeout starts when the request ends, so a failed pump must end the wait itself.
+Task<void> UpstreamRequest::abort_request() { co_return stream().cancel(); }
 
 Task<void> UpstreamRequest::stop_pump() {
     if (std::exchange(sending_, false)) stream().cancel();

@@ -13,8 +13,6 @@ namespace oncegate::codec::http1 {
 namespace {
 
 constexpr std::size_t max_response_head_bytes = 256U << 10;
-/// A server that stopped reading may already have sent a response, such as 413.
-constexpr Timeout timeout_after_failed_write{1'000};
 
 std::optional<std::chrono::seconds> announced_idle_timeout(const http::Fields& fields) {
     std::optional<std::chrono::seconds> timeout;
@@ -64,6 +62,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
 
     void cancel() override {
         write_failed_ = true;
+        if (!read_error_) read_error_ = StreamError{StreamError::Kind::closed};
         MessageStream::cancel();
     }
 
@@ -77,6 +76,8 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
 
  private:
     void on_written(bool last) override {
+        // Whatever the server has sent, it cannot be the response to a request that it never received.
+        if (write_failed_ && send_state() == http::SendState::not_sent) cancel();
         if (last || write_failed_) sent_at_ = async::coarse_now();
         update_head_deadline();
     }
@@ -84,8 +85,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     void update_head_deadline() {
         if (!head_timeout_ || write_timeout_ || read_error_) return;
         if (!sent_at_) return connection_.stream().no_deadline();
-        const auto timeout = write_failed_ ? std::min(*head_timeout_, timeout_after_failed_write) : *head_timeout_;
-        connection_.stream().deadline(timeout - std::chrono::floor<Timeout>(async::coarse_now() - *sent_at_));
+        connection_.stream().deadline(*head_timeout_ - std::chrono::floor<Timeout>(async::coarse_now() - *sent_at_));
     }
 
     StreamError head_error(const error_code& error) const {

@@ -63,6 +63,7 @@ class MessageStream : public Interface {
         // Under load, this groups the responses of one event loop iteration. Alternating less often between request
         // processing and the kernel's send path saves cache misses and client wake-ups. A request is never delayed,
         // because its lease and its connection were checked just before this call.
+        // The yield also keeps a pipelining client from starving other connections.
         if (IsServer && part.last) co_await asio::post(connection_.stream().executor(), use_task);
         write_timeout_ = idle;
         update_deadline();

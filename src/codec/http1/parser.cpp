@@ -4,6 +4,7 @@
 #include <cstring>
 #include <limits>
 
+#include "base/text/hex.hpp"
 #include "codec/http1/validate.hpp"
 #include "http/status.hpp"
 
@@ -95,10 +96,15 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
 
 template <bool IsRequest>
 Result<void, StreamError> Parser<IsRequest>::parse_start_line(std::string_view line) {
-    // Some servers omit the space before an empty reason phrase. Rejecting that would make the outcome unknown.
-    constexpr auto without_reason = std::string_view("HTTP/1.1 200").size();
-    std::string padded;
-    if (!IsRequest && line.size() == without_reason + 2) line = padded.assign(line).insert(without_reason, " ");
+    // Rejecting a response makes the outcome unknown, so two harmless forms that Beast rejects are normalized: a later
+    // minor version (RFC 9110, section 2.5), and a missing space before an empty reason phrase.
+    constexpr auto minor = std::string_view("HTTP/1.").size();
+    constexpr auto status_end = std::string_view("HTTP/1.1 200").size();
+    std::string normalized;
+    if (!IsRequest && line.size() > status_end) {
+        if (line[minor] > '1' && line[minor] <= '9') line = normalized.assign(line).replace(minor, 1, "1");
+        if (line.size() == status_end + 2) line = normalized.assign(line).insert(status_end, " ");
+    }
 
     ErrorCode error;
     if (this->put(boost::asio::const_buffer(line.data(), line.size()), error) == line.size()) return {};
@@ -175,6 +181,7 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
         checked_ = 2;
         chunk_part_ = ChunkPart::size_line;
     }
+    if (chunk_part_ == ChunkPart::size_line && checked_ < input.size() && base::hex_value(input[checked_]) < 0) return std::nullopt;
     for (bool complete = false; !complete;) {
         const auto line = next_line(input);
         if (!line || searched_ > max_overhead + plain_chunk_line) return std::nullopt;

@@ -1,7 +1,5 @@
 #include "codec/http1/server_connection.hpp"
 
-#include <boost/asio/post.hpp>
-
 #include "codec/http1/message_stream.hpp"
 #include "codec/http1/validate.hpp"
 #include "http/status.hpp"
@@ -13,8 +11,6 @@ namespace {
 
 /// The server discards up to this much of an unread body to keep the connection open.
 constexpr std::uint64_t max_discarded_bytes = 256U << 10;
-/// Pipelined requests that never wait must not starve other connections.
-constexpr unsigned requests_per_yield = 16;
 constexpr net::Lingering brief_lingering{std::chrono::seconds(2), std::chrono::seconds(2)};
 
 class IncomingRequest final : public MessageStream<ServerStream, true> {
@@ -136,7 +132,7 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
 }  // namespace
 
 Task<void> ServerConnection::serve() {
-    for (unsigned requests = 1; state_ == State::fresh || state_ == State::idle; ++requests) {
+    while (state_ == State::fresh || state_ == State::idle) {
         if (connection_.buffered().empty()) {
             const auto limits = handler_.limits();
             const auto timeout = state_ == State::fresh ? limits.head : limits.keep_alive;
@@ -144,8 +140,6 @@ Task<void> ServerConnection::serve() {
             // The state of a request is allocated only after this wait, which keeps idle connections small.
             const auto error = co_await connection_.idle();
             if (error) co_return;
-        } else if (requests % requests_per_yield == 0) {
-            co_await asio::post(connection_.stream().executor(), use_task);
         }
         state_ = State::busy;
         state_ = co_await serve_request();

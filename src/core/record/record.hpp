@@ -1,6 +1,5 @@
 #pragma once
-// What the store keeps about one key, as the rest of the program sees it. States and their meaning: ARCHITECTURE.md, "A
-// record's life". Times are the store's own clock, in milliseconds since 1970; no other clock is ever compared
+// The stored state of one key. ARCHITECTURE.md describes the states under "Record states".
 // with them.
 
 #include <array>

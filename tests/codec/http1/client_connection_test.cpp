@@ -243,4 +243,42 @@ TEST_CASE_METHOD(Client, "a large body is returned in parts of bounded size") {
     CHECK(body.largest_part > 16U << 10);
 }
 
+TEST_CASE("bytes that arrive although nothing was sent are not a response", "[R61]") {
+    asio::io_context io;
+    test::ConnectedPair pair(io);
+    pair.theirs.send(length(0));
+    pair.ours.stream().close_sending();
+    const auto request = codec::http1::open_request(pair.ours);
+    const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
+    request->start_request(head, 0);
+    run(io, request->write({"", true}, 10s));
+    CHECK(run(io, request->read_head(10s)).has_error());
+    CHECK(request->send_state() == http::SendState::not_sent);
+}
+
+TEST_CASE("a server that stops reading still has the whole response timeout") {
+    asio::io_context io;
+    test::ConnectedPair pair(io);
+    const auto request = codec::http1::open_request(pair.ours);
+    const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
+    request->start_request(head, 2);
+    run(io, request->write({"a", false}, 10s));
+    pair.ours.stream().close_sending();
+    run(io, request->write({"b", true}, 10s));
+    REQUIRE(request->write_failed());
+    Timer late(io, 1200ms);
+    late.async_wait([&](const error_code&) { pair.theirs.send(length(0)); });
+    CHECK(run(io, request->read_head(10s)).has_value());
+}
+
+TEST_CASE_METHOD(Client, "an invalid chunk size is reported before its line ends", "[R117]") {
+    receive(chunked + "zz");
+    CHECK(read_body(2s).error == Kind::malformed);
+}
+
+TEST_CASE_METHOD(Client, "a response with a later minor version is read as HTTP/1.1") {
+    receive("HTTP/1.2 204\r\n\r\n");
+    CHECK(request->is_reusable());
+}
+
 }  // namespace http1_client_connection_test

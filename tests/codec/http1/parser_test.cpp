@@ -247,7 +247,6 @@ TEST_CASE("a malformed response head is rejected", "[R120]") {
         {"HTTP/1.1 \r\n\r\n", 502, "9112-4"},
         {"HTTP/2.0 200 OK\r\n\r\n", 502, "9112-2.3"},
         {"HTTP/1.1x 200 OK\r\n\r\n", 502, "9112-2.3"},
-        {"HTTP/1.2 200 OK\r\n\r\n", 502, "9112-2.3"},
         {"HTTP/1.1 200\r\n\r\n", accepted, "9112-4"},
         {"HTTP/1.1 200 OK\r\nA:\r\n b\r\n\r\n", 502, "9112-5.2"},
         {"HTTP/1.1 204 OK\r\nContent-Length: \x01\r\n\r\n", 502, "9110-5.5"},

@@ -1,6 +1,7 @@
 #include "codec/http1/server_connection.hpp"
 
 #include <fmt/format.h>
+#include <set>
 #include <vector>
 
 #include "codec/http1/trickle.hpp"
@@ -187,6 +188,17 @@ TEST_CASE_METHOD(Server, "a response without a body declares only a known length
         status = 204;
         CHECK(exchange(payment) == "HTTP/1.1 204 No Content\r\n\r\n");
     }
+}
+
+TEST_CASE_METHOD(Server, "other work runs between pipelined requests") {
+    std::set<std::size_t> observed;
+    std::function<void()> observe = [&] {
+        observed.insert(requests.size());
+        if (requests.size() < 3) asio::post(io, observe);
+    };
+    observe();
+    exchange(payment + payment + payment);
+    CHECK(observed == std::set<std::size_t>{0, 1, 2, 3});
 }
 
 }  // namespace http1_server_connection_test

@@ -319,6 +319,13 @@ TEST_CASE("a message too large to be kept is refused", "[R131]") {
     CHECK(proxy.store().records() == 0);
 }
 
+TEST_CASE("an oversized message gets 413 even while its key is in flight") {
+    const test::SilentPort upstream;
+    ProxyUnderTest proxy(upstream.port(), inbox());
+    REQUIRE(status_of(proxy.ask(pay("k")).head) == 202);
+    CHECK(status_of(proxy.ask(pay("k", std::string((8U << 20) + 1, 'x'))).head) == 413);
+}
+
 TEST_CASE("messages about one thing come one at a time and never after a newer one") {
     constexpr int messages = 40;
     constexpr int entities = 3;

@@ -42,7 +42,7 @@ CASES = [
     good_line("status-error", b"HTTP/1.1 500 Oops", 500),
     good_line("status-free", b"HTTP/1.1 503 Busy", 503, key=None),
     good_line("status-http10", b"HTTP/1.0 200 OK", reuses=False),
-    line("status-later-minor", b"HTTP/1.2 200 OK", level=SHOULD),
+    good_line("status-later-minor", b"HTTP/1.2 200 OK", also=(Expect(status=(502,)),), level=SHOULD),
     answered("length-keeps-position-and-spelling", KEPT, reply("X-A: 1", "content-LENGTH: 2", "X-B: 2", body=b"ok"), body=b"ok",
              gives=("X-A: 1", "content-LENGTH: 2", "X-B: 2"), ordered=True, level=STRICT, also=(Expect(body=b"ok"),)),
     answered("connection-is-not-a-token-list", "RFC 9110 §2.3", sized_reply(b"ok", "Connection: keep-alive; timeout=5"), body=b"ok",

@@ -1,6 +1,6 @@
 #pragma once
 // Which generation of records lies in which slot (pure). New keys go into the current generation; the older ones are
-// looked through before. ARCHITECTURE.md, "Generations", says why and what must hold.
+// looked through before. store/README.md says why and what must hold.
 
 #include <cstdint>
 #include <optional>
