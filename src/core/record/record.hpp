@@ -1,5 +1,6 @@
 #pragma once
 // The stored state of one key. ARCHITECTURE.md describes the states under "Record states".
+// Times are in milliseconds since 1970 on the clock of the store; no other clock is ever compared
 // with them.
 
 #include <array>

@@ -1,4 +1,4 @@
--- Records in generations (store/README.md, "Generations"). A generation is a slot: a table of small records and one of
+-- Records in generations (store/README.md). A generation is a slot: a table of small records and one of
 -- their responses. New keys are inserted into the current generation only, so that the index they touch stays small and
 -- cached however many records there are, and a generation whose records have expired is emptied by TRUNCATE. A key has
 -- at most one record over all slots.
