@@ -39,7 +39,7 @@ Task<Response> show_events(const Request& request) {
     const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
     json::array events;
-    for (const auto& event : request.services.recent.find(request.services.log_names.of_record(*id))) {
+    for (const auto& event : request.services.recent.find(request.services.log_ids.of_record(*id))) {
         const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
         events.push_back(json::object{{"time", format_time(at.count())},
                                       {"outcome", telemetry::name_of(event.outcome)},

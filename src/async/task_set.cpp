@@ -8,16 +8,18 @@
 
 namespace oncegate::async {
 
-TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_escape)
-    : executor_(std::move(executor)), on_escape_(std::move(on_escape)), emptied_(executor_, Timer::time_point::max()) {}
+TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_exception)
+    : executor_(std::move(executor)),
+      on_exception_(std::move(on_exception)),
+      emptied_(executor_, Timer::time_point::max()) {}
 
 TaskSet::~TaskSet() = default;
 
 /// Keeps two cancellations from Asio 1.81, whose own frame around a coroutine would throw them into the event loop: one
 /// that comes before the first step, and one that is seen by a task that never had to wait.
-Task<void> TaskSet::attend(Entry& entry, Task<void> task) {
-    entry.begun = true;
-    if (entry.asked_to_stop) co_return;
+Task<void> TaskSet::run_task(Entry& entry, Task<void> task) {
+    entry.started = true;
+    if (entry.stop_requested) co_return;
     std::exception_ptr escaped;
     try {
         co_await std::move(task);
@@ -31,14 +33,14 @@ Task<void> TaskSet::attend(Entry& entry, Task<void> task) {
 void TaskSet::spawn(Task<void> task) {
     finished_.clear();
     const auto entry = running_.emplace(running_.end());
-    entry->asked_to_stop = cancelled_;
+    entry->stop_requested = cancelled_;
     auto on_end = [this, entry](std::exception_ptr escaped) {
         // The ending coroutine still refers to the signal: it is kept until this call has returned for good.
         finished_.splice(finished_.end(), running_, entry);
-        if (escaped) on_escape_(escaped);
+        if (escaped) on_exception_(escaped);
         if (running_.empty()) emptied_.cancel();
     };
-    asio::co_spawn(executor_, attend(*entry, std::move(task)),
+    asio::co_spawn(executor_, run_task(*entry, std::move(task)),
                    asio::bind_cancellation_slot(entry->stop.slot(), std::move(on_end)));
 }
 
@@ -46,10 +48,10 @@ void TaskSet::cancel_all() {
     cancelled_ = true;
     for (auto entry = running_.begin(); entry != running_.end();) {
         const auto next = std::next(entry);
-        if (entry->begun) {
+        if (entry->started) {
             entry->stop.emit(asio::cancellation_type::terminal);
         } else {
-            entry->asked_to_stop = true;
+            entry->stop_requested = true;
         }
         entry = next;
     }

@@ -14,8 +14,8 @@ namespace oncegate::async {
 /// Not thread-safe: every call from within the executor's loop, or before it runs.
 class TaskSet {
  public:
-    /// `on_escape` hears of exceptions that left a task; the task is over by then. It must not spawn.
-    TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_escape);
+    /// `on_exception` hears of exceptions that left a task; the task is over by then. It must not spawn.
+    TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_exception);
     ~TaskSet();
     TaskSet(const TaskSet&) = delete;
     TaskSet& operator=(const TaskSet&) = delete;
@@ -35,13 +35,13 @@ class TaskSet {
  private:
     struct Entry {
         boost::asio::cancellation_signal stop;
-        bool begun = false;
-        bool asked_to_stop = false;  ///< before it began
+        bool started = false;
+        bool stop_requested = false;  ///< before it began
     };
-    static Task<void> attend(Entry& entry, Task<void> task);
+    static Task<void> run_task(Entry& entry, Task<void> task);
 
     Executor executor_;
-    std::function<void(std::exception_ptr)> on_escape_;
+    std::function<void(std::exception_ptr)> on_exception_;
     std::list<Entry> running_;
     bool cancelled_ = false;
     std::list<Entry> finished_;  ///< emptied by the next spawn()

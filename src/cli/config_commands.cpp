@@ -25,7 +25,7 @@ int run_check(const std::string& file) {
     telemetry::Logger log(config->log);
     const auto usable = proxy::ConfigSnapshot::make(std::move(*config), metrics, log, nullptr);
     if (usable.has_error()) {
-        std::cerr << file << ": " << usable.error() << '\n';
+        std::cerr << file << ": " << usable.error().message << '\n';
         return exit_bad_input;
     }
     std::cout << file << ": fine\n";

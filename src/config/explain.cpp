@@ -179,7 +179,8 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
     const auto* token = route.jwt && head.fields.contains(route.jwt->header) ? &claims : nullptr;
     const auto scope = core::read_scope(route.policy->scope, {route.name, head, "the client's address",
                                                               "the client's certificate", token, &auth_headers});
-    if (!scope) return fmt::format("scope: refused (400 principal-missing): the request lacks {}\n", scope.error());
+    if (!scope)
+        return fmt::format("scope: refused (400 principal-missing): the request lacks {}\n", scope.error().message);
     Rows rows;
     for (const auto& [part, value] : *scope) {
         const auto kind = route.policy->scope[rows.size()].kind;

@@ -1,5 +1,5 @@
 #pragma once
-// Message heads as they were received: field lines keep their order, their spelling and their repeats (R74), because a
+// Message heads as they were received: field lines keep their order, their spelling and their repeats, because a
 // replay must equal the first delivery line by line. Nothing here is parsed or combined.
 
 #include <cstdint>
@@ -77,7 +77,9 @@ class Fields {
     }
 
     /// The value of the first line called `name`.
-    std::optional<std::string_view> find(std::string_view name) const { return may_contain(name) ? search(name) : std::nullopt; }
+    std::optional<std::string_view> find(std::string_view name) const {
+        return may_contain(name) ? search(name) : std::nullopt;
+    }
 
     std::size_t count(std::string_view name) const;
     bool contains(std::string_view name) const { return find(name).has_value(); }
@@ -123,7 +125,7 @@ enum class HttpVersion : std::uint8_t { http10, http11 };
 
 struct RequestHead {
     std::string method;
-    std::string target;  ///< byte for byte as received (R126)
+    std::string target;  ///< byte for byte as received
     HttpVersion version = HttpVersion::http11;
     Fields fields;
 };

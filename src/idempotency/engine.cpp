@@ -22,7 +22,7 @@ store::Claim PendingClaim::operation(const core::Fingerprint& fingerprint) const
 }
 
 ActiveClaim PendingClaim::activate(Engine& engine, SingleFlight::Leader leader, const store::Claimed& granted) const {
-    const store::FencingToken token{id_, owner_, granted.attempt, granted.created_ms, route_.policy->keeps_requests()};
+    const store::FencingToken token{id_, owner_, granted.attempt, granted.created_ms, route_.policy->stores_requests()};
     return {token, std::move(leader), engine.leases.keep(token, route_.policy->lease, start_)};
 }
 

@@ -20,7 +20,7 @@ struct QueuedRequest {
     std::shared_ptr<const store::StoredRequest> request;
     std::uint32_t attempts = 1;  ///< The number of background attempts, including this one.
     /// What happens to the stored attempt count if the request is requeued without being sent.
-    store::Reschedule::Tries count_if_unsent = store::Reschedule::Tries::begin_anew;
+    store::Reschedule::RetryCount count_if_unsent = store::Reschedule::RetryCount::reset;
 };
 
 class DeliveryQueue {

@@ -112,7 +112,7 @@ class Handler {
     /// Claims the key, or takes over `existing_` if that is set. It sets `claim_`, or else replaces `existing_`.
     Task<Result<void, Next>> claim(http::SpanContext trace) {
         base::require(leader_.has_value(), "only the leader may claim a key");
-        if (policy_.keeps_requests() && !stored_request_) {
+        if (policy_.stores_requests() && !stored_request_) {
             auto stored = make_stored_request(request_, upstream_head(), identity_, body_);
             if (!stored) co_return reject(std::move(stored).error());
             stored_request_ = std::move(*stored);

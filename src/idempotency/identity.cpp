@@ -19,7 +19,7 @@ Identified without_key(const proxy::RequestContext& request, const core::KeyErro
     switch (core::when_missing(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
         case core::Keyless::refused: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
         case core::Keyless::forwarded: break;
-        case core::Keyless::announced:
+        case core::Keyless::deprecated:
             request.warn(
                 "route",
                 fmt::format(
@@ -44,7 +44,7 @@ Identified with_scope(const proxy::RequestContext& request, std::string key,
     auto scope = core::read_scope(request.route.policy->scope, source);
     if (!scope) {
         constexpr std::string_view prefix = "auth:";
-        const auto missing = scope.error();
+        const auto missing = scope.error().message;
         if (missing.starts_with(prefix))
             request.warn("route", "the answer of the authorisation service lacks " + missing.substr(prefix.size()));
         return proxy::rejection(core::ProblemKind::principal_missing,

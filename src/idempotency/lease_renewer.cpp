@@ -17,40 +17,40 @@ LeaseRenewer::LeaseRenewer(const Executor& executor, store::Store& store, async:
     : store_(store), tasks_(tasks), wake_(executor, Clock::time_point::max()) {}
 
 void LeaseRenewer::Guard::drop() {
-    if (auto* keeper = std::exchange(keeper_, nullptr)) keeper->forget(number_);
+    if (auto* renewer = std::exchange(renewer_, nullptr)) renewer->remove(number_);
 }
 
-LeaseRenewer::Guard LeaseRenewer::keep(const store::FencingToken& hold, std::chrono::milliseconds lease,
+LeaseRenewer::Guard LeaseRenewer::keep(const store::FencingToken& token, std::chrono::milliseconds lease,
                                        Clock::time_point claimed) {
     const auto number = ++last_number_;
-    Kept kept;
-    kept.hold = hold;
-    kept.lease = lease;
-    kept.since = claimed;
-    kept_.emplace(number, kept);
+    Entry entry;
+    entry.token = token;
+    entry.lease = lease;
+    entry.since = claimed;
+    entries_.emplace(number, entry);
     schedule(number, Clock::now() + lease / 3);
     return Guard(this, number);
 }
 
-void LeaseRenewer::forget(std::uint64_t number) {
-    const auto at = kept_.find(number);
-    if (at == kept_.end()) return;
+void LeaseRenewer::remove(std::uint64_t number) {
+    const auto at = entries_.find(number);
+    if (at == entries_.end()) return;
     if (at->second.waiting) by_due_.erase(at->second.due);
-    kept_.erase(at);
+    entries_.erase(at);
 }
 
 /// With a tenth of the lease to spare, for the way to the upstream's socket.
 bool LeaseRenewer::is_valid(std::uint64_t number) const {
-    const auto at = kept_.find(number);
-    if (at == kept_.end()) return false;
-    const auto& kept = at->second;
-    return Clock::now() < kept.since + kept.lease - kept.lease / 10;
+    const auto at = entries_.find(number);
+    if (at == entries_.end()) return false;
+    const auto& entry = at->second;
+    return Clock::now() < entry.since + entry.lease - entry.lease / 10;
 }
 
 void LeaseRenewer::schedule(std::uint64_t number, Clock::time_point due) {
-    auto& kept = kept_.at(number);
-    kept.due = by_due_.emplace(due, number);
-    kept.waiting = true;
+    auto& entry = entries_.at(number);
+    entry.due = by_due_.emplace(due, number);
+    entry.waiting = true;
     if (due < wake_.expiry()) wake_.cancel();
 }
 
@@ -59,28 +59,28 @@ void LeaseRenewer::start_due() {
     while (!by_due_.empty() && by_due_.begin()->first <= now) {
         const auto number = by_due_.begin()->second;
         by_due_.erase(by_due_.begin());
-        kept_.at(number).waiting = false;
+        entries_.at(number).waiting = false;
         tasks_.spawn(renew_one(number));
     }
 }
 
 Task<void> LeaseRenewer::renew_one(std::uint64_t number) {
-    const auto before = kept_.find(number);
-    if (before == kept_.end()) co_return;
-    const store::Renew renewal{before->second.hold, before->second.lease};
-    const auto asked = Clock::now();
+    const auto before = entries_.find(number);
+    if (before == entries_.end()) co_return;
+    const store::Renew renewal{before->second.token, before->second.lease};
+    const auto requested_at = Clock::now();
     const auto renewed = co_await store_.renew(renewal);
 
-    const auto kept = kept_.find(number);
-    if (kept == kept_.end()) co_return;  // the attempt ended meanwhile
+    const auto entry = entries_.find(number);
+    if (entry == entries_.end()) co_return;  // the attempt ended meanwhile
     if (renewed.has_error()) {
         schedule(number, Clock::now() + retry_after(renewal.lease));
     } else if (*renewed == store::WriteResult::applied) {
-        if (Clock::now() >= kept->second.since + renewal.lease) kept->second.lapsed = true;
-        kept->second.since = asked;
+        if (Clock::now() >= entry->second.since + renewal.lease) entry->second.lapsed = true;
+        entry->second.since = requested_at;
         schedule(number, Clock::now() + renewal.lease / 3);
     } else {
-        forget(number);  // taken over or settled: there is nothing left to keep
+        remove(number);  // taken over or settled: there is nothing left to keep
     }
 }
 

@@ -1,6 +1,6 @@
 #pragma once
 // A stream with the bytes that were read ahead of need. Heads and bodies are read from it in turn, so pipelined
-// requests (R129) and bodies that arrived with their head lose nothing.
+// requests and bodies that arrived with their head lose nothing.
 
 #include <cstddef>
 #include <memory>

@@ -15,9 +15,9 @@ namespace oncegate::net {
 /// Cancels what `stream` has under way once it passes. Same thread rules as the stream.
 class Deadline {
  public:
-    /// `still_moving` is asked when it has passed: whether a write that waits has made progress since it was last asked
-    /// or began to wait. The deadline is then extended instead, for both directions.
-    Deadline(Stream& stream, const Executor& executor, std::function<bool()> still_moving);
+    /// `made_progress` is asked when it has passed: whether a write that waits has made progress since it was last
+    /// asked or began to wait. The deadline is then extended instead, for both directions.
+    Deadline(Stream& stream, const Executor& executor, std::function<bool()> made_progress);
     /// Safe while the timer's handler is queued: the handler then finds nothing to do.
     ~Deadline();
     Deadline(const Deadline&) = delete;
@@ -35,9 +35,8 @@ class Deadline {
     std::uint64_t expirations() const;
 
  private:
-    struct Clockwork;
-    std::shared_ptr<Clockwork>
-        clockwork_;  ///< shared with the timer's handler, which may come after the stream is gone
+    struct State;
+    std::shared_ptr<State> state_;  ///< shared with the timer's handler, which may come after the stream is gone
 };
 
 }  // namespace oncegate::net

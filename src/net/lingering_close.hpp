@@ -1,6 +1,6 @@
 #pragma once
 // Closing a connection whose peer may still be sending (RFC 9112 §9.6): a plain close would answer the unread bytes
-// with a reset, which can destroy the response before the peer has read it (R128).
+// with a reset, which can destroy the response before the peer has read it.
 
 #include "async/task.hpp"
 #include "net/buffered_stream.hpp"

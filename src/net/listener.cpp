@@ -61,7 +61,7 @@ void open_and_bind(TcpAcceptor& acceptor, const BindAddress& address, Port port)
     acceptor.bind(endpoint);
 }
 
-bool may_pass(const error_code& error) {
+bool is_transient(const error_code& error) {
     return error == asio::error::no_descriptors || error.value() == ENFILE || error == asio::error::no_buffer_space ||
            error == asio::error::no_memory;
 }
@@ -122,7 +122,7 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept,
         auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
             on_accept(make_socket_stream(std::move(socket)));
-        } else if (may_pass(error)) {
+        } else if (is_transient(error)) {
             co_await pause(short_of_descriptors);
         } else if (error == asio::error::operation_aborted) {
             co_return;

@@ -39,7 +39,7 @@ class Listener {
     Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full = {});
 
     /// Takes what is waiting to be accepted, gives it to run()'s callback, and accepts no more: nobody who got through
-    /// is closed without a word (R148).
+    /// is closed without a word.
     void close();
 
  private:

@@ -21,7 +21,7 @@ Task<error_code> read_proxy_header(Stream& stream) {
         header = parse_proxy_header(bytes);
     }
     if (header.status == ProxyHeader::Status::malformed) co_return asio::error::invalid_argument;
-    if (header.client) stream.announce_peer(std::move(*header.client));
+    if (header.client) stream.set_peer_address(std::move(*header.client));
     co_return error_code();
 }
 

@@ -22,11 +22,11 @@ namespace {
 
 using asio::ip::tcp;
 using clock = std::chrono::steady_clock;
-using Answer = Result<Resolver::Addresses, error_code>;
+using ResolveResult = Result<Resolver::Addresses, error_code>;
 using Waiter = async::OneShot<error_code>;
 
-constexpr std::chrono::minutes last_answer_serves{10};  // while look-ups fail
-constexpr std::chrono::seconds aside_for{10};
+constexpr std::chrono::minutes max_stale_age{10};  // while look-ups fail
+constexpr std::chrono::seconds unreachable_ttl{10};
 
 /// An IPv4 address in IPv6 clothes is the same peer as without.
 asio::ip::address plain(const asio::ip::address& address) {
@@ -87,9 +87,9 @@ Resolver::Addresses addresses_of(const std::string& host, error_code& error) {
 }
 
 /// Whether somebody still listens to answers: the loop they go to may be gone before a slow look-up has ended.
-struct Listening {
+struct Liveness {
     std::mutex mutex;
-    bool yes = true;
+    bool alive = true;
 };
 
 /// The system's resolver, each look-up on a thread of its own: one that hangs holds up no other, nor the end of the
@@ -98,43 +98,43 @@ class SystemLookUp {
  public:
     explicit SystemLookUp(Executor executor) : executor_(std::move(executor)) {}
     ~SystemLookUp() {
-        const std::lock_guard lock(listening_->mutex);
-        listening_->yes = false;
+        const std::lock_guard lock(liveness_->mutex);
+        liveness_->alive = false;
     }
     SystemLookUp(const SystemLookUp&) = delete;
     SystemLookUp& operator=(const SystemLookUp&) = delete;
 
-    void operator()(const std::string& host, Resolver::Answered answered) const {
-        auto ask = [host, answered = std::move(answered), executor = executor_, listening = listening_]() mutable {
+    void operator()(const std::string& host, Resolver::Callback answered) const {
+        auto query = [host, answered = std::move(answered), executor = executor_, liveness = liveness_]() mutable {
             error_code error;
             auto addresses = addresses_of(host, error);
-            auto tell = [answered = std::move(answered), error, addresses = std::move(addresses)]() mutable {
+            auto notify = [answered = std::move(answered), error, addresses = std::move(addresses)]() mutable {
                 answered(error, std::move(addresses));
             };
-            const std::lock_guard lock(listening->mutex);
-            if (listening->yes) asio::post(executor, std::move(tell));
+            const std::lock_guard lock(liveness->mutex);
+            if (liveness->alive) asio::post(executor, std::move(notify));
         };
-        std::thread(std::move(ask)).detach();
+        std::thread(std::move(query)).detach();
     }
 
  private:
     Executor executor_;
-    std::shared_ptr<Listening> listening_ = std::make_shared<Listening>();
+    std::shared_ptr<Liveness> liveness_ = std::make_shared<Liveness>();
 };
 
-Resolver::LookUp ask_the_system(const Executor& executor) {
-    return [look_up = std::make_shared<SystemLookUp>(executor)](const std::string& host, Resolver::Answered answered) {
+Resolver::LookUp system_look_up(const Executor& executor) {
+    return [look_up = std::make_shared<SystemLookUp>(executor)](const std::string& host, Resolver::Callback answered) {
         (*look_up)(host, std::move(answered));
     };
 }
 
 /// Takes the waiter off the list however its coroutine ends.
-class Enrolled {
+class WaiterGuard {
  public:
-    Enrolled(std::list<Waiter*>& list, Waiter& waiter) : list_(list), waiter_(&waiter) { list_.push_back(waiter_); }
-    ~Enrolled() { list_.remove(waiter_); }
-    Enrolled(const Enrolled&) = delete;
-    Enrolled& operator=(const Enrolled&) = delete;
+    WaiterGuard(std::list<Waiter*>& list, Waiter& waiter) : list_(list), waiter_(&waiter) { list_.push_back(waiter_); }
+    ~WaiterGuard() { list_.remove(waiter_); }
+    WaiterGuard(const WaiterGuard&) = delete;
+    WaiterGuard& operator=(const WaiterGuard&) = delete;
 
  private:
     std::list<Waiter*>& list_;
@@ -144,54 +144,55 @@ class Enrolled {
 }  // namespace
 
 struct Resolver::Name {
-    struct Aside {
+    struct Unreachable {
         asio::ip::address address;
         clock::time_point until;
     };
 
     /// The addresses, each time beginning with the next, those set aside last.
-    Addresses in_turn(clock::time_point now) {
-        Addresses ordered = known.addresses_;
+    Addresses rotated(clock::time_point now) {
+        Addresses ordered = cached.addresses_;
         const auto first = static_cast<std::ptrdiff_t>(turn++ % ordered.size());
         std::rotate(ordered.begin(), ordered.begin() + first, ordered.end());
-        std::erase_if(aside, [&](const Aside& one) { return one.until <= now; });
+        std::erase_if(unreachable, [&](const Unreachable& one) { return one.until <= now; });
         std::stable_partition(ordered.begin(), ordered.end(), [&](const asio::ip::address& address) {
-            return std::none_of(aside.begin(), aside.end(), [&](const Aside& one) { return one.address == address; });
+            return std::none_of(unreachable.begin(), unreachable.end(),
+                                [&](const Unreachable& one) { return one.address == address; });
         });
         return ordered;
     }
 
-    bool serves(clock::time_point now) const {
-        return !known.addresses_.empty() && now < known.answered_at_ + last_answer_serves;
+    bool usable(clock::time_point now) const {
+        return !cached.addresses_.empty() && now < cached.resolved_at_ + max_stale_age;
     }
 
-    Known known;
-    bool asked = false;  ///< a look-up is under way
+    CacheEntry cached;
+    bool pending = false;  ///< a look-up is under way
     std::size_t turn = 0;
-    std::vector<Aside> aside;
+    std::vector<Unreachable> unreachable;
     std::list<Waiter*> waiters;
 };
 
 /// The map's nodes stay where they are: names are never removed.
 struct Resolver::State {
     State(const Executor& on, milliseconds keep_for, LookUp with)
-        : executor(on), keep(keep_for), look_up(with ? std::move(with) : ask_the_system(on)) {}
+        : executor(on), keep(keep_for), look_up(with ? std::move(with) : system_look_up(on)) {}
 
-    static void ask(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
-        name.asked = true;
-        name.known.asked_at_ = clock::now();
+    static void query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
+        name.pending = true;
+        name.cached.queried_at_ = clock::now();
         self->look_up(host, [self, &name](error_code error, const Addresses& addresses) {
             on_answer(name, error, unique(addresses));
         });
     }
 
     static void on_answer(Name& name, error_code error, Addresses addresses) {
-        name.asked = false;
+        name.pending = false;
         if (!error && addresses.empty()) error = asio::error::host_not_found;
         if (!error) {
-            if (!same_set(addresses, name.known.addresses_)) ++name.known.version_;
-            name.known.addresses_ = std::move(addresses);
-            name.known.answered_at_ = clock::now();
+            if (!same_set(addresses, name.cached.addresses_)) ++name.cached.version_;
+            name.cached.addresses_ = std::move(addresses);
+            name.cached.resolved_at_ = clock::now();
         }
         for (Waiter* waiter : name.waiters) waiter->set(error);
     }
@@ -210,44 +211,44 @@ Resolver::~Resolver() {
     state_->look_up = nullptr;
 }
 
-bool Resolver::Known::covers(const std::string& address) const {
+bool Resolver::CacheEntry::has_address(const std::string& address) const {
     const auto parsed = literal(address);
     return parsed && contains(addresses_, plain(*parsed));
 }
 
-Task<Answer> Resolver::resolve(std::string host, milliseconds limit) {
-    if (const auto address = literal(host)) co_return Answer(Addresses{*address});
+Task<ResolveResult> Resolver::resolve(std::string host, milliseconds limit) {
+    if (const auto address = literal(host)) co_return ResolveResult(Addresses{*address});
 
     const auto state = state_;
     Name& name = state->names[host];
     const auto now = clock::now();
-    const bool serves = name.serves(now);
-    if (serves && now < name.known.answered_at_ + state->keep) co_return Answer(name.in_turn(now));
-    if (!name.asked) State::ask(state, host, name);
+    const bool usable = name.usable(now);
+    if (usable && now < name.cached.resolved_at_ + state->keep) co_return ResolveResult(name.rotated(now));
+    if (!name.pending) State::query(state, host, name);
     Waiter waiter(state->executor);
-    const Enrolled enrolled(name.waiters, waiter);
-    const milliseconds patience = serves ? limit / 2 : limit;
-    const auto failed = co_await waiter.get_within(patience);
-    if (serves || (failed && !*failed)) co_return Answer(name.in_turn(now));
-    co_return Answer(failed ? *failed : error_code(asio::error::timed_out));
+    const WaiterGuard guard(name.waiters, waiter);
+    const milliseconds timeout = usable ? limit / 2 : limit;
+    const auto failed = co_await waiter.get_within(timeout);
+    if (usable || (failed && !*failed)) co_return ResolveResult(name.rotated(now));
+    co_return ResolveResult(failed ? *failed : error_code(asio::error::timed_out));
 }
 
-void Resolver::set_aside(const std::string& host, const asio::ip::address& address) {
+void Resolver::mark_unreachable(const std::string& host, const asio::ip::address& address) {
     const auto found = state_->names.find(host);
     if (found == state_->names.end()) return;
-    auto& aside = found->second.aside;
-    std::erase_if(aside, [&](const Name::Aside& one) { return one.address == address; });
-    aside.push_back({address, clock::now() + aside_for});
+    auto& unreachable = found->second.unreachable;
+    std::erase_if(unreachable, [&](const Name::Unreachable& one) { return one.address == address; });
+    unreachable.push_back({address, clock::now() + unreachable_ttl});
 }
 
-const Resolver::Known* Resolver::known(const std::string& host) {
+const Resolver::CacheEntry* Resolver::cache_entry(const std::string& host) {
     if (literal(host)) return nullptr;
-    return &state_->names[host].known;
+    return &state_->names[host].cached;
 }
 
 void Resolver::refresh(const std::string& host) {
     Name& name = state_->names[host];
-    if (!name.asked) State::ask(state_, host, name);
+    if (!name.pending) State::query(state_, host, name);
 }
 
 }  // namespace oncegate::net

@@ -22,25 +22,25 @@ class Resolver {
  public:
     using clock = std::chrono::steady_clock;
     using Addresses = std::vector<asio::ip::address>;
-    using Answered = std::function<void(error_code, Addresses)>;
+    using Callback = std::function<void(error_code, Addresses)>;
     /// Asks for the addresses of a name; the answer comes on the executor, not before the call has returned.
-    using LookUp = std::function<void(const std::string& host, Answered answered)>;
+    using LookUp = std::function<void(const std::string& host, Callback answered)>;
 
     /// What is known of one name. Stays where it is for as long as the resolver lives.
-    class Known {
+    class CacheEntry {
      public:
         /// Changes whenever an answer has other addresses than the one before; 0: no answer yet.
         std::uint64_t version() const { return version_; }
         /// When the last look-up began, whatever came of it; the clock's beginning: never.
-        clock::time_point asked_at() const { return asked_at_; }
+        clock::time_point queried_at() const { return queried_at_; }
         /// Whether the last answer has this address, written as text.
-        bool covers(const std::string& address) const;
+        bool has_address(const std::string& address) const;
 
      private:
         friend class Resolver;
         std::uint64_t version_ = 0;
-        clock::time_point asked_at_{};
-        clock::time_point answered_at_{};
+        clock::time_point queried_at_{};
+        clock::time_point resolved_at_{};
         Addresses addresses_;
     };
 
@@ -57,10 +57,10 @@ class Resolver {
     Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds limit);
 
     /// Nothing could be reached at `address`: the others come first for the next seconds.
-    void set_aside(const std::string& host, const asio::ip::address& address);
+    void mark_unreachable(const std::string& host, const asio::ip::address& address);
 
     /// Null for a literal address, which never changes.
-    const Known* known(const std::string& host);
+    const CacheEntry* cache_entry(const std::string& host);
 
     /// Looks `host` up in the background unless that is under way. A failure changes nothing.
     void refresh(const std::string& host);

@@ -93,15 +93,15 @@ class SocketStream final : public Stream {
             result.error = asio::error::timed_out;
             co_return result;
         }
-        if (more_expected_ && turns_ < socket_operations_per_yield) {
-            ++turns_;
+        if (more_expected_ && operations_ < socket_operations_per_yield) {
+            ++operations_;
             result = receive(into);
             if (!would_block(result.error)) co_return result;
         }
-        turns_ = 0;
+        operations_ = 0;
         const auto expirations = deadline_.expirations();
         const auto [error, bytes] = co_await socket_.async_read_some(into, as_result);
-        result.error = told_apart(error, expirations);
+        result.error = translate_error(error, expirations);
         result.bytes = bytes;
         more_expected_ = bytes == into.size();
         co_return result;
@@ -138,19 +138,19 @@ class SocketStream final : public Stream {
         const auto [error] = co_await socket_.async_wait(Socket::wait_write, as_result);
         --waiting_for_room_;
         if (!error) deadline_.extend();
-        co_return told_apart(error, expirations);
+        co_return translate_error(error, expirations);
     }
 
     void deadline(milliseconds limit) override { deadline_.set(limit); }
     void no_deadline() override { deadline_.clear(); }
-    bool overdue() const override { return deadline_.passed(); }
+    bool expired() const override { return deadline_.passed(); }
 
     void cancel() override {
         error_code ignored;
         socket_.cancel(ignored);
     }
 
-    void close_sending() override {
+    void shutdown_send() override {
         error_code ignored;
         socket_.shutdown(Socket::shutdown_send, ignored);
     }
@@ -169,7 +169,7 @@ class SocketStream final : public Stream {
         deadline_.clear();
     }
 
-    bool is_quiet() override {
+    bool is_idle() override {
         char byte = 0;
         return ::recv(socket_.native_handle(), &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 &&
                would_block(last_socket_error());
@@ -177,7 +177,7 @@ class SocketStream final : public Stream {
 
     std::uint64_t bytes_written() const override { return written_; }
     const std::string& peer_address() const override { return peer_address_; }
-    void announce_peer(std::string address) override { peer_address_ = std::move(address); }
+    void set_peer_address(std::string address) override { peer_address_ = std::move(address); }
     Executor executor() override { return socket_.get_executor(); }
 
     IoResult try_read(asio::mutable_buffer into) override { return receive(into); }
@@ -192,7 +192,7 @@ class SocketStream final : public Stream {
         const auto expirations = deadline_.expirations();
         const auto [error] = co_await socket_.async_wait(Socket::wait_read, as_result);
         more_expected_ = !error;  // the next read gets it without waiting again
-        co_return told_apart(error, expirations);
+        co_return translate_error(error, expirations);
     }
     Task<error_code> wait_writable() override { return wait_for_room(); }
 
@@ -236,7 +236,9 @@ class SocketStream final : public Stream {
         ssize_t taken = 0;
         do {
             // send() saves the kernel from copying in a message header and a vector.
-taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL) : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+            taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->iov_len,
+                                       MSG_DONTWAIT | MSG_NOSIGNAL)
+                              : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         } while (taken < 0 && errno == EINTR);
         if (taken < 0) {
             result.error = last_socket_error();
@@ -248,7 +250,7 @@ taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->io
     }
 
     /// Asio says operation_aborted for every cancellation: the deadline's is a timeout.
-    error_code told_apart(const error_code& error, std::uint64_t expirations_before) const {
+    error_code translate_error(const error_code& error, std::uint64_t expirations_before) const {
         if (error == asio::error::operation_aborted && deadline_.expirations() != expirations_before)
             return asio::error::timed_out;
         return error;
@@ -259,7 +261,7 @@ taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->io
     Deadline deadline_;
     std::uint64_t written_ = 0;
     bool more_expected_ = false;  ///< the last read filled its buffer
-    int turns_ = 0;
+    int operations_ = 0;
     int waiting_for_room_ = 0;  ///< how many wait
     int unsent_ = 0;            ///< when that was last looked at
 };

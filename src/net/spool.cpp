@@ -18,7 +18,7 @@ constexpr std::size_t read_piece = 64U << 10;
 error_code last_error() { return {errno, boost::system::system_category()}; }
 
 /// A file without a name, or -1 with errno. Not every file system has O_TMPFILE.
-int open_nameless() {
+int open_temporary() {
     const char* configured = std::getenv("TMPDIR");
     const std::string folder = configured != nullptr && *configured != '\0' ? configured : "/tmp";
     int file = ::open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
@@ -91,7 +91,7 @@ error_code Spool::append(std::string_view piece) {
         return {};
     }
     if (file_ < 0) {
-        const int file = open_nameless();
+        const int file = open_temporary();
         if (file < 0) return last_error();
         if (const auto error = write_at(file, 0, memory_)) {
             ::close(file);

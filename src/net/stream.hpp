@@ -53,24 +53,23 @@ class Stream {
     virtual void no_deadline() = 0;
 
     /// Whether the deadline has passed: for who finds something to read each time, and so never waits.
-    virtual bool overdue() const { return false; }
+    virtual bool expired() const { return false; }
 
     /// Ends what is under way with operation_aborted, from the same thread.
     virtual void cancel() = 0;
 
     /// Half-close: the peer learns that no more comes, reading goes on (staged close, RFC 9112 §9.6).
-    virtual void close_sending() = 0;
+    virtual void shutdown_send() = 0;
 
     /// Half-close, then close; no more calls but the destructor afterwards. Never blocks.
     virtual void close() = 0;
 
-    /// Closes with a reset instead of an orderly end, so that the peer cannot take a cut-off message for a whole one
-    /// (R147).
+    /// Closes with a reset instead of an orderly end, so that the peer cannot take a cut-off message for a whole one.
     virtual void reset() = 0;
 
-    /// True when the peer has neither closed nor sent anything: a pooled connection may be used again (R130). Does not
+    /// True when the peer has neither closed nor sent anything: a pooled connection may be used again. Does not
     /// block.
-    virtual bool is_quiet() = 0;
+    virtual bool is_idle() = 0;
 
     /// Bytes handed to the system since the stream was opened.
     virtual std::uint64_t bytes_written() const = 0;
@@ -79,7 +78,7 @@ class Stream {
     virtual const std::string& peer_address() const = 0;
 
     /// A balancer in front told who the client really is (PROXY protocol): peer_address() says so from now on.
-    virtual void announce_peer(std::string address) = 0;
+    virtual void set_peer_address(std::string address) = 0;
 
     /// Reads or writes what can be had at once; would_block when that is nothing. For what is layered on a stream.
     virtual IoResult try_read(asio::mutable_buffer into) = 0;

@@ -54,7 +54,7 @@ std::optional<std::size_t> same_upstream(const config::Config& earlier, const co
 }
 
 upstream::PoolOptions pool_options(const config::Upstream& upstream, const ConfigSnapshot::Upstream& shared,
-                                   WorkerIndex place, std::atomic<int>& open_connections) {
+                                   WorkerIndex worker, std::atomic<int>& open_connections) {
     upstream::PoolOptions options;
     options.servers = upstream.servers;
     options.tls = shared.tls;
@@ -64,7 +64,7 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.connect = upstream.timeouts.connect;
     options.idle = upstream.timeouts.idle;
     options.open = &open_connections;
-    options.max_connections = per_worker_limit(upstream.max_connections, place.index, place.workers);
+    options.max_connections = per_worker_limit(upstream.max_connections, worker.index, worker.workers);
     return options;
 }
 
@@ -73,128 +73,126 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), routes_(matches(config_)) {}
 
 /// Clients resume their sessions only with the object that made them: it is kept while nothing about it changes.
-std::string ConfigSnapshot::read_listener_files(const config::Listener& listener, const ConfigSnapshot* before) {
+Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& listener,
+                                                        const ConfigSnapshot* previous) {
     const std::size_t position = listener_tls_.size();
     listener_tls_.emplace_back();
     listener_files_.push_back(listener.tls ? digest_of_files(*listener.tls) : base::Digest());
     if (!listener.tls) return {};
-    const bool known = before != nullptr && position < before->listener_tls_.size() &&
-                       before->config_.server.listeners[position].tls == listener.tls &&
-                       before->listener_files_[position] == listener_files_[position];
+    const bool known = previous != nullptr && position < previous->listener_tls_.size() &&
+                       previous->config_.server.listeners[position].tls == listener.tls &&
+                       previous->listener_files_[position] == listener_files_[position];
     if (known) {
-        listener_tls_.back() = before->listener_tls_[position];
+        listener_tls_.back() = previous->listener_tls_[position];
         return {};
     }
     auto tls = net::TlsServer::load(tls_options(*listener.tls));
-    if (tls.has_error()) return std::string("listener ").append(listener.bind).append(": ").append(tls.error());
+    if (tls.has_error()) return Error{fmt::format("listener {}: {}", listener.bind, tls.error().message)};
     listener_tls_.back() = std::move(*tls);
     return {};
 }
 
 /// Kept connections and sessions live with the object, too.
-std::string ConfigSnapshot::read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* before) {
+Result<void, Error> ConfigSnapshot::read_upstream_files(const config::Upstream& upstream,
+                                                        const ConfigSnapshot* previous) {
     auto& made = upstreams_.emplace_back();
     if (!upstream.has_https()) return {};
     const auto& [ca, server_name, certificate, private_key, verify] = upstream.tls;
     made.files = digest_of({ca, certificate, private_key});
-    const auto earlier = before == nullptr ? std::nullopt : same_upstream(before->config_, upstream);
-    if (earlier && before->upstreams_[*earlier].files == made.files) {
-        made.tls = before->upstreams_[*earlier].tls;
+    const auto earlier = previous == nullptr ? std::nullopt : same_upstream(previous->config_, upstream);
+    if (earlier && previous->upstreams_[*earlier].files == made.files) {
+        made.tls = previous->upstreams_[*earlier].tls;
         return {};
     }
     auto tls = net::TlsClient::load(net::TlsClientOptions{ca, certificate, private_key, verify});
-    if (tls.has_error()) return std::string("upstream ").append(upstream.name).append(": ").append(tls.error());
+    if (tls.has_error()) return Error{fmt::format("upstream {}: {}", upstream.name, tls.error().message)};
     made.tls = std::move(*tls);
     return {};
 }
 
 /// The keys of all files count: an old one and a new one may stand side by side while tokens of both are about.
-std::string ConfigSnapshot::read_token_keys(const config::Route& route) {
+Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) {
     auto& rules = token_rules_.emplace_back();
     if (!route.jwt) return {};
-    const std::string place = std::string("route ").append(route.name).append(": jwt: ");
+    const std::string prefix = fmt::format("route {}: jwt: ", route.name);
     for (const auto& path : route.jwt->keys) {
         const auto content = config::read_file(path);
-        if (!content) return fmt::format("{}{}: cannot be read: {}", place, path, content.error().message);
+        if (!content) return Error{fmt::format("{}{}: cannot be read: {}", prefix, path, content.error().message)};
         auto keys = base::parse_token_keys(*content);
-        if (keys.has_error()) return std::string(place).append(path).append(": ").append(keys.error().message);
+        if (keys.has_error()) return Error{fmt::format("{}{}: {}", prefix, path, keys.error().message)};
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
     }
     rules.algorithms = route.jwt->algorithms;
     rules.issuers = route.jwt->issuer;
     rules.audiences = route.jwt->audience;
     if (base::can_verify(rules)) return {};
-    return std::string(place).append("no key in its files is for one of its algorithms");
+    return Error{fmt::format("{}no key in its files is for one of its algorithms", prefix)};
 }
 
-std::string ConfigSnapshot::read_sealing_keys() {
+Result<void, Error> ConfigSnapshot::read_encryption_keys() {
     const auto& path = config_.store.encryption_key_file;
     if (path.empty()) return {};
     auto keys = base::KeyRing::load(path);
-    if (keys.has_error()) return std::string("store.encryption_key_file: ").append(keys.error().message);
-    sealing_keys_ = std::move(*keys);
+    if (keys.has_error()) return Error{fmt::format("store.encryption_key_file: {}", keys.error().message)};
+    encryption_keys_ = std::move(*keys);
     return {};
 }
 
-std::string ConfigSnapshot::read_files(const ConfigSnapshot* before) {
-    if (auto trouble = read_sealing_keys(); !trouble.empty()) return trouble;
+Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
+    if (const auto result = read_encryption_keys(); !result) return result.error();
     for (const auto& listener : config_.server.listeners) {
-        auto trouble = read_listener_files(listener, before);
-        if (!trouble.empty()) return trouble;
+        if (const auto result = read_listener_files(listener, previous); !result) return result.error();
     }
     for (const auto& upstream : config_.upstreams) {
-        auto trouble = read_upstream_files(upstream, before);
-        if (!trouble.empty()) return trouble;
+        if (const auto result = read_upstream_files(upstream, previous); !result) return result.error();
     }
     for (const auto& route : config_.routes) {
-        auto trouble = read_token_keys(route);
-        if (!trouble.empty()) return trouble;
+        if (const auto result = read_token_keys(route); !result) return result.error();
     }
     return {};
 }
 
-void ConfigSnapshot::take_over_health(const ConfigSnapshot& before) {
-    std::vector<bool> goes_on(before.upstreams_.size());
+void ConfigSnapshot::inherit_health(const ConfigSnapshot& previous) {
+    std::vector<bool> reused(previous.upstreams_.size());
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
-        const auto earlier = same_upstream(before.config_, config_.upstreams[i]);
+        const auto earlier = same_upstream(previous.config_, config_.upstreams[i]);
         if (!earlier) continue;
-        upstreams_[i].health = before.upstreams_[*earlier].health;
-        upstreams_[i].news = before.upstreams_[*earlier].news;
-        goes_on[*earlier] = true;
+        upstreams_[i].health = previous.upstreams_[*earlier].health;
+        upstreams_[i].reporter = previous.upstreams_[*earlier].reporter;
+        reused[*earlier] = true;
     }
-    for (std::size_t i = 0; i < goes_on.size(); ++i) {
-        if (!goes_on[i]) before.upstreams_[i].news->detach();
+    for (std::size_t i = 0; i < reused.size(); ++i) {
+        if (!reused[i]) previous.upstreams_[i].reporter->detach();
     }
 }
 
-void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* before) {
+void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous) {
     for (const auto& route : config_.routes) {
-        auto& counts = *route_counts_.emplace_back(&metrics.route(route.name));
+        auto& counts = *route_metrics_.emplace_back(&metrics.route(route.name));
         if (!route.policy) continue;
         counts.export_all_outcomes = true;
         if (route.policy->mode == core::Mode::shadow) counts.export_all_shadowed = true;
     }
-    if (before != nullptr) take_over_health(*before);
+    if (previous != nullptr) inherit_health(*previous);
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
         const auto& upstream = config_.upstreams[i];
         upstreams_[i].counts = &metrics.upstream(upstream.name);
         if (upstreams_[i].health) continue;
-        auto news = std::make_unique<telemetry::HealthReporter>(upstream, metrics, log);
-        upstreams_[i].news = news.get();
+        auto reporter = std::make_unique<telemetry::HealthReporter>(upstream, metrics, log);
+        upstreams_[i].reporter = reporter.get();
         upstreams_[i].health =
-            std::make_shared<upstream::Health>(upstream.servers.size(), upstream.ejection, std::move(news));
+            std::make_shared<upstream::Health>(upstream.servers.size(), upstream.ejection, std::move(reporter));
     }
 }
 
-Result<std::shared_ptr<const ConfigSnapshot>, std::string> ConfigSnapshot::make(config::Config config,
-                                                                                telemetry::Metrics& metrics,
-                                                                                telemetry::Logger& log,
-                                                                                const ConfigSnapshot* before) {
-    std::shared_ptr<ConfigSnapshot> generation(new ConfigSnapshot(std::move(config)));
-    auto trouble = generation->read_files(before);
-    if (!trouble.empty()) return trouble;
-    generation->prepare(metrics, log, before);
-    return std::shared_ptr<const ConfigSnapshot>(std::move(generation));
+Result<std::shared_ptr<const ConfigSnapshot>, Error> ConfigSnapshot::make(config::Config config,
+                                                                          telemetry::Metrics& metrics,
+                                                                          telemetry::Logger& log,
+                                                                          const ConfigSnapshot* previous) {
+    std::shared_ptr<ConfigSnapshot> loaded(new ConfigSnapshot(std::move(config)));
+    if (const auto result = loaded->read_files(previous); !result) return result.error();
+    loaded->prepare(metrics, log, previous);
+    return std::shared_ptr<const ConfigSnapshot>(std::move(loaded));
 }
 
 std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const {
@@ -221,18 +219,18 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
     return std::max<std::size_t>(1, total / workers + (index < total % workers ? 1 : 0));
 }
 
-WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor,
-                           WorkerIndex place, std::atomic<int>& open_connections, const WorkerConfig* before)
-    : generation_(std::move(generation)) {
+WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
+                           std::atomic<int>& open_connections, const WorkerConfig* previous)
+    : snapshot_(std::move(loaded)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
-        const auto earlier = before == nullptr ? std::nullopt : same_upstream(before->config(), upstreams[i]);
+        const auto earlier = previous == nullptr ? std::nullopt : same_upstream(previous->config(), upstreams[i]);
         // The files that https rests on may have changed although the settings did not.
-        const bool kept = earlier && before->shared().upstream(*earlier).tls == shared().upstream(i).tls;
+        const bool kept = earlier && previous->snapshot().upstream(*earlier).tls == snapshot().upstream(i).tls;
         pools_.push_back(
-            kept ? before->pools_[*earlier]
+            kept ? previous->pools_[*earlier]
                  : std::make_shared<upstream::Pool>(
-                       executor, pool_options(upstreams[i], shared().upstream(i), place, open_connections)));
+                       executor, pool_options(upstreams[i], snapshot().upstream(i), worker, open_connections)));
     }
 }
 

@@ -32,25 +32,24 @@ class ConfigSnapshot {
         std::shared_ptr<const net::TlsClient> tls;       ///< null: no server is https
         base::Digest files{};                            ///< of what its TLS files hold
         std::shared_ptr<upstream::Health> health;
-        telemetry::HealthReporter* news = nullptr;  ///< what `health` tells, and owns
+        telemetry::HealthReporter* reporter = nullptr;  ///< what `health` tells, and owns
     };
 
     /// Reads what the configuration names (certificates, keys); the error says which file and why. Upstreams that are
-    /// as in `before` (which may be null) keep what is known of their health, and listeners whose files hold what they
-    /// held keep their TLS sessions. Metrics and log must outlive it.
-    static Result<std::shared_ptr<const ConfigSnapshot>, std::string> make(config::Config config,
-                                                                           telemetry::Metrics& metrics,
-                                                                           telemetry::Logger& log,
-                                                                           const ConfigSnapshot* before);
+    /// as in `previous` (which may be null) keep what is known of their health, and listeners whose files hold what
+    /// they held keep their TLS sessions. Metrics and log must outlive it.
+    static Result<std::shared_ptr<const ConfigSnapshot>, Error> make(config::Config config, telemetry::Metrics& metrics,
+                                                                     telemetry::Logger& log,
+                                                                     const ConfigSnapshot* previous);
 
     const config::Config& config() const { return config_; }
     const http::RouteTable& routes() const { return routes_; }
-    telemetry::Metrics::Route& route_counts(std::size_t route) const { return *route_counts_[route]; }
+    telemetry::Metrics::Route& route_metrics(std::size_t route) const { return *route_metrics_[route]; }
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
     /// How tokens of a route are verified. The route has a `jwt`.
     const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
     /// What records are sealed with; never null.
-    const std::shared_ptr<const base::KeyRing>& sealing_keys() const { return sealing_keys_; }
+    const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
     /// One for each upstream that is to be checked.
     std::vector<upstream::HealthCheckOptions> health_checks() const;
     /// Null for a listener without TLS.
@@ -61,20 +60,20 @@ class ConfigSnapshot {
  private:
     explicit ConfigSnapshot(config::Config config);
 
-    std::string read_files(const ConfigSnapshot* before);
-    std::string read_listener_files(const config::Listener& listener, const ConfigSnapshot* before);
-    std::string read_token_keys(const config::Route& route);
-    std::string read_sealing_keys();
-    std::string read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* before);
-    /// Of upstreams that did not change. Nothing is heard of the others of `before` any more.
-    void take_over_health(const ConfigSnapshot& before);
-    void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* before);
+    Result<void, Error> read_files(const ConfigSnapshot* previous);
+    Result<void, Error> read_listener_files(const config::Listener& listener, const ConfigSnapshot* previous);
+    Result<void, Error> read_token_keys(const config::Route& route);
+    Result<void, Error> read_encryption_keys();
+    Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
+    /// Of upstreams that did not change. Nothing is heard of the others of `previous` any more.
+    void inherit_health(const ConfigSnapshot& previous);
+    void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous);
 
     config::Config config_;
     http::RouteTable routes_;
-    std::vector<telemetry::Metrics::Route*> route_counts_;
+    std::vector<telemetry::Metrics::Route*> route_metrics_;
     std::vector<Upstream> upstreams_;
-    std::shared_ptr<const base::KeyRing> sealing_keys_ = std::make_shared<const base::KeyRing>();
+    std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();
     std::vector<base::TokenRules> token_rules_;  ///< by route; empty for those without a `jwt`
     std::vector<std::shared_ptr<const net::TlsServer>> listener_tls_;
     std::vector<base::Digest> listener_files_;  ///< of what the TLS files of each listener hold
@@ -92,13 +91,13 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
 /// A generation as one worker has it: with its own connections to the upstreams. On the worker's thread only.
 class WorkerConfig {
  public:
-    /// Connections to upstreams that are as in `before` (which may be null) are taken over from it. `open_connections`
-    /// counts those to upstreams and must outlive all of them.
-    WorkerConfig(std::shared_ptr<const ConfigSnapshot> generation, const Executor& executor, WorkerIndex place,
-                 std::atomic<int>& open_connections, const WorkerConfig* before);
+    /// Connections to upstreams that are as in `previous` (which may be null) are taken over from it.
+    /// `open_connections` counts those to upstreams and must outlive all of them.
+    WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
+                 std::atomic<int>& open_connections, const WorkerConfig* previous);
 
-    const ConfigSnapshot& shared() const { return *generation_; }
-    const config::Config& config() const { return generation_->config(); }
+    const ConfigSnapshot& snapshot() const { return *snapshot_; }
+    const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
 
     /// Closes idle connections, and those in use when they come back; but for what `next` (which may be null) took
@@ -106,7 +105,7 @@ class WorkerConfig {
     void retire(const WorkerConfig* next);
 
  private:
-    std::shared_ptr<const ConfigSnapshot> generation_;
+    std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
 };
 

@@ -19,11 +19,11 @@ struct RequestContext {
     std::optional<http::Fields> authorization = std::nullopt;  ///< The response fields of the authorization service.
 
     const http::RequestHead& head() const { return client.request(); }
-    const ConfigSnapshot& snapshot() const { return worker_config.shared(); }
+    const ConfigSnapshot& snapshot() const { return worker_config.snapshot(); }
     const config::Config& config() const { return worker_config.config(); }
     const config::Server& server() const { return config().server; }
     const config::Upstream& upstream() const { return config().upstreams[route.upstream]; }
-    telemetry::Metrics::Route& metrics() const { return snapshot().route_counts(route_index); }
+    telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
 
     /// Sends `rejection` and records it as the outcome.
     Task<void> reject(Rejection rejection) const;

@@ -38,7 +38,7 @@ struct Tunnel {
                 step = co_await from.fill(max_read_bytes);
                 // Many TLS peers close without sending close_notify.
                 if (step.error == asio::error::eof || step.error == net::tls_truncated())
-                    co_return to.stream().close_sending();
+                    co_return to.stream().shutdown_send();
             } else {
                 step = co_await to.stream().write(data);
                 from.consume(data[0].size());

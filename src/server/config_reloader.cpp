@@ -101,7 +101,7 @@ void ConfigReloader::reload() {
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
     auto stamps = read_stamps(next);  // before the files are read, so that a concurrent change is not missed
     auto made = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
-    if (made.has_error()) return Error{made.error()};
+    if (made.has_error()) return made.error();
     snapshot_ = std::move(*made);
     stamps_ = std::move(stamps);
     return {};

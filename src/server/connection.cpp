@@ -52,7 +52,7 @@ Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::St
             co_return nullptr;
         }
     }
-    const auto tls = worker_.config->shared().listener_tls(listener_);
+    const auto tls = worker_.config->snapshot().listener_tls(listener_);
     if (!tls) co_return std::move(stream);
     auto encrypted = co_await tls->accept(std::move(stream), timeout());
     if (encrypted) co_return std::move(*encrypted);

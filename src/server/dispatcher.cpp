@@ -80,7 +80,7 @@ class ActiveRequest {
     }
 
  private:
-    const http::RouteTable& routes() const { return worker_config_->shared().routes(); }
+    const http::RouteTable& routes() const { return worker_config_->snapshot().routes(); }
 
     proxy::Rejection and_close(proxy::Rejection error) {
         client_.stream().close_after_response();

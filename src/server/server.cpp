@@ -56,8 +56,8 @@ Server::Server(std::string file, config::Config config)
     : metrics_(version()),
       access_log_(config.log),
       log_(config.log),
-      log_names_(random_secret()),
-      process_{metrics_, access_log_, log_, log_names_, std::string("oncegate-").append(telemetry::random_hex(4))},
+      log_ids_(random_secret()),
+      process_{metrics_, access_log_, log_, log_ids_, std::string("oncegate-").append(telemetry::random_hex(4))},
       reloader_(main_context_.get_executor(), std::move(file), std::move(config), metrics_, log_),
       signals_(main_context_),
       exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
@@ -71,13 +71,13 @@ Server::Server(std::string file, config::Config config)
     metrics_.error_lines_dropped = &log_.dropped();
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
-    if (!active.log.hash_key.empty()) log_names_.set_shared_secret(active.log.hash_key);
-    store_.emplace(*reloader_.snapshot(), metrics_, log_, log_names_);
+    if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
+    store_.emplace(*reloader_.snapshot(), metrics_, log_, log_ids_);
     if (const auto status = store_->status(); !status && active.store.required)
         throw StartupError(fmt::format("store: {}", status.error().message));
     make_workers();
     admin_store_ = store_->make_store(main_context_.get_executor(), 1);
-    const admin::Services services{*this, metrics_, *admin_store_, log_, log_names_, process_.recent};
+    const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
 }

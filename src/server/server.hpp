@@ -51,7 +51,7 @@ class Server final : public admin::Status {
     telemetry::Metrics metrics_;
     telemetry::AccessLog access_log_;
     telemetry::Logger log_;
-    core::LogIdCodec log_names_;
+    core::LogIdCodec log_ids_;
     proxy::ProcessContext process_;
     std::optional<StoreSupervisor> store_;  ///< created after the signal handlers, but must outlive the event loops
 

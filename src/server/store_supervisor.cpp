@@ -16,7 +16,7 @@ constexpr std::size_t reap_step = 500;
 StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics,
                                  telemetry::Logger& log, core::LogIdCodec& log_ids)
     : config_(snapshot.config().store), metrics_(metrics), log_(log), log_ids_(log_ids) {
-    keys_.replace(snapshot.sealing_keys());
+    keys_.replace(snapshot.encryption_keys());
     database_ = store::open_database({config_.url, config_.schema, config_.timeout});
     set_status(prepare_schema());
     if (config_.cache.bytes == 0) return;
@@ -54,7 +54,7 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
 }
 
 void StoreSupervisor::apply_config(const proxy::ConfigSnapshot& snapshot) {
-    keys_.replace(snapshot.sealing_keys());
+    keys_.replace(snapshot.encryption_keys());
     database_->set_url(snapshot.config().store.url);
 }
 

@@ -99,7 +99,7 @@ bool is_connection_error(const StoreError& fault) {
 void finish(Core& core, Pending& item, OperationResult result) {
     if (item.done.is_set()) return;
     const auto* fault = std::get_if<StoreError>(&result);
-    if (fault != nullptr && core.observer) core.observer->fault(*fault);
+    if (fault != nullptr && core.observer) core.observer->on_error(*fault);
     if (core.observer) core.observer->operation_done(item.name, Clock::now() - item.queued_at);
     item.done.set(std::move(result));
 }
@@ -302,7 +302,7 @@ class BatchedStore final : public Store {
         if (core_->queue.size() >= core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
             auto full = not_applied(StoreError::Kind::overloaded, "the store's queue is full");
-            core_->observer->fault(full);
+            core_->observer->on_error(full);
             co_return full;
         }
         core_->queued_bytes += item->bytes;

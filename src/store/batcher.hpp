@@ -25,7 +25,7 @@ class StoreObserver {
     virtual void operation_waited(std::chrono::nanoseconds queued) = 0;
     /// `work`: what this batch, and what was asked between it and the one before, took of the database.
     virtual void batch_done(std::size_t operations, const BackendWork& work) = 0;
-    virtual void fault(const StoreError& fault) = 0;
+    virtual void on_error(const StoreError& fault) = 0;
 };
 
 struct BatcherLimits {

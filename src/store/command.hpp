@@ -49,17 +49,17 @@ struct FindScanBound {
 /// an operator until it expires. Stale when there is none of this life, or its record has moved on. `tries` begins anew
 /// when an operator asks for it.
 struct Reschedule {
-    enum class Tries : std::uint8_t { go_on, begin_anew };
+    enum class RetryCount : std::uint8_t { keep, reset };
     RecordId id{};
     std::int64_t created_ms = 0;  ///< 0: whichever life has one
     std::optional<milliseconds> after;
     std::string reason;  ///< for people: what became of the last try
-    Tries tries = Tries::go_on;
+    RetryCount tries = RetryCount::keep;
     /// Whose word it is: stale when another attempt has begun since. 0: whichever attempt there is.
     std::uint32_t attempt = 0;
     /// From those who only found somebody else at it: stale when that one has given it up, or is about to send what
     /// must not be sent twice.
-    bool unless_given_up = false;
+    bool unless_dead_lettered = false;
     /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
     bool maybe_executed = false;
     /// The number of consecutive times that the request was due while its route was missing.
@@ -80,7 +80,7 @@ struct DeliveryStatus {
     std::int64_t created_ms = 0;
     std::string route;
     std::uint32_t tries = 0;
-    bool given_up = false;
+    bool dead_lettered = false;
     std::int64_t due_ms = 0;  ///< when it is looked at next; given up: when it expires
     std::string reason;
     bool maybe_executed = false;            ///< set by the last Reschedule
@@ -106,12 +106,12 @@ struct LockEntity {
     std::string sequence;  ///< compared byte by byte (core/record/ordering)
     RecordId id{};         ///< whose turn it is to be: a record in flight
     milliseconds remember{86'400'000};
-    enum class Turn : std::uint8_t {
+    enum class Status : std::uint8_t {
         taken,
-        busy,       ///< another record of the entity has it
-        overtaken,  ///< something newer has been delivered
+        busy,        ///< another record of the entity has it
+        superseded,  ///< something newer has been delivered
     };
-    using Output = Turn;
+    using Output = Status;
 };
 
 /// A delivery of this entity came through: what is older is overtaken from now on, for as long as `remember`. Said
@@ -131,7 +131,7 @@ struct Checkpoint {
 
 /// Replaces the last checkpoint of this life of the key. Stale when the hold is: taken over, or completed.
 struct PutCheckpoint {
-    FencingToken hold;
+    FencingToken token;
     Checkpoint checkpoint;
     using Output = WriteResult;
 };
@@ -169,7 +169,7 @@ using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest,
 /// The answer's type is that of the command.
 using CommandResult =
     std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
-                 std::vector<DeliveryStatus>, LockEntity::Turn, std::optional<Checkpoint>, ListRecords::Page>;
+                 std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page>;
 
 /// Each name between line ends, for statements that ask whether one is among them. No name has one in it.
 std::string between_lines(const std::vector<std::string>& names);

@@ -10,7 +10,7 @@ struct IdOf {
     const RecordId& operator()(const Delete& operation) const { return operation.id; }
     template <class OwnersChange>
     const RecordId& operator()(const OwnersChange& operation) const {
-        return operation.hold.id;
+        return operation.token.id;
     }
 };
 

@@ -34,7 +34,7 @@ struct FencingToken {
     std::int64_t created_ms = 0;
     /// Whether a request is kept beside the record (StoredRequest): it then goes when the record is completed or
     /// released.
-    bool keeps_request = false;
+    bool stores_request = false;
 };
 
 /// What the record's last attempt holds.
@@ -123,7 +123,7 @@ enum class WriteResult : std::uint8_t {
 /// Records the response (or, with State::not_replayable, that there was one). Applies to a record in flight or unknown
 /// that still carries this hold, its lease passed or not (late completion). Never replaces a completed record.
 struct Complete {
-    FencingToken hold;
+    FencingToken token;
     core::State state = core::State::completed;            ///< completed or not_replayable
     std::shared_ptr<const core::StoredResponse> response;  ///< with completed
     std::string reason;                                    ///< with not_replayable
@@ -135,12 +135,12 @@ struct Complete {
 
 /// Frees the key: the record is removed. Applied too when there is no record at all.
 struct Release {
-    FencingToken hold;
+    FencingToken token;
 };
 
 /// Marks the outcome unknown at once instead of when the lease passes.
 struct MarkUnknown {
-    FencingToken hold;
+    FencingToken token;
     std::string reason;
     /// The attempt that the record is again, for who took it over only to find out what became of that one: should it
     /// be alive after all, its answer still counts. The id is this record's.
@@ -149,14 +149,14 @@ struct MarkUnknown {
 
 /// Moves lease_until to the store's now + lease.
 struct Renew {
-    FencingToken hold;
+    FencingToken token;
     milliseconds lease{60'000};
 };
 
 /// One piece of a large response body, written while it streams. Pieces of an attempt that is not completed are never
 /// read and go with the record.
 struct PutChunk {
-    FencingToken hold;
+    FencingToken token;
     std::uint32_t index = 0;
     std::string bytes;
 };

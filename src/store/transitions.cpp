@@ -13,9 +13,9 @@ using core::State;
 
 bool is_open(State state) { return state == State::in_flight || state == State::unknown; }
 
-bool carries(const StoredRecord& row, const FencingToken& hold) {
+bool carries(const StoredRecord& row, const FencingToken& token) {
     // An owner token is used for one claim only: it alone tells whose row it is when the attempt never became known.
-    return row.owner == hold.owner && (hold.attempt == 0 || row.attempt == hold.attempt);
+    return row.owner == token.owner && (token.attempt == 0 || row.attempt == token.attempt);
 }
 
 /// Completed by the upstream itself, not by the proxy that forwarded the request.
@@ -46,8 +46,8 @@ std::int64_t purge_at(const StoredRecord& row) {
     return expiry(row) + (row.remembered_ms - row.expires_ms);
 }
 
-bool is_open_for(const FencingToken& hold, const StoredRecord* row) {
-    return row != nullptr && carries(*row, hold) && is_open(row->state);
+bool is_open_for(const FencingToken& token, const StoredRecord* row) {
+    return row != nullptr && carries(*row, token) && is_open(row->state);
 }
 
 std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_ms) {
@@ -112,7 +112,7 @@ Claimed claimed_of(ClaimDecision granted, const StoredRecord& row) {
 }
 
 Transition transition_for(const Complete& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
     if (is_open(row->state)) return Transition::write;
     if (row->state == State::tombstone) return Transition::stale;
     // An upstream that records twice has done its work twice, or repeats itself: it must look which.
@@ -122,13 +122,13 @@ Transition transition_for(const Complete& operation, const StoredRecord* row) {
 
 Transition transition_for(const Release& operation, const StoredRecord* row) {
     if (row == nullptr) return Transition::repeat;
-    if (!carries(*row, operation.hold)) return Transition::stale;
+    if (!carries(*row, operation.token)) return Transition::stale;
     if (is_committed(*row)) return Transition::committed;
     return is_open(row->state) ? Transition::write : Transition::stale;
 }
 
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
     if (is_committed(*row)) return Transition::committed;
     if (row->state == State::in_flight) return Transition::write;
     return row->state == State::unknown ? Transition::repeat : Transition::stale;
@@ -146,12 +146,12 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
 }
 
 Transition transition_for(const Renew& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.hold)) return Transition::stale;
+    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
     return row->state == State::in_flight ? Transition::write : Transition::stale;
 }
 
 Transition transition_for(const PutChunk& operation, const StoredRecord* row) {
-    return is_open_for(operation.hold, row) ? Transition::write : Transition::stale;
+    return is_open_for(operation.token, row) ? Transition::write : Transition::stale;
 }
 
 Transition transition_for(const Delete&, const StoredRecord* row, std::int64_t now_ms) {

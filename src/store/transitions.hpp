@@ -41,7 +41,7 @@ std::int64_t expiry(const StoredRecord& row);
 std::int64_t purge_at(const StoredRecord& row);
 
 /// Whether the attempt still has a say: the record (null: none) carries its hold, and nothing was settled.
-bool is_open_for(const FencingToken& hold, const StoredRecord* row);
+bool is_open_for(const FencingToken& token, const StoredRecord* row);
 
 /// What a claim meets.
 enum class ClaimDecision : std::uint8_t {

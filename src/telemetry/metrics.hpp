@@ -95,7 +95,7 @@ class Metrics final : public store::StoreObserver {
     void operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) override;
     void operation_waited(std::chrono::nanoseconds queued) override { queue_time_.observe(queued); }
     void batch_done(std::size_t operations, const store::BackendWork& work) override;
-    void fault(const store::StoreError& error) override { ++store_errors_[error.kind]; }
+    void on_error(const store::StoreError& error) override { ++store_errors_[error.kind]; }
 
     /// Returns all metrics in the Prometheus text format.
     std::string text() const;

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <cstring>
 #include <random>
+#include "base/text/hex.hpp"
 
 namespace oncegate::telemetry {
 
@@ -17,9 +18,8 @@ constexpr std::size_t version_00_length = 55;
 
 /// The two hexadecimal digits of each byte.
 constexpr auto hex_pairs = [] {
-    constexpr std::string_view digits = "0123456789abcdef";
     std::array<std::array<char, 2>, 256> pairs{};
-    for (std::size_t i = 0; i < pairs.size(); ++i) pairs[i] = {digits[i >> 4], digits[i & 0xF]};
+    for (std::size_t i = 0; i < pairs.size(); ++i) pairs[i] = {base::hex_digit(i >> 4), base::hex_digit(i)};
     return pairs;
 }();
 

@@ -1,5 +1,7 @@
 #include "upstream/connector.hpp"
 
+#include <fmt/format.h>
+
 #include <sys/un.h>
 
 #include <algorithm>
@@ -106,7 +108,7 @@ bool ConnectError::is_local() const {
 
 std::string ConnectError::text() const {
     std::string text(words(kind));
-    if (cause && kind != Kind::timed_out) text.append(": ").append(cause.message());
+    if (cause && kind != Kind::timed_out) return fmt::format("{}: {}", text, cause.message());
     return text;
 }
 
@@ -133,7 +135,7 @@ Task<Connector::Connected> Connector::open_tcp(const base::Endpoint& server, std
         const auto& address = (*addresses)[at];
         error = co_await socket.connect(tcp::endpoint(address, server.port), std::min(until, now + share));
         if (!error) co_return net::make_socket_stream(socket.release());
-        if (!to_connect_error(error).is_local()) resolver_.set_aside(server.host, address);
+        if (!to_connect_error(error).is_local()) resolver_.mark_unreachable(server.host, address);
     }
     co_return to_connect_error(error);
 }

@@ -18,7 +18,8 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
         auto response = co_await codec::fetch(connection->request(), head, body, limits);
         if (response) {
             connection->report_success();
-            if (response->too_large) co_return FetchError{Kind::malformed, authority + ": the response is too large"};
+            if (response->too_large)
+                co_return FetchError{Kind::malformed, fmt::format("{}: the response is too large", authority)};
             std::move(*connection).finish();
             co_return std::move(*response);
         }

@@ -34,7 +34,7 @@ class HealthObserver {
 class Health {
  public:
     using clock = std::chrono::steady_clock;
-    enum class Verdict : std::uint8_t { up, down };
+    enum class Status : std::uint8_t { up, down };
 
     /// Every server begins well. `observer` may be null.
     Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
@@ -55,13 +55,13 @@ class Health {
     void report_failure(std::size_t server, clock::time_point now);
 
     /// What the active checks have come to.
-    void judge(std::size_t server, Verdict verdict, std::string_view reason);
-    Verdict verdict(std::size_t server) const;
+    void set_status(std::size_t server, Status status, std::string_view reason);
+    Status status(std::size_t server) const;
 
     /// How often the server went down or was ejected: who keeps idle connections to it compares.
-    std::uint64_t falls(std::size_t server) const;
+    std::uint64_t down_count(std::size_t server) const;
     /// The sum of all servers' falls.
-    std::uint64_t falls() const { return falls_.load(std::memory_order_acquire); }
+    std::uint64_t down_count() const { return down_count_.load(std::memory_order_acquire); }
 
     /// Returns the number of requests that all threads have in progress on the server.
     std::atomic<int>& active_requests(std::size_t server) { return servers_[server].active_requests; }
@@ -71,20 +71,20 @@ class Health {
     struct Server {
         std::atomic<int> active_requests = 0;
         std::atomic<bool> down = false;
-        std::atomic<clock::rep> out_until = 0;  ///< 0: not ejected; later than now: left out
-        std::atomic<unsigned> failures = 0;     ///< in a row
-        std::atomic<std::uint64_t> falls = 0;
-        bool on_trial = false;  ///< somebody was admitted after an ejection; guarded
-        unsigned rounds = 0;    ///< ejections without an answer between them; guarded
+        std::atomic<clock::rep> ejected_until = 0;  ///< 0: not ejected; later than now: left out
+        std::atomic<unsigned> failures = 0;         ///< in a row
+        std::atomic<std::uint64_t> down_count = 0;
+        bool half_open = false;  ///< somebody was admitted after an ejection; guarded
+        unsigned rounds = 0;     ///< ejections without an answer between them; guarded
     };
-    void fall(Server& server);
-    void tell(const Server& server, ServerChange change, std::string_view reason);
+    void count_outage(Server& server);
+    void notify(const Server& server, ServerChange change, std::string_view reason);
 
     std::vector<Server> servers_;
     base::Ejection ejection_;
     std::unique_ptr<HealthObserver> observer_;
     std::mutex mutex_;  ///< of every change
-    std::atomic<std::uint64_t> falls_ = 0;
+    std::atomic<std::uint64_t> down_count_ = 0;
 };
 
 }  // namespace oncegate::upstream

@@ -1,5 +1,7 @@
 #include "upstream/health_checker.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <random>
@@ -31,7 +33,7 @@ Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server,
     const auto response = co_await codec::fetch(*request, head, "", limits);
     connection.stream().close();
     if (!response) co_return Error{std::string(codec::describe_response_error(response.error().kind))};
-    if (response->head.status >= 400) co_return Error{"status " + std::to_string(response->head.status)};
+    if (response->head.status >= 400) co_return Error{fmt::format("status {}", response->head.status)};
     co_return CheckResult();
 }
 
@@ -41,21 +43,21 @@ class Streak {
     Streak(const HealthCheckOptions& options, std::size_t server) : options_(options), server_(server) {}
 
     void note(const CheckResult& result) {
-        const bool well = result.has_value();
-        in_a_row_ = well == well_ ? in_a_row_ + 1 : 1;
-        well_ = well;
-        if (well && in_a_row_ >= options_.healthy_after) {
-            options_.health->judge(server_, Health::Verdict::up, "health checks succeed");
-        } else if (!well && in_a_row_ >= options_.unhealthy_after) {
-            options_.health->judge(server_, Health::Verdict::down, result.error().message);
+        const bool healthy = result.has_value();
+        consecutive_ = healthy == healthy_ ? consecutive_ + 1 : 1;
+        healthy_ = healthy;
+        if (healthy && consecutive_ >= options_.healthy_after) {
+            options_.health->set_status(server_, Health::Status::up, "health checks succeed");
+        } else if (!healthy && consecutive_ >= options_.unhealthy_after) {
+            options_.health->set_status(server_, Health::Status::down, result.error().message);
         }
     }
 
  private:
     const HealthCheckOptions& options_;
     std::size_t server_;
-    bool well_ = true;
-    unsigned in_a_row_ = 0;
+    bool healthy_ = true;
+    unsigned consecutive_ = 0;
 };
 
 /// Not all servers of all upstreams at the same moment.

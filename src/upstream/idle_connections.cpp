@@ -24,7 +24,7 @@ std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, c
         auto connection = std::move(idles.back().connection);
         idles.pop_back();
         --size_;
-        if (now < until && connection->stream().is_quiet()) return connection;
+        if (now < until && connection->stream().is_idle()) return connection;
         connection->stream().close();
     }
     return nullptr;

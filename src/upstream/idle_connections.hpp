@@ -1,5 +1,5 @@
 #pragma once
-// The unused connections of one pool, by server: kept until their time, checked before reuse (R130), closed by one
+// The unused connections of one pool, by server: kept until their time, checked before reuse, closed by one
 // timer for all when nobody asks for them.
 
 #include <chrono>

@@ -1,5 +1,7 @@
 #include "upstream/pool.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -30,7 +32,7 @@ AcquireError::Kind kind_of(ConnectError::Kind fault) {
 }
 
 std::string name_of(const base::Endpoint& server) {
-    return server.unix_path.empty() ? server.authority : std::string("unix:").append(server.unix_path);
+    return server.unix_path.empty() ? server.authority : fmt::format("unix:{}", server.unix_path);
 }
 
 AcquireError exhausted() { return {AcquireError::Kind::exhausted, {}, "every connection is in use"}; }
@@ -40,9 +42,9 @@ AcquireError exhausted() { return {AcquireError::Kind::exhausted, {}, "every con
 struct Pool::State {
     struct Server {
         base::Endpoint address;
-        const net::Resolver::Known* name = nullptr;  ///< null for what needs no look-up
-        std::uint64_t names_seen = 0;                ///< version of the answer that idle connections agree with
-        std::uint64_t falls_seen = 0;
+        const net::Resolver::CacheEntry* name = nullptr;  ///< null for what needs no look-up
+        std::uint64_t dns_version_seen = 0;               ///< version of the answer that idle connections agree with
+        std::uint64_t down_count_seen = 0;
     };
     State(Executor on, PoolOptions with)
         : executor(std::move(on)),
@@ -54,7 +56,7 @@ struct Pool::State {
         for (const auto& address : options.servers) {
             Server server;
             server.address = address;
-            if (address.unix_path.empty()) server.name = connector.resolver().known(address.host);
+            if (address.unix_path.empty()) server.name = connector.resolver().cache_entry(address.host);
             servers.push_back(std::move(server));
         }
     }
@@ -73,8 +75,8 @@ struct Pool::State {
     std::optional<std::size_t> preferred(clock::time_point now) const;
     std::vector<std::size_t> by_preference() const;
 
-    void close_fallen();
-    void follow_name(std::size_t server, clock::time_point now);
+    void close_unhealthy();
+    void refresh_dns(std::size_t server, clock::time_point now);
     Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> connect(std::size_t server);
 
     Executor executor;
@@ -84,7 +86,7 @@ struct Pool::State {
     async::Semaphore slots;  ///< of connections handed out or being made
     std::vector<Server> servers;
     std::size_t next_server = 0;  ///< round robin
-    std::uint64_t falls_seen = 0;
+    std::uint64_t down_count_seen = 0;
     bool shut = false;
 };
 
@@ -113,25 +115,25 @@ std::vector<std::size_t> Pool::State::by_preference() const {
 }
 
 /// Closes the idle connections of servers that went down or were ejected since the last look.
-void Pool::State::close_fallen() {
-    if (options.health->falls() == falls_seen) return;
-    falls_seen = options.health->falls();
+void Pool::State::close_unhealthy() {
+    if (options.health->down_count() == down_count_seen) return;
+    down_count_seen = options.health->down_count();
     for (std::size_t server = 0; server < servers.size(); ++server) {
-        const auto falls = options.health->falls(server);
-        if (std::exchange(servers[server].falls_seen, falls) != falls) idle.close_all_of(server);
+        const auto down_count = options.health->down_count(server);
+        if (std::exchange(servers[server].down_count_seen, down_count) != down_count) idle.close_all_of(server);
     }
 }
 
 /// Has the name looked up again when that is due, and closes idle connections to addresses that it no longer has.
-void Pool::State::follow_name(std::size_t index, clock::time_point now) {
+void Pool::State::refresh_dns(std::size_t index, clock::time_point now) {
     Server& server = servers[index];
     if (server.name == nullptr) return;
-    if (now - server.name->asked_at() > options.look_up_every && !shut)
+    if (now - server.name->queried_at() > options.look_up_every && !shut)
         connector.resolver().refresh(server.address.host);
-    if (server.name->version() == server.names_seen) return;
-    server.names_seen = server.name->version();
+    if (server.name->version() == server.dns_version_seen) return;
+    server.dns_version_seen = server.name->version();
     idle.close_if(index, [&](net::BufferedStream& connection) {
-        return !server.name->covers(connection.stream().peer_address());
+        return !server.name->has_address(connection.stream().peer_address());
     });
 }
 
@@ -142,7 +144,8 @@ Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> Pool::State::co
     if (stream) co_return std::make_unique<net::BufferedStream>(std::move(*stream), async::CounterGuard(options.open));
     const auto fault = stream.error();
     if (!fault.is_local()) options.health->report_failure(index, clock::now());
-    co_return AcquireError{kind_of(fault.kind), fault.cause, name_of(server.address) + ": " + fault.text()};
+    co_return AcquireError{kind_of(fault.kind), fault.cause,
+                           fmt::format("{}: {}", name_of(server.address), fault.text())};
 }
 
 Pool::Pool(Executor executor, PoolOptions options)
@@ -151,14 +154,14 @@ Pool::Pool(Executor executor, PoolOptions options)
 Pool::~Pool() = default;
 
 PooledConnection Pool::check_out(std::size_t server, clock::time_point now) {
-    state_->follow_name(server, now);
+    state_->refresh_dns(server, now);
     PooledConnection acquired;
     acquired.pool_ = this;
     acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
     acquired.connection_.reset(state_->idle.take(server, now).release());
     acquired.server_ = &state_->servers[server].address;
     acquired.index_ = server;
-    acquired.dns_version_ = state_->servers[server].names_seen;
+    acquired.dns_version_ = state_->servers[server].dns_version_seen;
     acquired.reused_ = acquired.connection_ != nullptr;
     return acquired;
 }
@@ -167,7 +170,7 @@ std::optional<PooledConnection> Pool::try_acquire() {
     State& state = *state_;
     if (state.idle.size() == 0 || in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
-    state.close_fallen();
+    state.close_unhealthy();
     const std::size_t server = state.preferred(now).value_or(state.in_turn(0));
     auto acquired = check_out(server, now);
     if (!acquired.reused_) return std::nullopt;
@@ -182,7 +185,7 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
     State& state = *state_;
     auto permit = co_await state.slots.acquire(state.options.connect);
     if (!permit) co_return exhausted();
-    state.close_fallen();
+    state.close_unhealthy();
 
     AcquireError error;
     const auto order = state.by_preference();
@@ -239,7 +242,7 @@ void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) 
     auto& idle = *used.connection_;
     const auto* name = state.servers[used.index_].name;
     const bool address_removed =
-        name != nullptr && name->version() != used.dns_version_ && !name->covers(idle.stream().peer_address());
+        name != nullptr && name->version() != used.dns_version_ && !name->has_address(idle.stream().peer_address());
     // Bytes after the final response would be read as the response to another client's request.
     if (state.shut || keep.count() <= 0 || address_removed || !idle.buffered().empty()) return;
     idle.stream().no_deadline();

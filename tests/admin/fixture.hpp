@@ -50,24 +50,24 @@ struct Elsewhere {
         wanted.owner = core::new_owner_token(std::chrono::system_clock::now());
         wanted.route = "pay";
         wanted.take_over_unknown = true;
-        store::FencingToken hold;
-        hold.id = wanted.id;
-        hold.owner = wanted.owner;
+        store::FencingToken token;
+        token.id = wanted.id;
+        token.owner = wanted.owner;
         const auto claimed = std::get<store::Claimed>(*run(io, store->claim(std::move(wanted))));
-        hold.attempt = claimed.attempt;
-        hold.created_ms = claimed.created_ms;
-        return hold;
+        token.attempt = claimed.attempt;
+        token.created_ms = claimed.created_ms;
+        return token;
     }
-    void complete(const store::FencingToken& hold, std::string body) {
+    void complete(const store::FencingToken& token, std::string body) {
         auto response = std::make_shared<core::StoredResponse>();
         response->status = 201;
         response->fields = {{"X-A", "1"}};
         response->body_bytes = body.size();
         response->body = std::move(body);
-        run(io, store->complete(store::Complete{hold, core::State::completed, std::move(response), {}}));
+        run(io, store->complete(store::Complete{token, core::State::completed, std::move(response), {}}));
     }
-    void lose(const store::FencingToken& hold) {
-        run(io, store->mark_unknown(store::MarkUnknown{hold, "it broke off"}));
+    void lose(const store::FencingToken& token) {
+        run(io, store->mark_unknown(store::MarkUnknown{token, "it broke off"}));
     }
 
     boost::asio::io_context io;
@@ -123,9 +123,9 @@ class Desk {
     }
 
     Elsewhere here_;
-    core::LogIdCodec log_names_{"test"};
+    core::LogIdCodec log_ids_{"test"};
     telemetry::RecentRequests recent_;
-    admin::AdminServer server_{admin::Services{status, metrics, *here_.store, log, log_names_, recent_}};
+    admin::AdminServer server_{admin::Services{status, metrics, *here_.store, log, log_ids_, recent_}};
 };
 
 /// The id that Elsewhere::claim(key) has, in hexadecimal.

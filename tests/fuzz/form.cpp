@@ -40,7 +40,7 @@ void change_boundary(std::string_view boundary, std::string_view body) {
     MultipartReader reader(boundary, body);
     MultipartPart part;
     auto step = reader.next(part);
-    for (; step == MultipartReader::Step::part; step = reader.next(part)) {
+    for (; step == MultipartReader::PartStatus::part; step = reader.next(part)) {
         if (part.content.find(other) != std::string_view::npos) return;
         again.append("--" + other + "\r\nContent-Disposition: form-data");
         for (const auto& [name, value, begin, end] : part.disposition) {
@@ -52,7 +52,7 @@ void change_boundary(std::string_view boundary, std::string_view body) {
         for (const auto& [name, value] : part.headers) again.append(name).append(":").append(value).append("\r\n");
         again.append("\r\n").append(part.content).append("\r\n");
     }
-    if (step != MultipartReader::Step::end) return;
+    if (step != MultipartReader::PartStatus::end) return;
     again.append("--" + other + "--");
     const auto type = [](std::string_view written) {
         return std::string("multipart/form-data; boundary=\"").append(written).append("\"");

@@ -92,7 +92,7 @@ TEST_CASE("a TLS handshake follows a PROXY header in the same packet") {
     net::TlsServerOptions options;
     options.certificates.push_back({files.certificate, files.private_key});
     const auto server = net::TlsServer::load(options);
-    REQUIRE(server);
+    REQUIRE(server.has_value());
     test::Loopback loopback(io);
     test::TlsPeer peer(loopback.descriptor, {});
     REQUIRE(::write(loopback.descriptor, header.data(), header.size()) == static_cast<ssize_t>(header.size()));

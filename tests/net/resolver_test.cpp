@@ -35,8 +35,8 @@ TEST_CASE("a literal address needs no look-up") {
     Resolver resolver(io.get_executor(), 5s, names.look_up());
     CHECK(text(run(io, resolver.resolve("127.0.0.1", 0ms))) == "127.0.0.1");
     CHECK(text(run(io, resolver.resolve("::1", 0ms))) == "::1");
-    CHECK(resolver.known("127.0.0.1") == nullptr);
-    CHECK(resolver.known("::1") == nullptr);
+    CHECK(resolver.cache_entry("127.0.0.1") == nullptr);
+    CHECK(resolver.cache_entry("::1") == nullptr);
     CHECK(names.asked() == 0);
 }
 
@@ -114,10 +114,10 @@ TEST_CASE("an address set aside comes last") {
     FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
     Resolver resolver(io.get_executor(), 1h, names.look_up());
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
-    resolver.set_aside("app", asio::ip::make_address("127.0.0.2"));
+    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.2"));
     for (int i = 0; i < 3; ++i) CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
     // All of them set aside are tried all the same.
-    resolver.set_aside("app", asio::ip::make_address("127.0.0.1"));
+    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.1"));
     CHECK(text(run(io, resolver.resolve("app", 10s))).size() == std::string("127.0.0.1 127.0.0.2").size());
 }
 
@@ -132,14 +132,14 @@ TEST_CASE("a version changes only with the set of addresses") {
     asio::io_context io;
     FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
     Resolver resolver(io.get_executor(), 0ms, names.look_up());
-    const auto* known = resolver.known("app");
+    const auto* known = resolver.cache_entry("app");
     REQUIRE(known != nullptr);
     CHECK(known->version() == 0);
     run(io, resolver.resolve("app", 10s));
     const auto first = known->version();
     CHECK(first != 0);
-    CHECK(known->covers("127.0.0.2"));
-    CHECK_FALSE(known->covers("127.0.0.3"));
+    CHECK(known->has_address("127.0.0.2"));
+    CHECK_FALSE(known->has_address("127.0.0.3"));
 
     names.answer({"127.0.0.2", "127.0.0.1"});
     run(io, resolver.resolve("app", 10s));
@@ -148,8 +148,8 @@ TEST_CASE("a version changes only with the set of addresses") {
     names.answer({"127.0.0.1", "127.0.0.3"});
     run(io, resolver.resolve("app", 10s));
     CHECK(known->version() != first);
-    CHECK_FALSE(known->covers("127.0.0.2"));
-    CHECK(known->covers("127.0.0.3"));
+    CHECK_FALSE(known->has_address("127.0.0.2"));
+    CHECK(known->has_address("127.0.0.3"));
 }
 
 TEST_CASE("a look-up that fails or stays away changes nothing while there is an answer") {
@@ -157,13 +157,13 @@ TEST_CASE("a look-up that fails or stays away changes nothing while there is an 
     FakeNames names(io, {"127.0.0.1"});
     Resolver resolver(io.get_executor(), 0ms, names.look_up());
     run(io, resolver.resolve("app", 10s));
-    const auto version = resolver.known("app")->version();
+    const auto version = resolver.cache_entry("app")->version();
 
     names.answer({});
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
     names.hold();
     CHECK(text(run(io, resolver.resolve("app", 20ms))) == "127.0.0.1");
-    CHECK(resolver.known("app")->version() == version);
+    CHECK(resolver.cache_entry("app")->version() == version);
 
     Resolver fresh(io.get_executor(), 0ms, names.look_up());
     names.release();
@@ -177,14 +177,14 @@ TEST_CASE("a refresh looks the name up without anyone waiting") {
     run(io, resolver.resolve("app", 10s));
     names.answer({"127.0.0.2"});
     names.hold();
-    const auto asked_at = resolver.known("app")->asked_at();
+    const auto queried_at = resolver.cache_entry("app")->queried_at();
     resolver.refresh("app");
     resolver.refresh("app");
     CHECK(names.asked() == 2);
-    CHECK(resolver.known("app")->asked_at() >= asked_at);
+    CHECK(resolver.cache_entry("app")->queried_at() >= queried_at);
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.1");
     names.release();
-    test::run_until(io, [&] { return resolver.known("app")->covers("127.0.0.2"); });
+    test::run_until(io, [&] { return resolver.cache_entry("app")->has_address("127.0.0.2"); });
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.2");
 }
 

@@ -87,7 +87,7 @@ TEST_CASE("a write that times out counts exactly the bytes the peer can read", "
     CHECK(result.bytes < text.size());
     CHECK(pair.ours.stream().bytes_written() == result.bytes);
     // Read while we close: what the system took is delivered, and nothing more.
-    pair.ours.stream().close_sending();
+    pair.ours.stream().shutdown_send();
     CHECK(pair.theirs.read_all().size() == result.bytes);
 }
 
@@ -257,7 +257,7 @@ TEST_CASE("close is an orderly end for the peer and reset is not", "[R147]") {
 TEST_CASE("after half-closing, the peer sees the end and can still be read") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().close_sending();
+    pair.ours.stream().shutdown_send();
     CHECK(pair.theirs.read_all().empty());
     pair.theirs.send("still here");
     std::string text;
@@ -268,25 +268,25 @@ TEST_CASE("after half-closing, the peer sees the end and can still be read") {
 TEST_CASE("a quiet connection is one that neither sent nor closed", "[R130]") {
     asio::io_context io;
     ConnectedPair pair(io);
-    CHECK(pair.ours.stream().is_quiet());
+    CHECK(pair.ours.stream().is_idle());
 
     ConnectedPair sent(io);
     sent.theirs.send("?");
     sent.ours.stream().no_deadline();
     // Loopback delivers before send() returns, so that there is nothing to wait for.
-    CHECK_FALSE(sent.ours.stream().is_quiet());
+    CHECK_FALSE(sent.ours.stream().is_idle());
 
     ConnectedPair closed(io);
     closed.theirs.close();
-    CHECK_FALSE(closed.ours.stream().is_quiet());
+    CHECK_FALSE(closed.ours.stream().is_idle());
 
     ConnectedPair reset(io);
     reset.theirs.reset();
-    CHECK_FALSE(reset.ours.stream().is_quiet());
+    CHECK_FALSE(reset.ours.stream().is_idle());
 
     ConnectedPair ended(io);
     ended.ours.stream().close();
-    CHECK_FALSE(ended.ours.stream().is_quiet());
+    CHECK_FALSE(ended.ours.stream().is_idle());
 }
 
 TEST_CASE("the peer's address has no port") {
@@ -312,7 +312,7 @@ TEST_CASE("the address of an IPv4 peer is IPv4 on a socket that takes both") {
 TEST_CASE("a balancer's word on the peer replaces its address") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().announce_peer("203.0.113.7");
+    pair.ours.stream().set_peer_address("203.0.113.7");
     CHECK(pair.ours.stream().peer_address() == "203.0.113.7");
 }
 
@@ -326,7 +326,7 @@ TEST_CASE("a unix socket is a stream whose peer has no address") {
     CHECK(stream->peer_address().empty());
     CHECK_FALSE(stream->encrypted());
     CHECK(stream->peer_certificate() == nullptr);
-    CHECK(stream->is_quiet());
+    CHECK(stream->is_idle());
     CHECK_FALSE(run(io, write_text(*stream, "hello")).error);
     std::string text(5, '\0');
     asio::read(theirs, asio::buffer(text));

@@ -107,7 +107,7 @@ TEST_CASE("operations on one record are applied in the order of the queue") {
     };
     boost::asio::co_spawn(client.io, client.store->claim(claim), first);
     store::Renew renew;
-    renew.hold = hold_of(claim);
+    renew.token = hold_of(claim);
     boost::asio::co_spawn(client.io, client.store->renew(renew), note("renew"));
     boost::asio::co_spawn(client.io, client.store->complete(completion_of(hold_of(claim), "x")), note("complete"));
     boost::asio::co_spawn(client.io, client.store->renew(renew), note("renew"));

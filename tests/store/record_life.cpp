@@ -7,7 +7,7 @@
 
 #include "store/record_life_steps.hpp"
 
-namespace record_life {
+namespace oncegate::record_life {
 namespace {
 
 std::string text_of(Promise promise) {
@@ -76,4 +76,4 @@ class Search {
 
 Searched search(const core::Policy& policy, const Rules& rules) { return Search(policy, rules).run(); }
 
-}  // namespace record_life
+}  // namespace oncegate::record_life

@@ -17,10 +17,7 @@
 #include "core/record/decide.hpp"
 #include "store/transitions.hpp"
 
-namespace record_life {
-
-using namespace oncegate;
-namespace store = oncegate::store;
+namespace oncegate::record_life {
 
 /// The rules that decide. A test puts a wrong one in the place of one of them, to see that it is noticed.
 struct Rules {
@@ -55,4 +52,4 @@ struct Searched {
 
 Searched search(const core::Policy& policy, const Rules& rules = {});
 
-}  // namespace record_life
+}  // namespace oncegate::record_life

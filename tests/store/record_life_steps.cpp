@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace record_life {
+namespace oncegate::record_life {
 namespace {
 
 using core::Disposition;
@@ -16,8 +16,8 @@ constexpr std::int64_t ttl_ms = 86'400'000;
 store::StoredRecord stored(const Row& row) {
     store::StoredRecord record;
     record.state = row.state;
-    record.attempt = row.hold.attempt;
-    record.owner = {row.hold.owner};
+    record.attempt = row.token.attempt;
+    record.owner = {row.token.owner};
     record.created_ms = now - lease_ms;
     record.lease_until_ms = row.lease_stands ? now + lease_ms : now;
     record.expires_ms = record.created_ms + ttl_ms;
@@ -25,10 +25,10 @@ store::StoredRecord stored(const Row& row) {
     return record;
 }
 
-store::FencingToken hold_of(const Hold& hold) {
+store::FencingToken hold_of(const Hold& token) {
     store::FencingToken full;
-    full.owner = {hold.owner};
-    full.attempt = hold.attempt;
+    full.owner = {token.owner};
+    full.attempt = token.attempt;
     return full;
 }
 
@@ -41,9 +41,9 @@ bool completes(Disposition verdict) { return verdict != Disposition::release && 
 /// An owner token is used once: the first that nobody has.
 std::uint8_t new_owner(const World& world) {
     const auto is_used = [&](std::uint8_t owner) {
-        return world.row.hold.owner == owner || world.unsettled.hold.owner == owner ||
+        return world.row.token.owner == owner || world.unsettled.token.owner == owner ||
                std::any_of(world.clients.begin(), world.clients.end(),
-                           [&](const Client& client) { return client.hold.owner == owner; });
+                           [&](const Client& client) { return client.token.owner == owner; });
     };
     std::uint8_t owner = 1;
     while (is_used(owner)) ++owner;
@@ -118,7 +118,7 @@ void Steps::from_client(const World& world, std::uint8_t index, const Visit& vis
         case Phase::failing: {
             World next = world;
             Client& client = next.clients[index];
-            if (settle(next, client.hold, Disposition::complete)) tell(next, client.hold);
+            if (settle(next, client.token, Disposition::complete)) tell(next, client.token);
             leave(client);
             return visit(next, {event.client, "records the failure of the attempt before as the answer"});
         }
@@ -158,7 +158,7 @@ void Steps::look(const World& world, std::uint8_t index, const Visit& visit) con
     }
     visit(next, {number, "claims the key"});
     if (world.unsettled.kind != Unsettled::Kind::nothing) return;
-    next.unsettled = {Unsettled::Kind::lost_claim, proxy, client.hold, {}};
+    next.unsettled = {Unsettled::Kind::lost_claim, proxy, client.token, {}};
     leave(client);
     visit(next, {number, "claims the key, and the store's answer is lost"});
 }
@@ -174,7 +174,7 @@ void Steps::act_on(World& world, Client& client, State standing) const {
     if (std::holds_alternative<core::TakeOver>(action)) return take_over(Phase::claimed);
     if (std::holds_alternative<core::Probe>(action)) return take_over(Phase::asking);
     if (std::holds_alternative<core::RecordFailure>(action)) return take_over(Phase::failing);
-    if (std::holds_alternative<core::Replay>(action)) tell(world, world.row.hold);
+    if (std::holds_alternative<core::Replay>(action)) tell(world, world.row.token);
     leave(client);
 }
 
@@ -186,9 +186,9 @@ void Steps::send(const World& world, std::uint8_t index, const Visit& visit) con
     const auto end = [&](const Ending& ending, std::string_view what) {
         World next = held;
         Client& client = next.clients[index];
-        if (ending.executed) execute(next, client.hold);
+        if (ending.executed) execute(next, client.token);
         client.phase = Phase::sent;
-        client.verdict = rules_.classify(policy_, ending.outcome, client.hold.attempt);
+        client.verdict = rules_.classify(policy_, ending.outcome, client.token.attempt);
         visit(next, {number, what});
     };
     if (!ours) return end(unreached(), "finds its key in other hands, and is not sent");
@@ -200,18 +200,18 @@ void Steps::hear(const World& world, std::uint8_t index, const Visit& visit) con
     const auto number = static_cast<std::uint8_t>(index + 1);
     const Client& client = world.clients[index];
     World next = world;
-    const bool applied = settle(next, client.hold, client.verdict);
+    const bool applied = settle(next, client.token, client.verdict);
     leave(next.clients[index]);
     if (applied && completes(client.verdict)) {
         visit(next, {number, "is recorded, and its client has gone"});
-        tell(next, client.hold);
+        tell(next, client.token);
         visit(next, {number, "is recorded, and answered"});
     } else {
         visit(next, {number, "leaves no answer in the record"});
     }
     if (world.unsettled.kind != Unsettled::Kind::nothing) return;
     next = world;
-    next.unsettled = {Unsettled::Kind::verdict, client.proxy, client.hold, client.verdict};
+    next.unsettled = {Unsettled::Kind::verdict, client.proxy, client.token, client.verdict};
     leave(next.clients[index]);
     visit(next, {number, "is answered before the store can be told"});
 }
@@ -224,13 +224,13 @@ void Steps::ask(const World& world, std::uint8_t index, const Visit& visit) cons
         Client& client = next.clients[index];
         switch (core::classify_probe(policy_.ask, status, policy_.ask.not_done_after)) {
             case core::ProbeResult::done:
-                if (settle(next, client.hold, Disposition::complete)) tell(next, client.hold);
+                if (settle(next, client.token, Disposition::complete)) tell(next, client.token);
                 leave(client);
                 visit(next, {number, "asks, and hears that it was done"});
                 break;
             case core::ProbeResult::not_done: {
                 const auto proxy = client.proxy;
-                const bool freed = settle(next, client.hold, Disposition::release);
+                const bool freed = settle(next, client.token, Disposition::release);
                 leave(client);
                 if (freed) client.phase = Phase::looking;
                 if (freed) client.proxy = proxy;
@@ -239,7 +239,7 @@ void Steps::ask(const World& world, std::uint8_t index, const Visit& visit) cons
             }
             case core::ProbeResult::not_yet:
             case core::ProbeResult::unclear:
-                settle(next, client.hold, Disposition::unknown);
+                settle(next, client.token, Disposition::unknown);
                 leave(client);
                 visit(next, {number, "asks, and hears nothing of use"});
                 break;
@@ -272,15 +272,15 @@ void Steps::from_outside(const World& world, const Visit& visit) const {
 
 /// The Settler: what a verdict means, and a claim of which nobody knows whether it was made.
 void Steps::settle_late(const World& world, const Visit& visit) const {
-    const auto& [kind, proxy, hold, verdict] = world.unsettled;
+    const auto& [kind, proxy, token, verdict] = world.unsettled;
     if (kind == Unsettled::Kind::nothing) return;
     World next = world;
     next.unsettled = {};
     if (kind == Unsettled::Kind::verdict) {
-        settle(next, hold, verdict);
+        settle(next, token, verdict);
         return visit(next, {0, "the store is told of an earlier outcome"});
     }
-    if (!settle(next, {hold.owner, 1}, Disposition::release)) settle(next, {hold.owner, 0}, Disposition::unknown);
+    if (!settle(next, {token.owner, 1}, Disposition::release)) settle(next, {token.owner, 0}, Disposition::unknown);
     visit(next, {0, "the claim whose answer was lost is let go"});
 }
 
@@ -298,7 +298,7 @@ std::optional<State> Steps::claim(World& world, Client& client) const {
     if (granted == store::ClaimDecision::existing) return rules_.effective_state(row, now).value_or(State::tombstone);
     const auto ours = store::begin_attempt(before, granted, claim, row.fingerprint, now);
     world.row = Row{true, ours.state, {ours.owner[0], static_cast<std::uint8_t>(ours.attempt)}, true, 0};
-    client.hold = world.row.hold;
+    client.token = world.row.token;
     client.lease_certain = true;
     client.phase = granted == store::ClaimDecision::take_over && client.phase == Phase::taking_over
                        ? client.after_take_over
@@ -308,10 +308,10 @@ std::optional<State> Steps::claim(World& world, Client& client) const {
 }
 
 bool Steps::renew(World& world, Client& client) const {
-    if (client.hold == Hold{}) return false;
+    if (client.token == Hold{}) return false;
     const auto row = stored(world.row);
     store::Renew renewal;
-    renewal.hold = hold_of(client.hold);
+    renewal.token = hold_of(client.token);
     const auto step = rules_.renew(renewal, world.row.there ? &row : nullptr);
     if (step == store::Transition::stale) return false;
     if (step == store::Transition::write) world.row.lease_stands = true;
@@ -320,18 +320,18 @@ bool Steps::renew(World& world, Client& client) const {
 }
 
 /// Whether the record now says what the verdict does.
-bool Steps::settle(World& world, const Hold& hold, Disposition verdict) const {
+bool Steps::settle(World& world, const Hold& token, Disposition verdict) const {
     const auto row = stored(world.row);
     const auto* there = world.row.there ? &row : nullptr;
     store::Transition step = store::Transition::stale;
     if (verdict == Disposition::release) {
         store::Release release;
-        release.hold = hold_of(hold);
+        release.token = hold_of(token);
         step = rules_.release(release, there);
         if (step == store::Transition::write) world.row = Row{};
     } else if (verdict == Disposition::unknown) {
         store::MarkUnknown unknown;
-        unknown.hold = hold_of(hold);
+        unknown.token = hold_of(token);
         step = rules_.mark_unknown(unknown, there);
         if (step == store::Transition::write) {
             world.row.state = State::unknown;
@@ -339,7 +339,7 @@ bool Steps::settle(World& world, const Hold& hold, Disposition verdict) const {
         }
     } else {
         store::Complete complete;
-        complete.hold = hold_of(hold);
+        complete.token = hold_of(token);
         complete.state = verdict == Disposition::complete_unreplayable ? State::not_replayable : State::completed;
         step = rules_.complete(complete, there);
         if (step == store::Transition::write) {
@@ -352,9 +352,9 @@ bool Steps::settle(World& world, const Hold& hold, Disposition verdict) const {
 }
 
 /// With `retry` each attempt may execute, once. With the others there is one execution, whatever happens.
-void Steps::execute(World& world, const Hold& hold) const {
+void Steps::execute(World& world, const Hold& token) const {
     const bool retries = policy_.unknown_outcome == core::UnknownOutcome::retry;
-    const auto attempt = static_cast<std::uint8_t>(1U << hold.attempt);
+    const auto attempt = static_cast<std::uint8_t>(1U << token.attempt);
     if (retries && (world.executed & attempt) != 0) world.broken = Promise::attempts_are_executions;
     if (!retries && world.executed != 0) world.broken = Promise::one_execution;
     world.executed |= attempt;
@@ -362,9 +362,9 @@ void Steps::execute(World& world, const Hold& hold) const {
 
 /// A client is given the answer of this attempt as the one that is recorded.
 void Steps::tell(World& world, const Hold& whose) {
-    const auto answer = world.row.hold == whose ? world.row.answer : ++world.answers;
+    const auto answer = world.row.token == whose ? world.row.answer : ++world.answers;
     if (world.told != 0 && world.told != answer) world.broken = Promise::one_answer;
     world.told = answer;
 }
 
-}  // namespace record_life
+}  // namespace oncegate::record_life

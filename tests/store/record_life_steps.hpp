@@ -8,7 +8,7 @@
 
 #include "store/record_life.hpp"
 
-namespace record_life {
+namespace oncegate::record_life {
 
 /// What a proxy does for a client's request.
 enum class Phase : std::uint8_t {
@@ -32,7 +32,7 @@ struct Client {
     Phase phase = Phase::idle;
     Phase after_take_over = Phase::idle;
     std::uint8_t proxy = 0;
-    Hold hold;
+    Hold token;
     bool lease_certain = false;  ///< as far as the proxy knows by itself
     core::Disposition verdict = core::Disposition::complete;
 };
@@ -40,7 +40,7 @@ struct Client {
 struct Row {
     bool there = false;
     core::State state = core::State::in_flight;
-    Hold hold;
+    Hold token;
     bool lease_stands = false;
     std::uint8_t answer = 0;  ///< which one was recorded
     friend bool operator==(const Row&, const Row&) = default;
@@ -51,7 +51,7 @@ struct Unsettled {
     enum class Kind : std::uint8_t { nothing, verdict, lost_claim };
     Kind kind = Kind::nothing;
     std::uint8_t proxy = 0;
-    Hold hold;
+    Hold token;
     core::Disposition verdict = core::Disposition::complete;
 };
 
@@ -101,12 +101,12 @@ class Steps {
 
     std::optional<core::State> claim(World& world, Client& client) const;
     bool renew(World& world, Client& client) const;
-    bool settle(World& world, const Hold& hold, core::Disposition verdict) const;
-    void execute(World& world, const Hold& hold) const;
+    bool settle(World& world, const Hold& token, core::Disposition verdict) const;
+    void execute(World& world, const Hold& token) const;
     static void tell(World& world, const Hold& whose);
 
     const core::Policy& policy_;
     const Rules& rules_;
 };
 
-}  // namespace record_life
+}  // namespace oncegate::record_life

@@ -4,7 +4,7 @@
 
 #include "support/catch.hpp"
 
-namespace record_life {
+namespace oncegate::record_life {
 namespace {
 
 using core::State;
@@ -129,4 +129,4 @@ TEST_CASE("the search finds a request that is in flight for ever") {
 }
 
 }  // namespace
-}  // namespace record_life
+}  // namespace oncegate::record_life

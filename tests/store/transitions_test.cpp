@@ -148,25 +148,25 @@ TEST_CASE("an owner's change is written while the record is open and its own", "
     const auto stored =
         GENERATE(State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone);
     const auto row = row_in(stored);
-    FencingToken hold;
-    hold.owner = row.owner;
+    FencingToken token;
+    token.owner = row.owner;
     const bool open = stored == State::in_flight || stored == State::unknown;
     const bool done = stored == State::completed || stored == State::not_replayable;
     Complete complete;
-    complete.hold = hold;
+    complete.token = token;
     CHECK(transition_for(complete, &row) == (open ? Transition::write : done ? Transition::repeat : Transition::stale));
-    CHECK(transition_for(Release{hold}, &row) == (open ? Transition::write : Transition::stale));
-    CHECK(transition_for(PutChunk{hold, 0, {}}, &row) == (open ? Transition::write : Transition::stale));
-    CHECK(transition_for(Renew{hold}, &row) == (stored == State::in_flight ? Transition::write : Transition::stale));
-    const auto marked = transition_for(MarkUnknown{hold, {}}, &row);
+    CHECK(transition_for(Release{token}, &row) == (open ? Transition::write : Transition::stale));
+    CHECK(transition_for(PutChunk{token, 0, {}}, &row) == (open ? Transition::write : Transition::stale));
+    CHECK(transition_for(Renew{token}, &row) == (stored == State::in_flight ? Transition::write : Transition::stale));
+    const auto marked = transition_for(MarkUnknown{token, {}}, &row);
     CHECK(marked == (stored == State::in_flight ? Transition::write
                      : stored == State::unknown ? Transition::repeat
                                                 : Transition::stale));
 
-    auto stranger = hold;
+    auto stranger = token;
     SECTION("another owner") { stranger.owner = {2}; }
     SECTION("another attempt") { stranger.attempt = 2; }
-    complete.hold = stranger;
+    complete.token = stranger;
     CHECK(transition_for(complete, &row) == Transition::stale);
     CHECK(transition_for(Release{stranger}, &row) == Transition::stale);
     CHECK(transition_for(MarkUnknown{stranger, {}}, &row) == Transition::stale);
@@ -177,14 +177,14 @@ TEST_CASE("an owner's change is written while the record is open and its own", "
 TEST_CASE("a hold without an attempt is the owner's whichever it is", "[R68]") {
     auto row = row_in(State::in_flight);
     row.attempt = 7;
-    FencingToken hold;
-    hold.owner = row.owner;
-    hold.attempt = 0;
-    CHECK(transition_for(Release{hold}, &row) == Transition::write);
-    CHECK(transition_for(MarkUnknown{hold, {}}, &row) == Transition::write);
-    hold.owner = {2};
-    CHECK(transition_for(Release{hold}, &row) == Transition::stale);
-    CHECK(transition_for(MarkUnknown{hold, {}}, &row) == Transition::stale);
+    FencingToken token;
+    token.owner = row.owner;
+    token.attempt = 0;
+    CHECK(transition_for(Release{token}, &row) == Transition::write);
+    CHECK(transition_for(MarkUnknown{token, {}}, &row) == Transition::write);
+    token.owner = {2};
+    CHECK(transition_for(Release{token}, &row) == Transition::stale);
+    CHECK(transition_for(MarkUnknown{token, {}}, &row) == Transition::stale);
 }
 
 TEST_CASE("removal buries what is remembered and removes what is not", "[R107]") {

@@ -32,7 +32,7 @@ using upstream::AcquireError;
 using upstream::Health;
 using upstream::Pool;
 using upstream::PooledConnection;
-using Verdict = Health::Verdict;
+using Status = Health::Status;
 
 namespace {
 
@@ -167,13 +167,13 @@ TEST_CASE("a server that is down is passed over and its idle connections are clo
     for (int i = 0; i < 3; ++i) port_of_next(io, pool);
     CHECK(pool.idle() == 3);
 
-    options.health->judge(0, Verdict::down, "status 503");
+    options.health->set_status(0, Status::down, "status 503");
     std::vector<std::uint16_t> served;
     for (int i = 0; i < 4; ++i) served.push_back(port_of_next(io, pool));
     CHECK(served == std::vector<std::uint16_t>{b.port(), c.port(), b.port(), c.port()});
     CHECK(pool.idle() == 2);
 
-    options.health->judge(0, Verdict::up, "well");
+    options.health->set_status(0, Status::up, "well");
     CHECK(port_of_next(io, pool) == a.port());
     CHECK(a.connections() == 2);
 }
@@ -185,7 +185,7 @@ TEST_CASE("when every server is down all are tried") {
     asio::io_context io;
     auto options = loopback_upstream({a.port(), refusing.port(), b.port()});
     options.health = health_of(3, {1, 1h});
-    for (std::size_t server = 0; server < 3; ++server) options.health->judge(server, Verdict::down, "status 503");
+    for (std::size_t server = 0; server < 3; ++server) options.health->set_status(server, Status::down, "status 503");
     Pool pool(io.get_executor(), options);
     CHECK(port_of_next(io, pool) == a.port());
     CHECK(port_of_next(io, pool) == b.port());  // after the one that refuses
@@ -207,10 +207,10 @@ TEST_CASE("a server whose connects fail is ejected, and tried again after the ti
 
     REQUIRE(std::rename(socket.path().c_str(), away.c_str()) == 0);
     CHECK(port_of_next(io, pool) == well.port());
-    CHECK(options.health->falls(0) == 0);
+    CHECK(options.health->down_count(0) == 0);
     CHECK(port_of_next(io, pool) == well.port());
     CHECK(port_of_next(io, pool) == well.port());
-    CHECK(options.health->falls(0) == 1);
+    CHECK(options.health->down_count(0) == 1);
 
     // The socket is there again, but its server is left out.
     REQUIRE(std::rename(away.c_str(), socket.path().c_str()) == 0);
@@ -222,12 +222,12 @@ TEST_CASE("a server whose connects fail is ejected, and tried again after the ti
     options.health->report_failure(0, now - 3min);
 
     // One try; the others go where it is well.
-    auto on_trial = run(io, pool.acquire());
-    REQUIRE(on_trial.has_value());
-    CHECK(on_trial->server().unix_path == socket.path());
+    auto half_open = run(io, pool.acquire());
+    REQUIRE(half_open.has_value());
+    CHECK(half_open->server().unix_path == socket.path());
     for (int i = 0; i < 3; ++i) CHECK(port_of_next(io, pool) == well.port());
-    on_trial->report_success();
-    std::move(*on_trial).release();
+    half_open->report_success();
+    std::move(*half_open).release();
     const auto next = pool.try_acquire();
     REQUIRE(next.has_value());
     CHECK(next->server().unix_path == socket.path());
@@ -255,9 +255,9 @@ TEST_CASE("requests that fail eject a server as failed connects do") {
     }
     CHECK(port_of_next(io, pool) == b.port());
     fail_at_a();
-    CHECK(options.health->falls(0) == 0);
+    CHECK(options.health->down_count(0) == 0);
     fail_at_a();
-    CHECK(options.health->falls(0) == 1);
+    CHECK(options.health->down_count(0) == 1);
     for (int i = 0; i < 3; ++i) CHECK(port_of_next(io, pool) == b.port());
 }
 
@@ -274,7 +274,7 @@ TEST_CASE("the only server of an upstream is tried whatever happened") {
         CHECK(none.error().text ==
               "127.0.0.1:" + std::to_string(refusing.port()) + ": the connect failed: Connection refused");
     }
-    CHECK(options.health->falls() == 0);
+    CHECK(options.health->down_count() == 0);
 }
 
 TEST_CASE("a request goes over a unix socket and its connection is kept") {
@@ -329,7 +329,7 @@ TEST_CASE("https connections are kept, and a handshake that fails moves on to th
         std::move(*taken).release();
     }
     CHECK(well.handshakes() == 1);
-    CHECK(options.health->falls(0) == 1);
+    CHECK(options.health->down_count(0) == 1);
 
     options.servers.pop_back();
     options.health = nullptr;

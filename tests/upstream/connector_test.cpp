@@ -73,9 +73,9 @@ TEST_CASE("a unix socket is connected by its path") {
     CHECK(exchange(io, **stream, "ping") == "pong");
     peer.expect("ping");
     CHECK((*stream)->peer_address().empty());
-    CHECK((*stream)->is_quiet());
+    CHECK((*stream)->is_idle());
     peer.close();
-    CHECK_FALSE((*stream)->is_quiet());
+    CHECK_FALSE((*stream)->is_idle());
 }
 
 TEST_CASE("a socket file that is missing or cannot be one is refused") {

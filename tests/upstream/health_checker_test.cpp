@@ -28,7 +28,7 @@ using test::RawSocket;
 using test::ScriptedPeer;
 using upstream::Health;
 using upstream::ServerChange;
-using Verdict = Health::Verdict;
+using Status = Health::Status;
 
 namespace {
 
@@ -60,8 +60,8 @@ class Checking {
         tasks_.cancel_all();
         test::run(io_, tasks_.wait_empty());
     }
-    void wait_for(std::size_t server, Verdict verdict) {
-        test::run_until(io_, [&] { return options.health->verdict(server) == verdict; });
+    void wait_for(std::size_t server, Status status) {
+        test::run_until(io_, [&] { return options.health->status(server) == status; });
     }
 
     upstream::HealthCheckOptions options;
@@ -152,7 +152,7 @@ TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
         checking.options.unhealthy_after = 1;
     }
     checking.start();
-    checking.wait_for(0, Verdict::down);
+    checking.wait_for(0, Status::down);
     REQUIRE(checking.heard.size() == 1);
     CHECK(checking.heard[0].change == ServerChange::went_down);
     CHECK(checking.heard[0].reason == bad.reason);
@@ -163,7 +163,7 @@ TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
     Checking recovery(io, {at_port(endpoint.port())});
     recovery.options.health = checking.options.health;
     recovery.start();
-    recovery.wait_for(0, Verdict::up);
+    recovery.wait_for(0, Status::up);
     REQUIRE(checking.heard.size() == 2);
     CHECK(checking.heard[1].change == ServerChange::came_up);
 }
@@ -175,11 +175,11 @@ TEST_CASE("a server that refuses is down, and its neighbour stays up") {
     Checking checking(io, {at_port(well.port()), at_port(refusing.port())});
     checking.options.interval = 500ms;  // The healthy server must not time out twice in a row.
     checking.start();
-    checking.wait_for(1, Verdict::down);
+    checking.wait_for(1, Status::down);
     CHECK(checking.heard[0].reason == "the connect failed: Connection refused");
     const int checks = well.checks();
     test::run_until(io, [&] { return well.checks() >= checks + 2; });
-    CHECK(checking.options.health->verdict(0) == Verdict::up);
+    CHECK(checking.options.health->status(0) == Status::up);
 }
 
 TEST_CASE("fewer failures in a row than configured change nothing") {
@@ -209,9 +209,9 @@ TEST_CASE("interim responses before the answer are passed over") {
     HealthEndpoint endpoint("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n");
     Checking checking(io, {at_port(endpoint.port())});
     checking.start();
-    checking.wait_for(0, Verdict::down);
+    checking.wait_for(0, Status::down);
     endpoint.answer("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + response(200));
-    checking.wait_for(0, Verdict::up);
+    checking.wait_for(0, Status::up);
 }
 
 TEST_CASE("a server behind a unix socket is checked there") {
@@ -235,7 +235,7 @@ TEST_CASE("a server behind a unix socket is checked there") {
     checking.options.interval = 1s;  // The interval is also the timeout, and no check may time out.
     checking.options.unhealthy_after = 1;
     checking.start();
-    checking.wait_for(0, Verdict::down);
+    checking.wait_for(0, Status::down);
     CHECK(checking.heard[0].reason == "status 500");
     stop = true;
     test::run_until(io, [&] { return ended.load(); });  // one more check may be needed
@@ -261,10 +261,10 @@ TEST_CASE("an https server is checked with its certificate verified") {
     checking.options.tls = *tls;
     checking.options.interval = 1s;  // Both handshakes must finish within the interval.
     checking.start();
-    checking.wait_for(1, Verdict::down);
+    checking.wait_for(1, Status::down);
     CHECK(checking.heard[0].reason.find("the TLS handshake failed: ") == 0);
     test::run_until(io, [&] { return well.handshakes() >= 2; });
-    CHECK(checking.options.health->verdict(0) == Verdict::up);
+    CHECK(checking.options.health->status(0) == Status::up);
 }
 
 TEST_CASE("checks end when they are cancelled, at whatever they are") {

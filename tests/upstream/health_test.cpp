@@ -17,7 +17,7 @@ using test::HealthNotes;
 using test::Heard;
 using upstream::Health;
 using upstream::ServerChange;
-using Verdict = upstream::Health::Verdict;
+using Status = upstream::Health::Status;
 
 namespace {
 
@@ -35,7 +35,7 @@ TEST_CASE("every server begins usable") {
     CHECK(health.usable(0, start));
     CHECK(health.usable(1, start));
     CHECK(health.admit(1, start));
-    CHECK(health.falls() == 0);
+    CHECK(health.down_count() == 0);
 }
 
 TEST_CASE("a server that fails so often in a row is left out for a time") {
@@ -53,8 +53,8 @@ TEST_CASE("a server that fails so often in a row is left out for a time") {
     CHECK(heard[0].server == 1);
     CHECK(heard[0].change == ServerChange::ejected);
     CHECK(heard[0].reason == "3 failures in a row");
-    CHECK(health.falls(1) == 1);
-    CHECK(health.falls(0) == 0);
+    CHECK(health.down_count(1) == 1);
+    CHECK(health.down_count(0) == 0);
 }
 
 TEST_CASE("an answer between failures begins the count anew") {
@@ -135,17 +135,17 @@ TEST_CASE("the only server is never ejected, nor is any with zero failures confi
 TEST_CASE("a server that active checks found down is not usable until they find it up") {
     std::vector<Heard> heard;
     Health health(1, Ejection{3, 10s}, std::make_unique<HealthNotes>(heard));
-    health.judge(0, Verdict::up, "well");
+    health.set_status(0, Status::up, "well");
     CHECK(heard.empty());
-    health.judge(0, Verdict::down, "status 503");
-    health.judge(0, Verdict::down, "status 503");
+    health.set_status(0, Status::down, "status 503");
+    health.set_status(0, Status::down, "status 503");
     CHECK_FALSE(health.usable(0, start));
     CHECK_FALSE(health.admit(0, start + 1h));
-    CHECK(health.verdict(0) == Verdict::down);
-    CHECK(health.falls(0) == 1);
+    CHECK(health.status(0) == Status::down);
+    CHECK(health.down_count(0) == 1);
     health.report_success(0);
     CHECK_FALSE(health.usable(0, start));
-    health.judge(0, Verdict::up, "health checks succeed");
+    health.set_status(0, Status::up, "health checks succeed");
     CHECK(health.usable(0, start));
     REQUIRE(heard.size() == 2);
     CHECK(heard[0].change == ServerChange::went_down);
@@ -156,11 +156,11 @@ TEST_CASE("a server that active checks found down is not usable until they find 
 TEST_CASE("a server that comes up is back altogether, ejection included") {
     std::vector<Heard> heard;
     Health health(2, Ejection{1, 10s}, std::make_unique<HealthNotes>(heard));
-    health.judge(0, Verdict::down, "status 503");
+    health.set_status(0, Status::down, "status 503");
     fail(health, 0, 1, start);
     health.report_success(0);
     fail(health, 0, 1, start);
-    health.judge(0, Verdict::up, "well");
+    health.set_status(0, Status::up, "well");
     CHECK(health.usable(0, start));
     REQUIRE(heard.size() == 2);
     CHECK(heard[1].change == ServerChange::came_up);

@@ -33,7 +33,7 @@ struct Services {
     const telemetry::Metrics& metrics;
     store::Store& store;  ///< of the admin's own io_context; what it withdraws, this process forgets at once
     telemetry::Logger& log;
-    const core::LogIdCodec& log_names;  ///< names keys as the access log does
+    const core::LogIdCodec& log_ids;  ///< names keys as the access log does
     const telemetry::RecentRequests& recent;
 };
 

@@ -152,7 +152,7 @@ Task<Response> put_response(const Request& request) {
         if (recorded.has_error()) co_return unavailable();
         if (*recorded) co_return co_await with_checkpoint(request, *record, State::completed);
         store::Complete completion;
-        completion.hold = store::fencing_token(*record);
+        completion.token = store::fencing_token(*record);
         completion.response = supplied.response;
         completion.by = store::Complete::By::upstream;
         const auto changed = co_await store.complete(std::move(completion));

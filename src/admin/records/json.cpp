@@ -61,14 +61,14 @@ json::value delivery_json(const RecordDetails& details) {
     const auto& request = details.request;
     if (!request) return nullptr;
     return json::object{{"attempts", request->tries},
-                        {"next_attempt_at", request->given_up ? json::value() : time_or_null(request->due_ms)},
+                        {"next_attempt_at", request->dead_lettered ? json::value() : time_or_null(request->due_ms)},
                         {"reason", text_or_null(request->reason)},
-                        {"maybe_executed", is_perhaps_executed(details)}};
+                        {"maybe_executed", is_maybe_executed(details)}};
 }
 
 std::string_view reason_of(const Record& record, const RecordDetails& details) {
-    const bool given_up = details.request && details.request->given_up && !details.request->reason.empty();
-    return given_up ? details.request->reason : record.reason;
+    const bool dead_lettered = details.request && details.request->dead_lettered && !details.request->reason.empty();
+    return dead_lettered ? details.request->reason : record.reason;
 }
 
 }  // namespace
@@ -93,11 +93,11 @@ std::string_view to_string(State state) {
 
 std::string_view state_of(const Record& record, const RecordDetails& details) {
     if (record.state != State::unknown || !details.request) return to_string(record.state);
-    return details.request->given_up ? undelivered : in_flight;
+    return details.request->dead_lettered ? undelivered : in_flight;
 }
 
-bool is_perhaps_executed(const RecordDetails& details) {
-    return details.request && details.request->given_up && details.request->maybe_executed;
+bool is_maybe_executed(const RecordDetails& details) {
+    return details.request && details.request->dead_lettered && details.request->maybe_executed;
 }
 
 std::vector<State> stored_states(std::string_view name) {
@@ -117,7 +117,7 @@ std::string with_recovery_point(const json::object& object, const std::optional<
     return fmt::format(R"({},"recovery_point":{{"name":{},"state":{}}}}})", text, name, checkpoint->state);
 }
 
-std::string record_json(const Record& record, const RecordDetails& details, const core::LogIdCodec& log_names,
+std::string record_json(const Record& record, const RecordDetails& details, const core::LogIdCodec& log_ids,
                         Detail detail) {
     const auto* response = record.response.get();
     json::object out{{"id", base::to_hex(record.id)},
@@ -130,7 +130,7 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
                      {"expires_at", time_or_null(expiry_of(record))},
                      {"reason", text_or_null(reason_of(record, details))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},
-                     {"key_hash", log_names.of_record(record.id)},
+                     {"key_hash", log_ids.of_record(record.id)},
                      {"trace_id", text_or_null(record.trace.trace())},
                      {"delivery", delivery_json(details)},
                      {"status", response != nullptr ? json::value(response->status) : json::value()},

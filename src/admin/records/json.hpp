@@ -44,12 +44,12 @@ std::string format_time(std::int64_t unix_ms);
 std::string_view to_string(core::State state);
 std::string_view state_of(const core::Record& record, const RecordDetails& details);
 /// Whether the request that is kept was given up although its last attempt may have been executed.
-bool is_perhaps_executed(const RecordDetails& details);
+bool is_maybe_executed(const RecordDetails& details);
 /// The states of the store among which those called so are found by state_of(); empty: there is no such word.
 std::vector<core::State> stored_states(std::string_view to_string);
 
 /// Pure. Times are RFC 3339; bytes of a header that are no UTF-8 are read as Latin-1.
-std::string record_json(const core::Record& record, const RecordDetails& details, const core::LogIdCodec& log_names,
+std::string record_json(const core::Record& record, const RecordDetails& details, const core::LogIdCodec& log_ids,
                         Detail detail);
 
 /// Serializes a non-empty object and adds `recovery_point`, which is `{"name":...,"state":...}` or null. The state is

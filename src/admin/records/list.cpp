@@ -95,7 +95,7 @@ Task<Response> show(const Request& request, core::RecordId id, std::string_view 
     if (!*record) co_return problem(404, not_found_detail);
     const auto details = co_await load_details(store, **record, Detail::full);
     if (details.has_error()) co_return problem(details.error());
-    co_return json_text_response(record_json(**record, *details, request.services.log_names, Detail::full));
+    co_return json_text_response(record_json(**record, *details, request.services.log_ids, Detail::full));
 }
 
 }  // namespace
@@ -113,7 +113,7 @@ Task<Response> list_records(const Request& request) {
             const auto details = co_await load_details(request.services.store, record, Detail::summary);
             if (details.has_error()) co_return problem(details.error());
             if (!query->state.empty() && state_of(record, *details) != query->state) continue;
-            records.push_back(record_json(record, *details, request.services.log_names, Detail::summary));
+            records.push_back(record_json(record, *details, request.services.log_ids, Detail::summary));
             --query->limit;
         }
         query->cursor = page->next;

@@ -6,9 +6,9 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <boost/algorithm/hex.hpp>
 #include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/hex.hpp"
 #include "core/key/key.hpp"
 #include "http/authority.hpp"
 #include "http/routing/route_table.hpp"
@@ -69,8 +69,12 @@ std::string normalize_key(const core::KeyRule& rule, std::string_view text) {
 
 std::optional<core::RecordId> read_id(std::string_view hex) {
     core::RecordId id{};
-    if (hex.size() != 2 * id.size() || hex.find_first_not_of("0123456789abcdefABCDEF") != hex.npos) return std::nullopt;
-    boost::algorithm::unhex(hex.begin(), hex.end(), id.begin());
+    if (hex.size() != 2 * id.size()) return std::nullopt;
+    for (std::size_t i = 0; i < id.size(); ++i) {
+        const int byte = base::hex_byte(hex.substr(2 * i));
+        if (byte < 0) return std::nullopt;
+        id[i] = static_cast<std::uint8_t>(byte);
+    }
     return id;
 }
 
@@ -122,7 +126,7 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const json::value
 
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request) {
     if (const auto id = read_id(request.path_parameter)) co_return *id;
-    const auto beginning = request.services.log_names.decode(request.path_parameter);
+    const auto beginning = request.services.log_ids.decode(request.path_parameter);
     if (!beginning)
         co_return problem(404, "A record is named by its id (64 hexadecimal digits) or by its key_hash (32 of them).");
     store::ListRecords wanted;

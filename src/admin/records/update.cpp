@@ -98,31 +98,31 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     claim.ttl = std::max(change_lease, std::chrono::milliseconds(seen.expires_ms - seen.created_ms));
     claim.refuse_tombstone = true;
     claim.take_over_unknown = true;
-    store::FencingToken hold;
-    hold.id = seen.id;
-    hold.owner = claim.owner;
-    hold.keeps_request = true;
+    store::FencingToken token;
+    token.id = seen.id;
+    token.owner = claim.owner;
+    token.stores_request = true;
     const auto outcome = co_await store.claim(std::move(claim));
     if (outcome.has_error()) {
         // It may have been carried out.
-        hold.attempt = 0;
-        store::MarkUnknown unknown{hold, seen.reason, store::fencing_token(seen)};
+        token.attempt = 0;
+        store::MarkUnknown unknown{token, seen.reason, store::fencing_token(seen)};
         if (outcome.error().certainty == StoreError::Certainty::uncertain)
             co_await store.mark_unknown(std::move(unknown));
         co_return failed(outcome.error());
     }
     if (const auto* existing = std::get_if<Record>(&*outcome)) co_return state_conflict(existing->state);
     const auto& claimed = std::get<store::Claimed>(*outcome);
-    hold.attempt = claimed.attempt;
-    hold.created_ms = claimed.created_ms;
-    if (claimed.took_over && claimed.created_ms == seen.created_ms) co_return hold;
+    token.attempt = claimed.attempt;
+    token.created_ms = claimed.created_ms;
+    if (claimed.took_over && claimed.created_ms == seen.created_ms) co_return token;
     // The record had gone. What was claimed instead goes back to what it was: free, or another life's unknown outcome.
     if (claimed.took_over) {
-        store::MarkUnknown unknown{hold, seen.reason};
+        store::MarkUnknown unknown{token, seen.reason};
         co_await store.mark_unknown(std::move(unknown));
         co_return superseded();
     }
-    const store::Release undone{hold};
+    const store::Release undone{token};
     co_await store.release(undone);
     co_return not_found();
 }
@@ -151,7 +151,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     event.route = record.route;
     const auto details = co_await load_details(store, record, Detail::summary);
     if (details.has_error()) co_return failed(details.error());
-    co_return Target{record, state_of(record, *details), is_perhaps_executed(*details)};
+    co_return Target{record, state_of(record, *details), is_maybe_executed(*details)};
 }
 
 AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target, std::string_view now) {
@@ -195,7 +195,7 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     const auto token = co_await take_over(store, seen);
     if (token.has_error()) co_return token.error();
     store::Complete completion;
-    completion.hold = *token;
+    completion.token = *token;
     completion.response = supplied.response;
     completion.reason = "resolved by an operator: " + event.reason;
     const auto outcome = co_await store.complete(std::move(completion));
@@ -230,7 +230,7 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     reschedule.created_ms = seen.created_ms;
     reschedule.after = std::chrono::milliseconds(0);
     reschedule.reason = "an operator asked for it: " + event.reason;
-    reschedule.tries = store::Reschedule::Tries::begin_anew;
+    reschedule.tries = store::Reschedule::RetryCount::reset;
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return refused(409, "no request is kept",
@@ -247,7 +247,7 @@ Task<Response> update_record(const Request& request, std::string_view action, Re
     JsonBody body(request.body);
     auto event = read_audit_event(action, body);
     event.record = base::to_hex(*id);
-    event.key_hash = request.services.log_names.of_record(*id);
+    event.key_hash = request.services.log_ids.of_record(*id);
     const auto argument = read(body);
     if (const auto valid = body.validate(); !valid) co_return valid.error();
     const auto target = co_await load_target(request.services.store, *id, event);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include "base/text/hex.hpp"
 
 namespace oncegate::base {
 
@@ -18,7 +19,6 @@ constexpr auto plain_bytes = [] {
 }  // namespace
 
 void append_quoted(std::string& out, std::string_view text) {
-    constexpr std::string_view digits = "0123456789abcdef";
     out.push_back('"');
     while (!text.empty()) {
         std::size_t plain = 0;
@@ -33,8 +33,8 @@ void append_quoted(std::string& out, std::string_view text) {
             out.push_back(c);
         } else {
             out.append("\\u00");
-            out.push_back(digits[byte >> 4]);
-            out.push_back(digits[byte & 0xF]);
+            out.push_back(hex_digit(byte >> 4));
+            out.push_back(hex_digit(byte));
         }
         text.remove_prefix(1);
     }

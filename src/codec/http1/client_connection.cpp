@@ -48,7 +48,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         }
         head_timeout_ = timeout;
         update_head_deadline();
-        if (follows_informational && connection_.stream().overdue()) co_return head_error(asio::error::timed_out);
+        if (follows_informational && connection_.stream().expired()) co_return head_error(asio::error::timed_out);
         while (!read_error_) {
             if (!connection_.buffered().empty()) {
                 const auto size = parser_->parse_head(connection_.buffered());

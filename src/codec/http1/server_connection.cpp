@@ -206,7 +206,7 @@ void ServerConnection::drain() {
     auto& stream = connection_.stream();
     if (state_ == State::lingering) stream.deadline(lingering_.whole);
     if (state_ == State::fresh) stream.deadline(drain_grace);
-    if (state_ == State::idle) stream.deadline(stream.is_quiet() ? Timeout(0) : drain_grace);
+    if (state_ == State::idle) stream.deadline(stream.is_idle() ? Timeout(0) : drain_grace);
 }
 
 }  // namespace oncegate::codec::http1

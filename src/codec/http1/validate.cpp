@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/text/hex.hpp"
 #include "http/authority.hpp"
 #include "http/field_list.hpp"
 #include "http/target.hpp"
@@ -31,7 +32,7 @@ Result<void, StreamError> validate_target_form(const http::RequestHead& head) {
     const auto path = http::split_target(head.target).path;
     for (auto at = path.find('%'); at != std::string_view::npos; at = path.find('%', at + 3)) {
         const auto digits = path.substr(at + 1, 2);
-        if (digits.size() < 2 || digits.find_first_not_of("0123456789abcdefABCDEF") != std::string_view::npos) {
+        if (base::hex_byte(digits) < 0) {
             return malformed("The path contains an incomplete percent-encoding.");
         }
     }

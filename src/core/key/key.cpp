@@ -100,7 +100,7 @@ Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now) {
     switch (rule.required) {
         case KeyRule::Required::yes: return Keyless::refused;
         case KeyRule::Required::no: return Keyless::forwarded;
-        case KeyRule::Required::from_date: return now < rule.required_from ? Keyless::announced : Keyless::refused;
+        case KeyRule::Required::from_date: return now < rule.required_from ? Keyless::deprecated : Keyless::refused;
     }
     std::abort();
 }

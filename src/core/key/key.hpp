@@ -22,7 +22,7 @@ bool reads_content(const KeyRule& rule);
 enum class Keyless : std::uint8_t {
     refused,
     forwarded,
-    announced,  ///< forwarded, but only until the date from which the key is required
+    deprecated,  ///< forwarded, but only until the date from which the key is required
 };
 Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now);
 

@@ -203,7 +203,7 @@ struct Policy {
 
     /// Whether requests are kept beside their records, to be sent again without their clients. Not while a policy is
     /// only tried out: clients are then to notice nothing.
-    bool keeps_requests() const { return completer.has_value() && mode == Mode::enforce; }
+    bool stores_requests() const { return completer.has_value() && mode == Mode::enforce; }
 };
 
 }  // namespace oncegate::core

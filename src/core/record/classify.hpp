@@ -1,5 +1,5 @@
 #pragma once
-// What an attempt's end means for the record, judged by bytes on the wire and the status table (R60-R62, R91). Pure.
+// What an attempt's end means for the record, judged by bytes on the wire and the status table. Pure.
 
 #include <cstdint>
 #include <optional>

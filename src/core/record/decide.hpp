@@ -1,5 +1,5 @@
 #pragma once
-// The decision (design: "a pure function"): what a keyed request gets, given its policy, the record that stood when it
+// The decision: what a keyed request gets, given its policy, the record that stood when it
 // tried to claim, and what is known of the request. No I/O, no clock. The exchange carries out the action and nothing
 // else.
 

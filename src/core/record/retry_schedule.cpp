@@ -18,23 +18,23 @@ milliseconds pause_after(const CompleterRule& rule, std::uint32_t attempts, mill
 }
 
 RetryDecision another_try(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
-    if (attempts >= rule.attempts) return {RetryDecision::Step::give_up, {}};
-    return {RetryDecision::Step::again, pause_after(rule, attempts, asked)};
+    if (attempts >= rule.attempts) return {RetryDecision::Kind::give_up, {}};
+    return {RetryDecision::Kind::again, pause_after(rule, attempts, asked)};
 }
 
 }  // namespace
 
 DueAction when_due(const Record* standing, std::int64_t created_ms) {
-    if (standing == nullptr || standing->created_ms != created_ms) return {DueAction::Step::drop, {}};
+    if (standing == nullptr || standing->created_ms != created_ms) return {DueAction::Kind::drop, {}};
     switch (standing->state) {
-        case State::unknown: return {DueAction::Step::send, {}};
+        case State::unknown: return {DueAction::Kind::send, {}};
         case State::in_flight: {
             const milliseconds left(standing->lease_until_ms - standing->now_ms);
-            return {DueAction::Step::wait, std::clamp(left, milliseconds(1), longest_look)};
+            return {DueAction::Kind::wait, std::clamp(left, milliseconds(1), longest_look)};
         }
         case State::completed:
         case State::not_replayable:
-        case State::tombstone: return {DueAction::Step::drop, {}};
+        case State::tombstone: return {DueAction::Kind::drop, {}};
     }
     std::abort();
 }
@@ -50,11 +50,11 @@ RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint
         case Disposition::complete:
         case Disposition::complete_unreplayable:
         case Disposition::complete_failure:
-        case Disposition::release: return {RetryDecision::Step::done, {}};
-        case Disposition::permanent_failure: return {RetryDecision::Step::give_up, {}};
+        case Disposition::release: return {RetryDecision::Kind::done, {}};
+        case Disposition::permanent_failure: return {RetryDecision::Kind::give_up, {}};
         case Disposition::retryable: return another_try(*policy.completer, attempts, asked);
         case Disposition::unknown:
-            if (sends_once(policy)) return {RetryDecision::Step::give_up, {}};
+            if (sends_once(policy)) return {RetryDecision::Kind::give_up, {}};
             return another_try(*policy.completer, attempts, asked);
     }
     std::abort();

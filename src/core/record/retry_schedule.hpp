@@ -13,12 +13,12 @@ namespace oncegate::core {
 
 /// What is to be done with a kept request whose time has come.
 struct DueAction {
-    enum class Step : std::uint8_t {
+    enum class Kind : std::uint8_t {
         send,  ///< its outcome is not known: take the record over and send it
         wait,  ///< somebody is at it: look again after `pause`
         drop,  ///< it was settled, or belongs to an earlier life of the key
     };
-    Step step = Step::send;
+    Kind kind = Kind::send;
     milliseconds pause{0};
 };
 
@@ -33,12 +33,12 @@ std::uint32_t own_attempts(const Policy& policy, std::uint32_t taken, std::uint3
 
 /// What follows an attempt of the proxy's own.
 struct RetryDecision {
-    enum class Step : std::uint8_t {
+    enum class Kind : std::uint8_t {
         done,     ///< the request is not needed any more
         again,    ///< after `pause`
         give_up,  ///< it stays listed for an operator
     };
-    Step step = Step::done;
+    Kind kind = Kind::done;
     milliseconds pause{0};
 };
 

@@ -82,13 +82,12 @@ std::string name_of(const ScopePart& part) {
     std::abort();
 }
 
-Result<std::vector<ScopeValue>, std::string> read_scope(const std::vector<ScopePart>& parts,
-                                                        const ScopeSource& source) {
+Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source) {
     std::vector<ScopeValue> values;
     values.reserve(parts.size());
     for (const auto& part : parts) {
         auto value = value_of(part, source);
-        if (!value && !part.optional) return name_of(part);
+        if (!value && !part.optional) return Error{name_of(part)};
         values.push_back({name_of(part), std::move(value)});
     }
     return values;

@@ -33,7 +33,7 @@ struct ScopeValue {
 };
 
 /// The values in the policy's order, or the name of the first part that the request lacks.
-Result<std::vector<ScopeValue>, std::string> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
+Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
 
 /// Whether `scope`, as read by `parts`, is what it would be by a later answer of the authorisation service.
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,

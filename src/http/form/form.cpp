@@ -41,8 +41,8 @@ std::optional<base::Digest> multipart_digest(std::string_view boundary, std::str
     MultipartPart part;
     for (;;) {
         const auto step = reader.next(part);
-        if (step == MultipartReader::Step::malformed) return std::nullopt;
-        if (step == MultipartReader::Step::end) return hash.finish();
+        if (step == MultipartReader::PartStatus::malformed) return std::nullopt;
+        if (step == MultipartReader::PartStatus::end) return hash.finish();
         hash.update_uint64(part.disposition.size());
         for (const auto& parameter : part.disposition) {
             hash.update_prefixed(parameter.name);
@@ -73,8 +73,8 @@ std::vector<std::string> multipart_values(std::string_view boundary, std::string
     std::vector<std::string> values;
     MultipartReader reader(boundary, body);
     MultipartPart part;
-    for (auto step = reader.next(part); step != MultipartReader::Step::end; step = reader.next(part)) {
-        if (step == MultipartReader::Step::malformed) return {};
+    for (auto step = reader.next(part); step != MultipartReader::PartStatus::end; step = reader.next(part)) {
+        if (step == MultipartReader::PartStatus::malformed) return {};
         if (part.name() != name || values.size() == form_values_max) continue;
         values.emplace_back(part.content.substr(0, form_value_bytes_max));
     }

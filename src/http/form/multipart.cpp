@@ -90,23 +90,23 @@ MultipartReader::Line MultipartReader::take_delimiter_rest() {
     return Line::another_part;
 }
 
-MultipartReader::Step MultipartReader::next(MultipartPart& part) {
-    if (!valid_) return Step::malformed;
+MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
+    if (!valid_) return PartStatus::malformed;
     valid_ = false;
     switch (take_delimiter_rest()) {
-        case Line::close: return Step::end;
-        case Line::malformed: return Step::malformed;
+        case Line::close: return PartStatus::end;
+        case Line::malformed: return PartStatus::malformed;
         case Line::another_part: break;
     }
-    if (++parts_ > parts_max || !take_headers(part)) return Step::malformed;
+    if (++parts_ > parts_max || !take_headers(part)) return PartStatus::malformed;
     // Not after a line end of its own: a delimiter for some, the content's first line for others.
-    if (rest_.starts_with(std::string_view(delimiter_).substr(line_end.size()))) return Step::malformed;
+    if (rest_.starts_with(std::string_view(delimiter_).substr(line_end.size()))) return PartStatus::malformed;
     const auto end = find_in(rest_, delimiter_);
-    if (end == std::string_view::npos) return Step::malformed;
+    if (end == std::string_view::npos) return PartStatus::malformed;
     part.content = rest_.substr(0, end);
     rest_.remove_prefix(end + delimiter_.size());
     valid_ = true;
-    return Step::part;
+    return PartStatus::part;
 }
 
 bool MultipartReader::take_headers(MultipartPart& part) {

@@ -29,10 +29,10 @@ class MultipartReader {
     /// `boundary`: the value of that parameter.
     MultipartReader(std::string_view boundary, std::string_view body);
 
-    enum class Step : std::uint8_t { part, end, malformed };
+    enum class PartStatus : std::uint8_t { part, end, malformed };
 
-    /// `part` is filled for Step::part. After anything else there is nothing more to ask for.
-    Step next(MultipartPart& part);
+    /// `part` is filled for PartStatus::part. After anything else there is nothing more to ask for.
+    PartStatus next(MultipartPart& part);
 
  private:
     enum class Line : std::uint8_t { another_part, close, malformed };

@@ -183,7 +183,7 @@ class UpstreamFields {
 
     void copy(FieldId id, std::size_t index, const FieldView& field) {
         if (id == FieldId::host) return copy_host(field);
-        if (id == FieldId::expect) return;  // met by the proxy, which has the body or asks for it itself (R123)
+        if (id == FieldId::expect) return;  // met by the proxy, which has the body or asks for it itself
         if (id == FieldId::x_forwarded_for) return forwarded_for_.note(index);
         if (id == FieldId::forwarded) return forwarded_.note(index);
         if (id == FieldId::max_forwards && (received_.method == "OPTIONS" || received_.method == "TRACE")) {

@@ -1,5 +1,5 @@
 #pragma once
-// What an intermediary must take away and add on the way (RFC 9110 §7.6, R75, R81, R121, R122). Values in, values out.
+// What an intermediary must take away and add on the way (RFC 9110 §7.6). Values in, values out.
 
 #include <cstdint>
 #include <optional>
@@ -15,7 +15,7 @@ namespace oncegate::http {
 /// A name of its own for Via, unlikely to collide with another instance's: "oncegate-3f9a1c".
 using Pseudonym = std::string;
 
-/// Whether a Via line already names us: the request is running in a circle (R122).
+/// Whether a Via line already names us: the request is running in a circle.
 bool has_via_loop(const Fields& fields, std::string_view pseudonym);
 
 /// What a route says about the request's head. The text must outlive it.
@@ -28,9 +28,9 @@ struct ForwardingRule {
 };
 
 /// The head that goes upstream: hop-by-hop and framing fields removed, fields that only the proxy may send
-/// (`Idempotency-Attempt`, `-Token`, `-Recovery-Point`) removed, Via, X-Forwarded-For/-Proto/-Host and Forwarded added
-/// (R134). Framing fields for the new body are the writer's to add. The key and the scope must be read from `received`,
-/// because a client may name their fields in Connection (R121); Idempotency-Key itself always travels on, and so do
+/// (`Idempotency-Attempt`, `-Token`, `-Recovery-Point`) removed, Via, X-Forwarded-For/-Proto/-Host and Forwarded added.
+/// Framing fields for the new body are the writer's to add. The key and the scope must be read from `received`,
+/// because a client may name their fields in Connection; Idempotency-Key itself always travels on, and so do
 /// Host, Cache-Control, Via, Forwarded and X-Forwarded-*, which are meant for every recipient.
 /// - Via, X-Forwarded-For and Forwarded get a new last element, whoever sent the ones before: `unknown` for a peer
 /// without an address. The lines of each of the last two become one line.
@@ -43,10 +43,9 @@ struct ForwardingRule {
 RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::string_view pseudonym,
                          const ForwardingRule& rule = {});
 
-/// The head that goes to the client on a first delivery and into the record: hop-by-hop and framing fields and
-/// `Idempotency-Outcome` removed, a Date added when there is none (R79) unless `http_date` is empty. Nothing else of
-/// the proxy's own (R81). With Upgrade::keep a 101, and a 426 that names what it wants, take `Connection: upgrade` and
-/// Upgrade along.
+/// Returns the response head to forward to the client. Hop-by-hop fields and `Idempotency-Outcome` are removed;
+/// Content-Length is kept. A missing Date is added unless `http_date` is empty. With Upgrade::keep, a 101 or 426
+/// response keeps its Upgrade field and gets `Connection: upgrade`.
 ResponseHead for_client(const ResponseHead& received, std::string_view http_date, Upgrade upgrade = Upgrade::drop);
 
 /// What of a message's trailers may travel on: neither what a trailer must not hold (RFC 9110 §6.5.1) nor what the

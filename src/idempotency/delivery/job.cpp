@@ -14,7 +14,7 @@ namespace {
 
 using std::chrono::milliseconds;
 using DeliveryLabel = telemetry::Metrics::Delivery;
-using EntityLock = store::LockEntity::Turn;
+using EntityLock = store::LockEntity::Status;
 
 /// The limit for one upstream and thread. Deliveries also leave half of the connection pool to clients.
 constexpr std::size_t max_concurrent_deliveries = 32;
@@ -60,7 +60,7 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     std::optional<EntityLock> lock;
     if (permit) lock = co_await lock_entity();
     if (!lock) co_return co_await requeue(engine_, std::move(message_));
-    if (*lock == EntityLock::overtaken) co_return co_await drop_superseded();
+    if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
     co_await send(queues);
 }
 
@@ -77,7 +77,7 @@ Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
         if (!lock) break;
         if (*lock == EntityLock::taken)
             message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
-        if (*lock == EntityLock::taken || *lock == EntityLock::overtaken) co_return *lock;
+        if (*lock == EntityLock::taken || *lock == EntityLock::superseded) co_return *lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
     }
@@ -119,13 +119,13 @@ Task<bool> DeliveryJob::mark_sending() {
 }
 
 Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
-    using Step = core::RetryDecision::Step;
+    using Kind = core::RetryDecision::Kind;
     const auto decision = core::after_attempt(policy_, result.disposition, message_.attempts, result.retry_after);
-    if (decision.step == Step::done) co_return log(DeliveryLabel::delivered);
+    if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
     if (result.write == AttemptResult::Write::superseded) co_return log(DeliveryLabel::rescheduled);
 
     auto command = reschedule(token_, decision.pause, result.reason);
-    if (decision.step == Step::give_up) {
+    if (decision.kind == Kind::give_up) {
         command.after = std::nullopt;
         command.maybe_executed = result.disposition == core::Disposition::unknown;
         request_.warn("deliveries of",

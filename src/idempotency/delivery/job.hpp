@@ -18,7 +18,7 @@ class DeliveryJob {
     Task<void> run(async::KeyedSemaphore& queues);
 
  private:
-    Task<std::optional<store::LockEntity::Turn>> lock_entity();
+    Task<std::optional<store::LockEntity::Status>> lock_entity();
     Task<void> send(async::KeyedSemaphore& queues);
     Task<bool> mark_sending();
     Task<void> schedule_next(const AttemptResult& result);

@@ -23,7 +23,7 @@ constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
 constexpr int max_batches_per_poll = 32;
 
-bool stores_requests(const config::Route& route) { return route.policy && route.policy->keeps_requests(); }
+bool stores_requests(const config::Route& route) { return route.policy && route.policy->stores_requests(); }
 
 std::optional<std::size_t> find_delivery_route(const config::Config& config, const std::string& name) {
     const auto found = std::ranges::find(config.routes, name, &config::Route::name);
@@ -32,8 +32,8 @@ std::optional<std::size_t> find_delivery_route(const config::Config& config, con
 }
 
 /// Dequeuing counts as an attempt. The store cannot subtract one, but it can reset a count of one.
-store::Reschedule::Tries count_if_unsent(const store::DueRequest& due) {
-    return due.tries > 1 ? store::Reschedule::Tries::go_on : store::Reschedule::Tries::begin_anew;
+store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
+    return due.tries > 1 ? store::Reschedule::RetryCount::keep : store::Reschedule::RetryCount::reset;
 }
 
 }  // namespace
@@ -120,15 +120,15 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     const auto record = co_await engine_.store.lookup(operation);
     if (!record) co_return;
     const auto action = core::when_due(*record ? &**record : nullptr, due.created_ms);
-    switch (action.step) {
-        case core::DueAction::Step::send: {
+    switch (action.kind) {
+        case core::DueAction::Kind::send: {
             auto message = co_await take_over(route, due, **record);
             if (!message) co_return;
             DeliveryJob job(engine_, process_, *config, *index, std::move(*message));
             co_return co_await job.run(queues_);
         }
-        case core::DueAction::Step::wait: co_return co_await defer(due, action.pause);
-        case core::DueAction::Step::drop: {
+        case core::DueAction::Kind::wait: co_return co_await defer(due, action.pause);
+        case core::DueAction::Kind::drop: {
             const store::DropRequest drop{due.id, due.created_ms};
             co_await engine_.store.execute(drop);
         }
@@ -184,7 +184,7 @@ Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds d
     command.after = delay;
     command.reason = "an attempt was under way";
     command.tries = count_if_unsent(due);
-    command.unless_given_up = true;
+    command.unless_dead_lettered = true;
     co_await engine_.store.execute(std::move(command));
 }
 

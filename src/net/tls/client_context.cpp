@@ -1,5 +1,7 @@
 #include "net/tls/client_context.hpp"
 
+#include <fmt/format.h>
+
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
@@ -11,8 +13,6 @@
 #include "net/tls/stream.hpp"
 
 namespace oncegate::net {
-
-using boost::system::result;
 
 struct TlsClient::Context {
     TlsSessions sessions;  ///< outlives the context, which points to it
@@ -38,18 +38,19 @@ bool expect_name(SSL* ssl, const std::string& name) {
     return SSL_set1_host(ssl, name.c_str()) == 1 && SSL_set_tlsext_host_name(ssl, name.c_str()) == 1;
 }
 
-std::string trust(SSL_CTX* context, const TlsClientOptions& options) {
+Result<void, Error> trust(SSL_CTX* context, const TlsClientOptions& options) {
     if (!options.verify) return {};
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
     if (!options.ca.empty()) return trust_authorities(context, options.ca);
     if (SSL_CTX_set_default_verify_paths(context) == 1) return {};
-    return std::string("the system's certificate authorities cannot be read: ").append(last_tls_reason());
+    return Error{fmt::format("the system's certificate authorities cannot be read: {}", last_tls_reason())};
 }
 
-std::string show_certificate(SSL_CTX* context, const TlsClientOptions& options) {
+Result<void, Error> use_client_certificate(SSL_CTX* context, const TlsClientOptions& options) {
     if (options.certificate.empty()) return {};
     const auto credentials = read_credentials(options.certificate, options.private_key);
-    return credentials ? use_credentials(context, *credentials, options.certificate) : credentials.error();
+    if (!credentials) return credentials.error();
+    return use_credentials(context, *credentials, options.certificate);
 }
 
 }  // namespace
@@ -57,21 +58,20 @@ std::string show_certificate(SSL_CTX* context, const TlsClientOptions& options) 
 TlsClient::TlsClient(std::shared_ptr<Context> context) : context_(std::move(context)) {}
 TlsClient::~TlsClient() = default;
 
-result<std::shared_ptr<const TlsClient>, std::string> TlsClient::load(const TlsClientOptions& options) {
+Result<std::shared_ptr<const TlsClient>, Error> TlsClient::load(const TlsClientOptions& options) {
     auto made = std::make_shared<Context>();
     made->context = make_tls_context(TLS_client_method());
     made->verify = options.verify;
     SSL_CTX* context = made->context.get();
-    std::string fault = trust(context, options);
-    if (fault.empty()) fault = show_certificate(context, options);
-    if (!fault.empty()) return fault;
+    if (const auto result = trust(context, options); !result) return result.error();
+    if (const auto result = use_client_certificate(context, options); !result) return result.error();
     SSL_CTX_set_alpn_protos(context, reinterpret_cast<const unsigned char*>(only_protocol.data()),
                             static_cast<unsigned>(only_protocol.size()));
     made->sessions.serve(*context);
     return std::shared_ptr<const TlsClient>(new TlsClient(std::move(made)));
 }
 
-Task<result<std::unique_ptr<Stream>, error_code>> TlsClient::connect(std::unique_ptr<Stream> transport,
+Task<Result<std::unique_ptr<Stream>, error_code>> TlsClient::connect(std::unique_ptr<Stream> transport,
                                                                      std::string server_name,
                                                                      milliseconds limit) const {
     const auto shared = context_;  // the object may go when the configuration is reloaded

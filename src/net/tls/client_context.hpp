@@ -1,6 +1,6 @@
 #pragma once
-// TLS towards upstreams: verified by default, with the name checked (RFC 9110 §4.3.4), sessions resumed, no early data
-// (R132), ALPN `http/1.1`.
+// TLS towards upstreams: verified by default, with the name checked (RFC 9110 §4.3.4), sessions resumed, no early data,
+// ALPN `http/1.1`.
 
 #include <memory>
 #include <string>
@@ -22,7 +22,7 @@ struct TlsClientOptions {
 class TlsClient {
  public:
     /// The error names the file and what is wrong with it, never its content.
-    static Result<std::shared_ptr<const TlsClient>, std::string> load(const TlsClientOptions& options);
+    static Result<std::shared_ptr<const TlsClient>, Error> load(const TlsClientOptions& options);
 
     ~TlsClient();
     TlsClient(const TlsClient&) = delete;

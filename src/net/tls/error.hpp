@@ -8,7 +8,7 @@
 
 namespace oncegate::net {
 
-/// The transport ended without close_notify: what was read may be cut off (R87, RFC 9112 §9.8).
+/// The transport ended without close_notify: what was read may be cut off (RFC 9112 §9.8).
 boost::system::error_code tls_truncated();
 
 /// Why the last call on `ssl` failed: the certificate that did not verify, or the oldest entry of OpenSSL's error

@@ -1,5 +1,7 @@
 #include "net/tls/pem.hpp"
 
+#include <fmt/format.h>
+
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
@@ -13,18 +15,14 @@ namespace oncegate::net {
 
 namespace {
 
-using boost::system::result;
-
-std::string say(std::string text, const std::string& more) { return text.append(more); }
-
-result<Openssl<BIO>, std::string> open_file(const std::string& path) {
+Result<Openssl<BIO>, Error> open_file(const std::string& path) {
     ERR_clear_error();
     errno = 0;
     Openssl<BIO> file(BIO_new_file(path.c_str(), "r"));
     if (file) return file;
     const std::error_code why(errno, std::generic_category());
     ERR_clear_error();
-    return say(say(path, ": cannot be read: "), why.message());
+    return Error{fmt::format("{}: cannot be read: {}", path, why.message())};
 }
 
 /// OpenSSL would ask for the password at the terminal.
@@ -41,7 +39,7 @@ bool nothing_to_decode() {
     return ERR_GET_LIB(error) == ERR_LIB_OSSL_DECODER && ERR_GET_REASON(error) == ERR_R_UNSUPPORTED;
 }
 
-result<Openssl<EVP_PKEY>, std::string> read_key(const std::string& path) {
+Result<Openssl<EVP_PKEY>, Error> read_key(const std::string& path) {
     const auto file = open_file(path);
     if (!file) return file.error();
     bool asked = false;
@@ -49,14 +47,14 @@ result<Openssl<EVP_PKEY>, std::string> read_key(const std::string& path) {
     const bool nothing = end_of_pem() || nothing_to_decode();
     const std::string reason = last_tls_reason();
     if (key) return key;
-    if (asked) return say(path, ": the private key is encrypted; one without a password is needed");
-    if (nothing) return say(path, ": no usable private key in PEM form");
-    return say(say(path, ": the private key cannot be read: "), reason);
+    if (asked) return Error{fmt::format("{}: the private key is encrypted; one without a password is needed", path)};
+    if (nothing) return Error{fmt::format("{}: no usable private key in PEM form", path)};
+    return Error{fmt::format("{}: the private key cannot be read: {}", path, reason)};
 }
 
 }  // namespace
 
-result<std::vector<Openssl<X509>>, std::string> read_certificates(const std::string& path) {
+Result<std::vector<Openssl<X509>>, Error> read_certificates(const std::string& path) {
     const auto file = open_file(path);
     if (!file) return file.error();
     std::vector<Openssl<X509>> certificates;
@@ -65,12 +63,12 @@ result<std::vector<Openssl<X509>>, std::string> read_certificates(const std::str
         certificates.emplace_back(certificate);
     const bool ended = end_of_pem();
     const std::string reason = last_tls_reason();
-    if (!ended) return say(say(path, ": a certificate in it cannot be read: "), reason);
-    if (certificates.empty()) return say(path, ": no certificate in PEM form");
+    if (!ended) return Error{fmt::format("{}: a certificate in it cannot be read: {}", path, reason)};
+    if (certificates.empty()) return Error{fmt::format("{}: no certificate in PEM form", path)};
     return certificates;
 }
 
-result<TlsCredentials, std::string> read_credentials(const std::string& certificate, const std::string& private_key) {
+Result<TlsCredentials, Error> read_credentials(const std::string& certificate, const std::string& private_key) {
     auto certificates = read_certificates(certificate);
     if (!certificates) return certificates.error();
     auto key = read_key(private_key);
@@ -89,24 +87,26 @@ result<TlsCredentials, std::string> read_credentials(const std::string& certific
     }
     const bool matches = X509_check_private_key(credentials.leaf.get(), credentials.key.get()) == 1;
     ERR_clear_error();
-    if (!matches) return say(say(private_key, ": not the private key of the certificate in "), certificate);
+    if (!matches)
+        return Error{fmt::format("{}: not the private key of the certificate in {}", private_key, certificate)};
     return credentials;
 }
 
-std::string use_credentials(SSL_CTX* context, const TlsCredentials& credentials, const std::string& certificate) {
+Result<void, Error> use_credentials(SSL_CTX* context, const TlsCredentials& credentials,
+                                    const std::string& certificate) {
     constexpr int replace = 1;
     if (SSL_CTX_use_cert_and_key(context, credentials.leaf.get(), credentials.key.get(), credentials.chain.get(),
                                  replace) == 1)
         return {};
-    return say(say(certificate, ": cannot be used: "), last_tls_reason());
+    return Error{fmt::format("{}: cannot be used: {}", certificate, last_tls_reason())};
 }
 
-std::string trust_authorities(SSL_CTX* context, const std::string& path) {
+Result<void, Error> trust_authorities(SSL_CTX* context, const std::string& path) {
     const auto certificates = read_certificates(path);
     if (!certificates) return certificates.error();
     for (const auto& certificate : *certificates) {
         if (X509_STORE_add_cert(SSL_CTX_get_cert_store(context), certificate.get()) != 1)
-            return say(say(path, ": a certificate in it cannot be trusted: "), last_tls_reason());
+            return Error{fmt::format("{}: a certificate in it cannot be trusted: {}", path, last_tls_reason())};
     }
     return {};
 }

@@ -16,15 +16,16 @@ struct TlsCredentials {
 };
 
 /// A certificate with what vouches for it, leaf first, and its private key, which has no password.
-Result<TlsCredentials, std::string> read_credentials(const std::string& certificate, const std::string& private_key);
+Result<TlsCredentials, Error> read_credentials(const std::string& certificate, const std::string& private_key);
 
 /// Everything in the file; at least one.
-Result<std::vector<Openssl<X509>>, std::string> read_certificates(const std::string& path);
+Result<std::vector<Openssl<X509>>, Error> read_certificates(const std::string& path);
 
-/// Nothing when `context` took them; the certificate's file is named otherwise.
-std::string use_credentials(SSL_CTX* context, const TlsCredentials& credentials, const std::string& certificate);
+/// Installs `credentials` in `context`. An error names the file `certificate`.
+Result<void, Error> use_credentials(SSL_CTX* context, const TlsCredentials& credentials,
+                                    const std::string& certificate);
 
-/// Makes the certificates of the file the authorities of `context`; nothing when that went well.
-std::string trust_authorities(SSL_CTX* context, const std::string& path);
+/// Makes the certificates of the file the authorities of `context`.
+Result<void, Error> trust_authorities(SSL_CTX* context, const std::string& path);
 
 }  // namespace oncegate::net

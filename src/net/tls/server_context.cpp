@@ -12,8 +12,6 @@
 
 namespace oncegate::net {
 
-using boost::system::result;
-
 /// One context a certificate; certificates of the same names and of different key types share one.
 struct TlsServer::Contexts {
     struct Entry {
@@ -25,7 +23,7 @@ struct TlsServer::Contexts {
     std::map<std::string, SSL_CTX*, std::less<>> exact;
     std::map<std::string, SSL_CTX*, std::less<>> below;  ///< "*.example.com" as ".example.com"
 
-    std::string add(const TlsServerOptions& options, const TlsServerOptions::Certificate& files);
+    Result<void, Error> add(const TlsServerOptions& options, const TlsServerOptions::Certificate& files);
     SSL_CTX* choose(std::string name) const;
     static int on_server_name(SSL* ssl, int* alert, void* self);
 
@@ -61,12 +59,11 @@ int choose_protocol(SSL*, const unsigned char** chosen, unsigned char* size, con
     return verdict;
 }
 
-std::string ask_for_certificates(SSL_CTX* context, const TlsServerOptions& options) {
+Result<void, Error> configure_client_auth(SSL_CTX* context, const TlsServerOptions& options) {
     using Auth = base::ClientAuth;
     if (options.client_auth == Auth::none) return {};
-    if (options.client_ca.empty()) return "client certificates are asked for, but no client_ca is given";
-    std::string fault = trust_authorities(context, options.client_ca);
-    if (!fault.empty()) return fault;
+    if (options.client_ca.empty()) return Error{"client certificates are asked for, but no client_ca is given"};
+    if (const auto result = trust_authorities(context, options.client_ca); !result) return result.error();
     // Their names go to the client, which may have several certificates to choose from.
     const auto authorities = read_certificates(options.client_ca);
     if (!authorities) return authorities.error();
@@ -77,7 +74,7 @@ std::string ask_for_certificates(SSL_CTX* context, const TlsServerOptions& optio
 }
 
 /// The same in all contexts of a listener: OpenSSL takes some of it from the first and some from the chosen one.
-std::string configure(SSL_CTX* context, const TlsServerOptions& options) {
+Result<void, Error> configure(SSL_CTX* context, const TlsServerOptions& options) {
     SSL_CTX_set_cipher_list(context, ciphers_of_tls12);
     // Sessions live in the clients' tickets. A ticket holds the client's certificate, so it is bound to this use.
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
@@ -85,7 +82,7 @@ std::string configure(SSL_CTX* context, const TlsServerOptions& options) {
                                    static_cast<unsigned>(session_context.size()));
     SSL_CTX_set_max_early_data(context, 0);
     SSL_CTX_set_alpn_select_cb(context, choose_protocol, nullptr);
-    return ask_for_certificates(context, options);
+    return configure_client_auth(context, options);
 }
 
 /// A ticket proves the identity again without the certificate being verified again.
@@ -106,7 +103,8 @@ TlsServer::Contexts::Entry& TlsServer::Contexts::entry_for(std::vector<std::stri
     return entry;
 }
 
-std::string TlsServer::Contexts::add(const TlsServerOptions& options, const TlsServerOptions::Certificate& files) {
+Result<void, Error> TlsServer::Contexts::add(const TlsServerOptions& options,
+                                             const TlsServerOptions::Certificate& files) {
     const auto credentials = read_credentials(files.certificate, files.private_key);
     if (!credentials) return credentials.error();
     auto names = host_names(credentials->leaf.get());
@@ -115,8 +113,7 @@ std::string TlsServer::Contexts::add(const TlsServerOptions& options, const TlsS
     auto& entry = entry_for(std::move(names), key_type);
     if (!entry.context) {
         entry.context = make_tls_context(TLS_server_method());
-        std::string fault = configure(entry.context.get(), options);
-        if (!fault.empty()) return fault;
+        if (const auto result = configure(entry.context.get(), options); !result) return result.error();
     }
     entry.key_types.push_back(key_type);
     for (const auto& name : entry.names) {
@@ -153,20 +150,19 @@ int TlsServer::Contexts::on_server_name(SSL* ssl, int*, void* self) {
 TlsServer::TlsServer(std::shared_ptr<const Contexts> contexts) : contexts_(std::move(contexts)) {}
 TlsServer::~TlsServer() = default;
 
-result<std::shared_ptr<const TlsServer>, std::string> TlsServer::load(const TlsServerOptions& options) {
+Result<std::shared_ptr<const TlsServer>, Error> TlsServer::load(const TlsServerOptions& options) {
     auto contexts = std::make_shared<Contexts>();
     for (const auto& files : options.certificates) {
-        std::string fault = contexts->add(options, files);
-        if (!fault.empty()) return fault;
+        if (const auto result = contexts->add(options, files); !result) return result.error();
     }
-    if (contexts->entries.empty()) return std::string("a TLS listener needs a certificate");
+    if (contexts->entries.empty()) return Error{"a TLS listener needs a certificate"};
     SSL_CTX* first = contexts->entries.front().context.get();
     SSL_CTX_set_tlsext_servername_callback(first, Contexts::on_server_name);
     SSL_CTX_set_tlsext_servername_arg(first, contexts.get());
     return std::shared_ptr<const TlsServer>(new TlsServer(std::move(contexts)));
 }
 
-Task<result<std::unique_ptr<Stream>, error_code>> TlsServer::accept(std::unique_ptr<Stream> transport,
+Task<Result<std::unique_ptr<Stream>, error_code>> TlsServer::accept(std::unique_ptr<Stream> transport,
                                                                     milliseconds limit) const {
     const auto contexts = contexts_;  // the object may go when certificates are reloaded
     Openssl<SSL> ssl(SSL_new(contexts->entries.front().context.get()));

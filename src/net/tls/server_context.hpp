@@ -1,6 +1,6 @@
 #pragma once
 // TLS towards clients: the certificates of one listener, chosen by the name that the client asks for (SNI), and what is
-// asked of the client's own certificate. TLS 1.2 and 1.3, session tickets, no early data (R132), ALPN `http/1.1`, and
+// asked of the client's own certificate. TLS 1.2 and 1.3, session tickets, no early data, ALPN `http/1.1`, and
 // `http/1.0` for those who offer no more.
 
 #include <memory>
@@ -29,7 +29,7 @@ class TlsServer {
  public:
     /// Reads the files; the error names the file and what is wrong with it (unreadable, not PEM, key of another
     /// certificate), never its content.
-    static Result<std::shared_ptr<const TlsServer>, std::string> load(const TlsServerOptions& options);
+    static Result<std::shared_ptr<const TlsServer>, Error> load(const TlsServerOptions& options);
 
     ~TlsServer();
     TlsServer(const TlsServer&) = delete;

@@ -33,10 +33,10 @@ TlsStream::~TlsStream() {
 }
 
 template <class Call>
-TlsStream::Step TlsStream::attempt(Call call) {
+TlsStream::SslResult TlsStream::attempt(Call call) {
     ERR_clear_error();  // SSL_get_error() looks at the queue, and other connections use this thread too
     transport_.error = {};
-    Step step;
+    SslResult step;
     const int result = call(ssl_.get());
     if (result > 0) return step;
     switch (SSL_get_error(ssl_.get(), result)) {
@@ -69,7 +69,7 @@ Task<error_code> TlsStream::wait(Need need) {
 Task<error_code> TlsStream::handshake(milliseconds limit) {
     deadline(limit);
     for (;;) {
-        const Step step = attempt(SSL_do_handshake);
+        const SslResult step = attempt(SSL_do_handshake);
         error_code error = step.error;
         if (!error && step.need == Need::nothing) {
             no_deadline();
@@ -93,8 +93,8 @@ void TlsStream::drop_unread() {
     }
 }
 
-TlsStream::Step TlsStream::receive(asio::mutable_buffer into, std::size_t& bytes) {
-    Step step;
+TlsStream::SslResult TlsStream::receive(asio::mutable_buffer into, std::size_t& bytes) {
+    SslResult step;
     while (bytes < into.size()) {
         const auto room = into + bytes;
         std::size_t got = 0;
@@ -103,7 +103,7 @@ TlsStream::Step TlsStream::receive(asio::mutable_buffer into, std::size_t& bytes
         if (got == 0 || SSL_has_pending(ssl_.get()) == 0) break;
     }
     more_expected_ = bytes == 0 || step.error || SSL_has_pending(ssl_.get()) != 0 || !transport_.drained;
-    if (bytes != 0) step = Step();  // what stands behind the bytes, be it the end, is found again by the next read
+    if (bytes != 0) step = SslResult();  // what stands behind the bytes, be it the end, is found again by the next read
     return step;
 }
 
@@ -114,15 +114,15 @@ Task<IoResult> TlsStream::read_some(asio::mutable_buffer into) {
         co_return result;
     }
     reading_ = true;
-    if (ending_pending_) co_await finish_ending();
+    if (shutdown_pending_) co_await finish_shutdown();
     if (!more_expected_) {
         turns_ = 0;
         result.error = co_await wait(Need::readable);
     } else if (++turns_ > tls_operations_per_yield) {
-        co_await give_a_turn();
+        co_await yield();
     }
     while (!result.error) {
-        const Step step = receive(into, result.bytes);
+        const SslResult step = receive(into, result.bytes);
         result.error = step.error;
         if (step.need == Need::nothing) break;
         turns_ = 0;
@@ -132,17 +132,17 @@ Task<IoResult> TlsStream::read_some(asio::mutable_buffer into) {
     co_return result;
 }
 
-Task<void> TlsStream::give_a_turn() {
+Task<void> TlsStream::yield() {
     turns_ = 0;
     co_await asio::post(executor(), use_task);
 }
 
-TlsStream::Step TlsStream::send(TlsRecords& records) {
+TlsStream::SslResult TlsStream::send(TlsRecords& records) {
     std::array<char, tls_record_bytes> scratch;
     const asio::const_buffer content = records.next(scratch);
     const auto taken_before = transport_.taken;
     std::size_t sent = 0;
-    const Step step = attempt([&](SSL* ssl) { return SSL_write_ex(ssl, content.data(), content.size(), &sent); });
+    const SslResult step = attempt([&](SSL* ssl) { return SSL_write_ex(ssl, content.data(), content.size(), &sent); });
     record_pending_ = step.need != Need::nothing;
     if (sent != 0) {
         written_ += sent;
@@ -162,7 +162,7 @@ Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> pieces) {
     if (record_pending_ && !records.empty()) result.error = asio::error::broken_pipe;
     if (expired_) result.error = asio::error::timed_out;
     while (!records.empty() && !result.error) {
-        const Step step = send(records);
+        const SslResult step = send(records);
         result.error = step.error;
         if (step.need != Need::nothing) {
             result.error = co_await wait(step.need);
@@ -176,7 +176,7 @@ Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> pieces) {
 
 IoResult TlsStream::try_read(asio::mutable_buffer into) {
     IoResult result;
-    const Step step = receive(into, result.bytes);
+    const SslResult step = receive(into, result.bytes);
     result.error = step.error;
     if (step.need != Need::nothing) result.error = asio::error::would_block;
     return result;
@@ -188,7 +188,7 @@ IoResult TlsStream::try_write(asio::const_buffer from) {
     TlsRecords records(pieces);
     if (records.empty()) return result;
     const auto before = written_;
-    const Step step = send(records);
+    const SslResult step = send(records);
     result.bytes = written_ - before;
     result.error = step.error;
     if (step.need != Need::nothing) result.error = asio::error::would_block;
@@ -203,7 +203,7 @@ Task<error_code> TlsStream::wait_readable() {
     while (!error) {
         char byte = 0;
         std::size_t bytes = 0;
-        const Step step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
+        const SslResult step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
         if (step.need == Need::nothing) break;
         error = co_await wait(step.need);
     }
@@ -225,7 +225,7 @@ void TlsStream::no_deadline() {
 }
 
 /// Sends close_notify; `writable` when there is no room for it.
-TlsStream::Need TlsStream::end_sending() {
+TlsStream::Need TlsStream::send_close_notify() {
     if (broken_ || record_pending_ || SSL_is_init_finished(ssl_.get()) == 0) return Need::nothing;
     ERR_clear_error();
     const int result = SSL_shutdown(ssl_.get());
@@ -233,40 +233,40 @@ TlsStream::Need TlsStream::end_sending() {
     return no_room ? Need::writable : Need::nothing;
 }
 
-void TlsStream::close_sending() {
-    ending_pending_ = end_sending() == Need::writable;
-    if (!ending_pending_) transport_.stream->close_sending();
+void TlsStream::shutdown_send() {
+    shutdown_pending_ = send_close_notify() == Need::writable;
+    if (!shutdown_pending_) transport_.stream->shutdown_send();
 }
 
-/// Goes on where close_sending() could not; an error shows in what is read.
-Task<void> TlsStream::finish_ending() {
+/// Goes on where shutdown_send() could not; an error shows in what is read.
+Task<void> TlsStream::finish_shutdown() {
     error_code error;
-    Need need = end_sending();
+    Need need = send_close_notify();
     while (need == Need::writable && !error) {
         error = co_await wait(Need::writable);
-        if (!error) need = end_sending();
+        if (!error) need = send_close_notify();
     }
-    ending_pending_ = false;
-    transport_.stream->close_sending();
+    shutdown_pending_ = false;
+    transport_.stream->shutdown_send();
 }
 
 void TlsStream::close() {
-    end_sending();
+    send_close_notify();
     transport_.stream->close();
 }
 
 void TlsStream::reset() { transport_.stream->reset(); }
 
-bool TlsStream::is_quiet() {
+bool TlsStream::is_idle() {
     // A read that waits must find what comes in the transport, so it is only looked at. A client's tickets lie there
     // too: what is no word to us is taken out.
     if (broken_ || SSL_get_shutdown(ssl_.get()) != 0) return false;
-    if (SSL_has_pending(ssl_.get()) == 0 && transport_.stream->is_quiet()) return true;
+    if (SSL_has_pending(ssl_.get()) == 0 && transport_.stream->is_idle()) return true;
     if (reading_) return false;
     char byte = 0;
     std::size_t bytes = 0;
     more_expected_ = true;
-    const Step step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
+    const SslResult step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
     return step.need == Need::readable && SSL_has_pending(ssl_.get()) == 0;
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// A route's `cors` block at work (R100): preflights are answered here and go no further, neither claimed nor recorded
+// A route's `cors` block at work: preflights are answered here and go no further, neither claimed nor recorded
 // nor authorised, and every other answer of the route says which origin may read it. The stored record knows nothing
 // of it: a replay carries what goes for the origin that asks for it.
 

@@ -1,5 +1,5 @@
 #pragma once
-// OPTIONS and TRACE whose Max-Forwards is used up end here (RFC 9110 §7.6.2, R125): this proxy answers as their final
+// OPTIONS and TRACE whose Max-Forwards is used up end here (RFC 9110 §7.6.2): this proxy answers as their final
 // recipient.
 
 #include "async/task.hpp"

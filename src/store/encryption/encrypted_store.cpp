@@ -35,8 +35,8 @@ StoreError decryption_error(const RecordId& id, const std::string& detail) {
                        fmt::format("record {} cannot be read: {}", base::to_hex(id), detail));
 }
 
-AssociatedData part_of(AssociatedData::Kind kind, const FencingToken& hold) {
-    return AssociatedData{kind, hold.id, hold.created_ms, hold.attempt, 0, 0};
+AssociatedData part_of(AssociatedData::Kind kind, const FencingToken& token) {
+    return AssociatedData{kind, token.id, token.created_ms, token.attempt, 0, 0};
 }
 
 /// Bound to its record's id alone: which life of the key it begins is not known before the claim is granted, and
@@ -113,7 +113,7 @@ class EncryptedStore final : public ForwardingStore {
     }
 
     StoreError report(StoreError error) {
-        observer_.fault(error);
+        observer_.on_error(error);
         return error;
     }
 
@@ -144,8 +144,8 @@ class EncryptedStore final : public ForwardingStore {
 };
 
 /// A hold that does not say whose it is would seal what nobody can open.
-StoreResult<void> check(const FencingToken& hold) {
-    if (hold.created_ms > 0) return {};
+StoreResult<void> check(const FencingToken& token) {
+    if (token.created_ms > 0) return {};
     return encryption_error("a response", "its hold does not name the life of the key");
 }
 
@@ -171,9 +171,9 @@ StoreResult<void> EncryptedStore::seal(Claim& operation) {
 StoreResult<void> EncryptedStore::seal(Complete& operation) {
     auto& cipher = this->cipher();
     if (cipher.keys().empty() || !operation.response) return {};
-    if (const auto result = check(operation.hold); !result) return result.error();
+    if (const auto result = check(operation.token); !result) return result.error();
     const auto& plain = *operation.response;
-    const auto part = part_of(AssociatedData::Kind::body, operation.hold);
+    const auto part = part_of(AssociatedData::Kind::body, operation.token);
     auto head = cipher.seal(head_part(part, plain), encode_head(plain));
     if (head.has_error()) return encryption_error("a response", head.error().detail);
     auto sealed = std::make_shared<StoredResponse>();
@@ -196,8 +196,8 @@ StoreResult<void> EncryptedStore::seal(PutChunk& operation) {
             operation.bytes.insert(0, std::string(chunk_marker).append(1, plain_chunk));
         return {};
     }
-    if (const auto result = check(operation.hold); !result) return result.error();
-    auto part = part_of(AssociatedData::Kind::piece, operation.hold);
+    if (const auto result = check(operation.token); !result) return result.error();
+    auto part = part_of(AssociatedData::Kind::piece, operation.token);
     part.number = operation.index;
     auto sealed = cipher.seal(part, operation.bytes);
     if (sealed.has_error()) return encryption_error("a response", sealed.error().detail);

@@ -41,9 +41,9 @@ std::vector<std::size_t> match_rows(const Batch& batch, const std::vector<std::s
 /// Returns whether the operation must also insert or delete a stored request.
 bool has_stored_request(const Operation& operation) {
     if (const auto* claim = std::get_if<Claim>(&operation)) return claim->request != nullptr;
-    if (const auto* complete = std::get_if<Complete>(&operation)) return complete->hold.keeps_request;
+    if (const auto* complete = std::get_if<Complete>(&operation)) return complete->token.stores_request;
     const auto* release = std::get_if<Release>(&operation);
-    return release != nullptr && release->hold.keeps_request;
+    return release != nullptr && release->token.stores_request;
 }
 
 /// What a change that changed nothing means, given the row that is there now.

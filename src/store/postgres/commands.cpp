@@ -40,7 +40,7 @@ DeliveryStatus read_status(const PgReply& reply, int row) {
     status.created_ms = read_pg_ms(reply.rows, row, request_column::created_at);
     status.route = blob(reply, row, request_column::route);
     status.tries = static_cast<std::uint32_t>(read_pg_number(reply.rows, row, request_column::tries));
-    status.given_up = read_pg_bool(reply.rows, row, request_column::given_up);
+    status.dead_lettered = read_pg_bool(reply.rows, row, request_column::dead_lettered);
     status.due_ms = read_pg_ms(reply.rows, row, request_column::due_at);
     status.reason = blob(reply, row, request_column::reason);
     status.maybe_executed = read_pg_bool(reply.rows, row, request_column::maybe_executed) ||
@@ -87,12 +87,12 @@ class PgCommand {
 
     Task<StoreResult<CommandResult>> run(const Reschedule& command) {
         const std::int64_t after_ms = command.after ? command.after->count() : -1;
-        const std::int64_t anew = command.tries == Reschedule::Tries::begin_anew ? 1 : 0;
-        const std::int64_t unless_given_up = command.unless_given_up ? 1 : 0;
+        const std::int64_t anew = command.tries == Reschedule::RetryCount::reset ? 1 : 0;
+        const std::int64_t unless_dead_lettered = command.unless_dead_lettered ? 1 : 0;
         auto query = query_of(sql().reschedule,
                               {command.id, command.created_ms, after_ms, PgValue::text(stored_reason(command)), anew,
-                               std::int64_t{command.attempt}, unless_given_up, std::int64_t{command.maybe_executed},
-                               std::int64_t{command.missing_route_count}});
+                               std::int64_t{command.attempt}, unless_dead_lettered,
+                               std::int64_t{command.maybe_executed}, std::int64_t{command.missing_route_count}});
         return fetch(std::move(query), applied_if_any_row);
     }
 
@@ -121,7 +121,7 @@ class PgCommand {
         if (!turn) co_return turn.error();
         std::string holder;
         if (PQntuples(turn->rows.get()) > 0) {
-            if (blob(*turn, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Turn::overtaken);
+            if (blob(*turn, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
             holder = blob(*turn, 0, 1);
         }
         const std::string ours(command.id.begin(), command.id.end());
@@ -129,14 +129,14 @@ class PgCommand {
             auto query = query_of(sql().is_running, {PgValue::blob(holder)});
             const auto running = co_await database_.execute(std::move(query));
             if (!running) co_return running.error();
-            if (read_pg_bool(running->rows, 0, 0)) co_return CommandResult(LockEntity::Turn::busy);
+            if (read_pg_bool(running->rows, 0, 0)) co_return CommandResult(LockEntity::Status::busy);
         }
         auto query = query_of(sql().lock_entity, {command.entity, PgValue::blob(command.sequence), command.id,
                                                   PgValue::blob(holder), command.remember});
         const auto taken = co_await database_.execute(std::move(query));
         if (!taken) co_return taken.error();
         const bool ours_now = PQntuples(taken->rows.get()) > 0;
-        co_return CommandResult(ours_now ? LockEntity::Turn::taken : LockEntity::Turn::busy);
+        co_return CommandResult(ours_now ? LockEntity::Status::taken : LockEntity::Status::busy);
     }
 
     Task<StoreResult<CommandResult>> run(const AdvanceSequence& command) {
@@ -147,7 +147,7 @@ class PgCommand {
 
     Task<StoreResult<CommandResult>> run(const PutCheckpoint& command) {
         auto query = query_of(sql().put_checkpoint,
-                              {command.hold.id, command.hold.owner, std::int64_t{command.hold.attempt},
+                              {command.token.id, command.token.owner, std::int64_t{command.token.attempt},
                                PgValue::text(command.checkpoint.name), PgValue::text(command.checkpoint.state)});
         return fetch(std::move(query), applied_if_any_row);
     }

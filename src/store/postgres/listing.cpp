@@ -19,13 +19,13 @@ constexpr std::int64_t pages_a_look = 4096;
 constexpr std::int64_t rows_a_look = 1000;
 
 /// From a place in a slot on: `SLOT` or `SLOT/PLACE`. A slot that is no longer there is passed over.
-struct Place {
+struct PartitionCursor {
     PartitionId slot = 0;
     std::string behind;  ///< empty: from the beginning of the walk through the slot
 };
 
-Place place_of(std::string_view cursor, const std::vector<PartitionId>& slots) {
-    Place place{slots.front(), {}};
+PartitionCursor parse_partition_cursor(std::string_view cursor, const std::vector<PartitionId>& slots) {
+    PartitionCursor place{slots.front(), {}};
     const auto slash = std::min(cursor.find('/'), cursor.size());
     PartitionId slot = -1;
     const auto number = cursor.substr(0, slash);
@@ -37,15 +37,15 @@ Place place_of(std::string_view cursor, const std::vector<PartitionId>& slots) {
 }
 
 /// The walk goes on in the next slot; false when there is none.
-bool next_slot(Place& place, const std::vector<PartitionId>& slots) {
+bool next_slot(PartitionCursor& place, const std::vector<PartitionId>& slots) {
     auto at = std::find(slots.begin(), slots.end(), place.slot);
     if (at != slots.end()) ++at;
     if (at == slots.end()) return false;
-    place = Place{*at, {}};
+    place = PartitionCursor{*at, {}};
     return true;
 }
 
-std::string cursor_of(const Place& place) {
+std::string cursor_of(const PartitionCursor& place) {
     auto text = std::to_string(place.slot);
     if (!place.behind.empty()) text.append("/").append(place.behind);
     return text;
@@ -86,7 +86,7 @@ class Listing {
     Listing(QueryRunner& database, const PartitionSnapshot& view, ListRecords command)
         : database_(database), view_(view), command_(std::move(command)), slots_{view.partitions.current} {
         slots_.insert(slots_.end(), view.partitions.older.begin(), view.partitions.older.end());
-        place_ = place_of(command_.cursor, slots_);
+        place_ = parse_partition_cursor(command_.cursor, slots_);
     }
 
     Task<StoreResult<ListRecords::Page>> run() {
@@ -172,7 +172,7 @@ class Listing {
     const PartitionSnapshot& view_;
     ListRecords command_;
     std::vector<PartitionId> slots_;
-    Place place_;
+    PartitionCursor place_;
     ListRecords::Page page_;
     bool slot_done_ = false;
 };

@@ -22,7 +22,7 @@ enum : int { id, created_at, route, tries, entity, sequence, head, body };
 
 /// The columns of `find_request` and `list_dead_letters`, in their order.
 namespace status_column {
-enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
+enum : int { id, created_at, route, tries, dead_lettered, due_at, reason, maybe_executed, missing_route_count };
 }
 
 DueRequest read_due(const SqliteStatement& row) {
@@ -44,7 +44,7 @@ DeliveryStatus read_status(const SqliteStatement& row) {
     status.created_ms = row.integer(status_column::created_at);
     status.route = row.bytes(status_column::route);
     status.tries = static_cast<std::uint32_t>(row.integer(status_column::tries));
-    status.given_up = row.integer(status_column::given_up) != 0;
+    status.dead_lettered = row.integer(status_column::dead_lettered) != 0;
     status.due_ms = row.integer(status_column::due_at);
     status.reason = row.bytes(status_column::reason);
     status.maybe_executed =
@@ -183,10 +183,11 @@ StoreResult<CommandResult> SqliteCommands::run(const FindScanBound& command, std
 
 StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
     const auto due_ms = now_ms + command.after.value_or(milliseconds(0)).count();
-    const bool reset_tries = command.tries == Reschedule::Tries::begin_anew;
-    return applied_if_changed(db_->execute(
-        sql_.reschedule, now_ms, command.id, command.created_ms, due_ms, !command.after, stored_reason(command),
-        reset_tries, command.attempt, command.unless_given_up, command.maybe_executed, command.missing_route_count));
+    const bool reset_tries = command.tries == Reschedule::RetryCount::reset;
+    return applied_if_changed(db_->execute(sql_.reschedule, now_ms, command.id, command.created_ms, due_ms,
+                                           !command.after, stored_reason(command), reset_tries, command.attempt,
+                                           command.unless_dead_lettered, command.maybe_executed,
+                                           command.missing_route_count));
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const DropRequest& command, std::int64_t) {
@@ -206,19 +207,19 @@ StoreResult<CommandResult> SqliteCommands::run(const ListDeadLetters& command, s
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
-    using Turn = LockEntity::Turn;
+    using LockStatus = LockEntity::Status;
     const auto read = [](const SqliteStatement& row) {
-        if (row.integer(0) != 0) return Turn::overtaken;
-        return row.integer(1) != 0 ? Turn::busy : Turn::taken;
+        if (row.integer(0) != 0) return LockStatus::superseded;
+        return row.integer(1) != 0 ? LockStatus::busy : LockStatus::taken;
     };
     const auto state =
         db_->query_one(sql_.get_entity_lock, read, now_ms, command.entity, Blob{command.sequence}, command.id);
     if (!state) return state.error();
-    if (*state && **state != Turn::taken) return CommandResult(**state);
+    if (*state && **state != LockStatus::taken) return CommandResult(**state);
     const auto locked =
         db_->execute(sql_.lock_entity, command.entity, command.id, now_ms + command.remember.count(), now_ms);
     if (!locked) return locked.error();
-    return CommandResult(Turn::taken);
+    return CommandResult(LockStatus::taken);
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {

@@ -17,14 +17,14 @@ constexpr std::int64_t rows_a_page = 2000;
 
 /// Where a page begins. A cursor is the place of the last record that was looked at: its rowid, or its id where the
 /// walk goes by ids, because the record itself may be gone by then.
-struct Place {
+struct RowCursor {
     std::int64_t before_rowid = std::numeric_limits<std::int64_t>::max();
     RecordId behind_id{};
     RecordId last_id{};
 };
 
-Place place_of(const ListRecords& command) {
-    Place place;
+RowCursor parse_row_cursor(const ListRecords& command) {
+    RowCursor place;
     const std::string_view cursor = command.cursor;
     if (command.beginning.empty()) {
         std::from_chars(cursor.data(), cursor.data() + cursor.size(), place.before_rowid);
@@ -53,7 +53,7 @@ StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) 
 }
 
 StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, std::int64_t now_ms) {
-    const auto place = place_of(command);
+    const auto place = parse_row_cursor(command);
     const bool by_id = !command.beginning.empty();
     auto& rows = by_id ? by_id_ : by_age_;
     const StatementUse use(rows);

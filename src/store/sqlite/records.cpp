@@ -61,7 +61,7 @@ StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const 
 
 template <class OwnerOperation, class Write>
 OperationResult SqliteRecords::fenced_write(const OwnerOperation& operation, Write write) {
-    const auto found = find(operation.hold.id);
+    const auto found = find(operation.token.id);
     if (!found) return found.error();
     const auto step = transition_for(operation, *found ? &(*found)->record : nullptr);
     if (step != Transition::write) return write_result(step);
@@ -104,7 +104,7 @@ OperationResult SqliteRecords::run(const Renew& operation, std::int64_t now_ms) 
 
 OperationResult SqliteRecords::run(const PutChunk& operation, std::int64_t) {
     return fenced_write(operation, [&](const SqliteRow& row) {
-        return db_->execute(sql_.put_chunk, row.id, operation.hold.owner, operation.index, Blob{operation.bytes});
+        return db_->execute(sql_.put_chunk, row.id, operation.token.owner, operation.index, Blob{operation.bytes});
     });
 }
 

@@ -1,5 +1,7 @@
 #include "telemetry/otlp/exporter.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <boost/json/parse.hpp>
 #include <random>
@@ -23,7 +25,7 @@ constexpr milliseconds connect_limit{5'000};
 constexpr codec::FetchLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
 
 /// Not all instances at the same moment.
-milliseconds scattered(milliseconds pause) {
+milliseconds with_jitter(milliseconds pause) {
     thread_local std::mt19937 generator{std::random_device{}()};
     return milliseconds(std::uniform_int_distribution<milliseconds::rep>(pause.count() / 2, pause.count())(generator));
 }
@@ -31,9 +33,9 @@ milliseconds scattered(milliseconds pause) {
 /// A collector may take the request and not all of its spans: `{"partialSuccess": {"rejectedSpans": "5"}}`.
 bool rejects_some(std::string_view body) {
     boost::system::error_code malformed;
-    const auto answer = json::parse(json::string_view(body.data(), body.size()), malformed);
-    if (malformed || !answer.is_object()) return false;
-    const auto* partial = answer.as_object().if_contains("partialSuccess");
+    const auto response = json::parse(json::string_view(body.data(), body.size()), malformed);
+    if (malformed || !response.is_object()) return false;
+    const auto* partial = response.as_object().if_contains("partialSuccess");
     if (partial == nullptr || !partial->is_object()) return false;
     const auto* rejected = partial->as_object().if_contains("rejectedSpans");
     return rejected != nullptr && *rejected != json::value("0") && *rejected != json::value(0);
@@ -55,8 +57,8 @@ Task<void> SpanExporter::pause(milliseconds time) {
 }
 
 Task<void> SpanExporter::run() {
-    over_ = false;
-    while (!ending_) {
+    stopped_ = false;
+    while (!stopping_) {
         if (collector_) {
             auto collector = *collector_;
             co_await serve(std::move(collector));
@@ -64,21 +66,21 @@ Task<void> SpanExporter::run() {
             co_await pause(std::chrono::hours(1));
         }
     }
-    over_ = true;
+    stopped_ = true;
     ended_.cancel();
 }
 
 Task<void> SpanExporter::finish(milliseconds limit) {
-    ending_ = true;
+    stopping_ = true;
     wake_.cancel();
-    if (over_) co_return;
+    if (stopped_) co_return;
     ended_.expires_after(limit);
     co_await ended_.async_wait(as_result);
-    if (!over_) log_.warning("tracing: the last spans could not be sent in time");
+    if (!stopped_) log_.warning("tracing: the last spans could not be sent in time");
 }
 
 Task<void> SpanExporter::serve(config::Tracing collector) {
-    complaint_.clear();
+    last_error_.clear();
     upstream::PoolOptions options;
     options.servers.push_back(collector.server);
     options.connect = connect_limit;
@@ -86,15 +88,15 @@ Task<void> SpanExporter::serve(config::Tracing collector) {
     if (collector.server.scheme == base::Endpoint::Scheme::https) {
         auto tls = net::TlsClient::load({});
         if (tls.has_error()) {
-            note(tls.error());
+            log_status(tls.error().message);
             co_return co_await pause(export_backoff_max);
         }
         options.tls = std::move(*tls);
     }
     upstream::Pool pool(wake_.get_executor(), std::move(options));
     for (bool last = false; !last;) {
-        if (wanted(collector)) co_await pause(export_interval);
-        last = !wanted(collector);
+        if (is_current(collector)) co_await pause(export_interval);
+        last = !is_current(collector);
         auto batch = spans_.take();
         if (batch.spans > 0) co_await deliver(pool, collector, std::move(batch));
     }
@@ -103,47 +105,47 @@ Task<void> SpanExporter::serve(config::Tracing collector) {
 Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
     const auto until = steady_clock::now() + export_retry_timeout;
-    auto sent = Sent::try_again;
+    auto sent = SendResult::retry;
     for (auto next = export_backoff_min;; next = std::min(next * 2, export_backoff_max)) {
         sent = co_await send(pool, collector, body);
-        const auto wait = std::max<milliseconds>(scattered(next), asked_to_wait_);
-        if (sent != Sent::try_again || !wanted(collector) || steady_clock::now() + wait > until) break;
+        const auto wait = std::max<milliseconds>(with_jitter(next), retry_after_);
+        if (sent != SendResult::retry || !is_current(collector) || steady_clock::now() + wait > until) break;
         co_await pause(wait);
     }
-    (sent == Sent::yes ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
+    (sent == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
 }
 
-Task<SpanExporter::Sent> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
-                                            const std::string& body) {
-    asked_to_wait_ = std::chrono::seconds(0);
+Task<SpanExporter::SendResult> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
+                                                  const std::string& body) {
+    retry_after_ = std::chrono::seconds(0);
     http::RequestHead head;
     head.method = "POST";
     head.target = collector.target;
     head.fields.add("Content-Type", "application/json");
-    head.fields.add("User-Agent", std::string("oncegate/").append(source_.version));
+    head.fields.add("User-Agent", fmt::format("oncegate/{}", source_.version));
     const auto response = co_await upstream::fetch(pool, std::move(head), body, limits);
     if (!response) {
-        note(response.error().message);
-        co_return Sent::try_again;
+        log_status(response.error().message);
+        co_return SendResult::retry;
     }
     const auto status = response->head.status;
     if (status < 300) {
-        note(rejects_some(response->body) ? collector.server.authority + ": it rejects some spans" : "");
-        co_return Sent::yes;
+        log_status(rejects_some(response->body) ? fmt::format("{}: it rejects some spans", collector.server.authority)
+                                                : "");
+        co_return SendResult::accepted;
     }
-    note(fmt::format("{}: status {}", collector.server.authority, status));
+    log_status(fmt::format("{}: status {}", collector.server.authority, status));
     // The OTLP/HTTP specification lists the retryable statuses.
-    if (status != 429 && status != 502 && status != 503 && status != 504) co_return Sent::no;
-    asked_to_wait_ = http::retry_after(response->head.fields);
-    co_return Sent::try_again;
+    if (status != 429 && status != 502 && status != 503 && status != 504) co_return SendResult::rejected;
+    retry_after_ = http::retry_after(response->head.fields);
+    co_return SendResult::retry;
 }
 
-void SpanExporter::note(const std::string& complaint) {
-    if (complaint == complaint_) return;
-    complaint_ = complaint;
-    if (complaint.empty()) return log_.info("tracing: the collector takes spans again");
-    log_.warn_throttled("tracing",
-                        std::string("the collector ").append(complaint).append("; what it does not take is dropped"));
+void SpanExporter::log_status(const std::string& error) {
+    if (error == last_error_) return;
+    last_error_ = error;
+    if (error.empty()) return log_.info("tracing: the collector takes spans again");
+    log_.warn_throttled("tracing", fmt::format("the collector {}; what it does not take is dropped", error));
 }
 
 }  // namespace oncegate::telemetry

@@ -32,16 +32,16 @@ class SpanExporter {
     Task<void> finish(std::chrono::milliseconds limit);
 
  private:
-    enum class Sent : std::uint8_t { yes, no, try_again };
+    enum class SendResult : std::uint8_t { accepted, rejected, retry };
 
     /// Serves one collector until another is wanted.
     Task<void> serve(config::Tracing collector);
     Task<void> deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch);
-    Task<Sent> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
-    /// Tells the operator of a change alone. `complaint` begins with the collector's name; empty: there is none.
-    void note(const std::string& complaint);
+    Task<SendResult> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
+    /// Tells the operator of a change alone. `error` begins with the collector's name; empty: there is none.
+    void log_status(const std::string& error);
     Task<void> pause(std::chrono::milliseconds time);
-    bool wanted(const config::Tracing& collector) const { return !ending_ && collector_ == collector; }
+    bool is_current(const config::Tracing& collector) const { return !stopping_ && collector_ == collector; }
 
     SpanBuffer& spans_;
     Metrics& metrics_;
@@ -50,10 +50,10 @@ class SpanExporter {
     std::optional<config::Tracing> collector_;
     Timer wake_;
     Timer ended_;
-    std::string complaint_;                 ///< about the present collector; empty: it takes spans
-    std::chrono::seconds asked_to_wait_{};  ///< by its last answer
-    bool ending_ = false;
-    bool over_ = true;
+    std::string last_error_;              ///< about the present collector; empty: it takes spans
+    std::chrono::seconds retry_after_{};  ///< by its last answer
+    bool stopping_ = false;
+    bool stopped_ = true;
 };
 
 }  // namespace oncegate::telemetry

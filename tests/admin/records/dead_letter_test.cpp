@@ -26,10 +26,11 @@ std::vector<std::string> listed(Desk& desk, const std::string& query) {
     return states;
 }
 
-void give_up(Desk& desk, const store::FencingToken& hold, std::string reason = "refused five times",
+void give_up(Desk& desk, const store::FencingToken& token, std::string reason = "refused five times",
              bool maybe_executed = false) {
-    desk.proxy.lose(hold);
-    store::Reschedule end{hold.id, hold.created_ms, std::nullopt, std::move(reason), store::Reschedule::Tries::go_on};
+    desk.proxy.lose(token);
+    store::Reschedule end{token.id, token.created_ms, std::nullopt, std::move(reason),
+                          store::Reschedule::RetryCount::keep};
     end.maybe_executed = maybe_executed;
     const auto ended = test::run(desk.proxy.io, desk.proxy.store->execute(std::move(end)));
     REQUIRE(*ended == store::WriteResult::applied);

@@ -29,10 +29,10 @@ std::string state_of(Desk& desk) {
 TEST_CASE("an answer that arrives while an operator releases or resolves its record stands", "[R67][R68]") {
     const auto [what, body] = GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     Desk desk;
-    const auto hold = desk.proxy.claim(1);
-    desk.proxy.lose(hold);
+    const auto token = desk.proxy.claim(1);
+    desk.proxy.lose(token);
     const auto answer =
-        desk.ask_while("/v1/records/" + id_of(1) + what, body, [&] { desk.proxy.complete(hold, "late"); });
+        desk.ask_while("/v1/records/" + id_of(1) + what, body, [&] { desk.proxy.complete(token, "late"); });
     CHECK(answer.status == 409);
     CHECK(desk.get("/v1/records/" + id_of(1)).at("body") == "bGF0ZQ==");
 }
@@ -48,10 +48,10 @@ TEST_CASE("a retry that takes the record over meanwhile keeps it", "[R67]") {
 
 TEST_CASE("an attempt that an operator has taken the record from has no say any more", "[R67][R68]") {
     Desk desk;
-    const auto hold = desk.proxy.claim(1);
-    desk.proxy.lose(hold);
+    const auto token = desk.proxy.claim(1);
+    desk.proxy.lose(token);
     REQUIRE(desk.ask("POST", "/v1/records/" + id_of(1) + "/resolve", resolve).status == 200);
-    desk.proxy.complete(hold, "late");
+    desk.proxy.complete(token, "late");
     const auto record = desk.get("/v1/records/" + id_of(1));
     CHECK(record.at("body") == "c3RhdGVk");
     CHECK(record.at("reason") == "resolved by an operator: r");
@@ -59,10 +59,10 @@ TEST_CASE("an attempt that an operator has taken the record from has no say any 
 
 TEST_CASE("a record that goes while it is resolved leaves a free key", "[R67]") {
     Desk desk;
-    const auto hold = desk.proxy.claim(1);
-    desk.proxy.lose(hold);
+    const auto token = desk.proxy.claim(1);
+    desk.proxy.lose(token);
     const auto answer = desk.ask_while("/v1/records/" + id_of(1) + "/resolve", resolve, [&] {
-        test::run(desk.proxy.io, desk.proxy.store->release(store::Release{hold}));
+        test::run(desk.proxy.io, desk.proxy.store->release(store::Release{token}));
     });
     CHECK(answer.status == 404);
     CHECK(state_of(desk) == "none");
@@ -87,11 +87,11 @@ TEST_CASE("what was executed is released only by somebody who names its state", 
         {{core::State::completed, "completed"}, {core::State::not_replayable, "not_replayable"}}));
     Desk desk;
     const auto path = "/v1/records/" + id_of(1) + "/release";
-    const auto hold = desk.proxy.claim(1);
+    const auto token = desk.proxy.claim(1);
     if (state == core::State::completed) {
-        desk.proxy.complete(hold, "done");
+        desk.proxy.complete(token, "done");
     } else {
-        test::run(desk.proxy.io, desk.proxy.store->complete(store::Complete{hold, state, nullptr, "too large"}));
+        test::run(desk.proxy.io, desk.proxy.store->complete(store::Complete{token, state, nullptr, "too large"}));
     }
     const auto named = std::string(R"("state":")") + name + "\"";
     const auto refused = desk.ask("POST", path, release);
@@ -104,9 +104,9 @@ TEST_CASE("what was executed is released only by somebody who names its state", 
 
 TEST_CASE("an answer that ends a request while an operator names it as running stands", "[R67]") {
     Desk desk;
-    const auto hold = desk.proxy.claim(1);
+    const auto token = desk.proxy.claim(1);
     const auto answer = desk.ask_while("/v1/records/" + id_of(1) + "/release", R"({"reason":"r","state":"in_flight"})",
-                                       [&] { desk.proxy.complete(hold, "done"); });
+                                       [&] { desk.proxy.complete(token, "done"); });
     CHECK(answer.status == 409);
     CHECK(state_of(desk) == "completed");
 }
@@ -114,10 +114,10 @@ TEST_CASE("an answer that ends a request while an operator names it as running s
 TEST_CASE("whatever is not running can be released, and only an unknown outcome resolved", "[R67]") {
     Desk desk;
     const auto path = "/v1/records/" + id_of(1);
-    const auto hold = desk.proxy.claim(1);
+    const auto token = desk.proxy.claim(1);
     CHECK(desk.ask("POST", path + "/release", release).status == 409);
     CHECK(desk.ask("POST", path + "/resolve", resolve).status == 409);
-    desk.proxy.complete(hold, "done");
+    desk.proxy.complete(token, "done");
     CHECK(desk.ask("POST", path + "/resolve", resolve).status == 409);
     CHECK(desk.ask("POST", path + "/release", R"({"reason":"r","state":"unknown"})").status == 409);
     CHECK(desk.ask("POST", path + "/release", R"({"reason":"r","state":"completed"})").status == 200);

@@ -65,7 +65,7 @@ TEST_CASE("what a stricter route leaves without effect counts as not written", "
                            "{ eager: { unknown_outcome: retry, completer: { after: 60s }, "
                            "in_flight: { action: wait, wait: 5s, retry_after: 7s } } }"));
     const Policy& policy = *config.routes[0].policy;
-    CHECK_FALSE(policy.keeps_requests());
+    CHECK_FALSE(policy.stores_requests());
     CHECK(policy.in_flight.wait == 0s);
     CHECK(policy.in_flight.retry_after == 7s);
 }
@@ -176,7 +176,7 @@ TEST_CASE("a ttl is from one second to ten years", "[R108]") {
 TEST_CASE("a route that takes messages in has a completer, written or not, and shows what it sends") {
     const auto config = loaded(with_policy("{ preset: webhook, scope: [route], delivery: async }"));
     const auto& policy = *config.routes[0].policy;
-    CHECK(policy.keeps_requests());
+    CHECK(policy.stores_requests());
     CHECK(value_of(config.routes[0], "completer").value == "{after: 60s, attempts: 200, backoff: 5s..5m}");
     CHECK(value_of(config.routes[0], "completer").origin == "default");
     CHECK(value_of(config.routes[0], "accepted").value == "{status: 202}");

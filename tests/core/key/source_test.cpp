@@ -295,7 +295,7 @@ TEST_CASE("a key that is required from a date on is announced before it and refu
     KeyRule rule;
     rule.required = KeyRule::Required::from_date;
     rule.required_from = sys_days(year(2027) / 1 / 31);
-    CHECK(when_missing(rule, rule.required_from - seconds(1)) == Keyless::announced);
+    CHECK(when_missing(rule, rule.required_from - seconds(1)) == Keyless::deprecated);
     CHECK(when_missing(rule, rule.required_from) == Keyless::refused);
     CHECK(when_missing(rule, rule.required_from + hours(1)) == Keyless::refused);
     rule.required = KeyRule::Required::yes;

@@ -41,8 +41,8 @@ Disposition after_status(int status, std::string_view outcome_field = {}, Unknow
     return classify(policy, answer, 1);
 }
 
-RetryDecision::Step step_after(UnknownOutcome rule, Disposition verdict) {
-    return after_attempt(inbox(rule), verdict, 1, {}).step;
+RetryDecision::Kind step_after(UnknownOutcome rule, Disposition verdict) {
+    return after_attempt(inbox(rule), verdict, 1, {}).kind;
 }
 
 }  // namespace
@@ -82,15 +82,15 @@ TEST_CASE("a kept request is sent while its outcome is open, waited for while so
           "[R63]") {
     const auto step = [](State state) {
         const auto record = standing_in(state);
-        return when_due(&record, created_ms).step;
+        return when_due(&record, created_ms).kind;
     };
-    CHECK(step(State::unknown) == DueAction::Step::send);
-    CHECK(step(State::in_flight) == DueAction::Step::wait);
+    CHECK(step(State::unknown) == DueAction::Kind::send);
+    CHECK(step(State::in_flight) == DueAction::Kind::wait);
     for (const auto state : {State::completed, State::not_replayable, State::tombstone})
-        CHECK(step(state) == DueAction::Step::drop);
-    CHECK(when_due(nullptr, created_ms).step == DueAction::Step::drop);
+        CHECK(step(state) == DueAction::Kind::drop);
+    CHECK(when_due(nullptr, created_ms).kind == DueAction::Kind::drop);
     const auto of_another_life = standing_in(State::unknown);
-    CHECK(when_due(&of_another_life, created_ms + 1).step == DueAction::Step::drop);
+    CHECK(when_due(&of_another_life, created_ms + 1).kind == DueAction::Kind::drop);
 }
 
 TEST_CASE("one that runs is looked at again when its lease would have passed, and once a minute") {
@@ -104,13 +104,13 @@ TEST_CASE("one that runs is looked at again when its lease would have passed, an
 
 TEST_CASE("what the upstream did not take is sent again, and what it may have done only under retry", "[R62][R63]") {
     for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::retry}) {
-        CHECK(step_after(rule, Disposition::complete) == RetryDecision::Step::done);
-        CHECK(step_after(rule, Disposition::complete_unreplayable) == RetryDecision::Step::done);
-        CHECK(step_after(rule, Disposition::retryable) == RetryDecision::Step::again);
-        CHECK(step_after(rule, Disposition::permanent_failure) == RetryDecision::Step::give_up);
+        CHECK(step_after(rule, Disposition::complete) == RetryDecision::Kind::done);
+        CHECK(step_after(rule, Disposition::complete_unreplayable) == RetryDecision::Kind::done);
+        CHECK(step_after(rule, Disposition::retryable) == RetryDecision::Kind::again);
+        CHECK(step_after(rule, Disposition::permanent_failure) == RetryDecision::Kind::give_up);
     }
-    CHECK(step_after(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Step::again);
-    CHECK(step_after(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Step::give_up);
+    CHECK(step_after(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Kind::again);
+    CHECK(step_after(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Kind::give_up);
     CHECK(sends_once(inbox(UnknownOutcome::hold)));
     CHECK_FALSE(sends_once(inbox(UnknownOutcome::retry)));
 }
@@ -131,7 +131,7 @@ TEST_CASE("pauses double up to the longest, and after the last attempt a request
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](std::uint32_t attempts) {
         const auto sequel = after_attempt(policy, Disposition::unknown, attempts, {});
-        CHECK(sequel.step == RetryDecision::Step::again);
+        CHECK(sequel.kind == RetryDecision::Kind::again);
         return sequel.pause.count();
     };
     CHECK(pause(1) == 5'000);
@@ -139,8 +139,8 @@ TEST_CASE("pauses double up to the longest, and after the last attempt a request
     CHECK(pause(3) == 20'000);
     CHECK(pause(4) == 30'000);
     CHECK(pause(5) == 30'000);
-    CHECK(after_attempt(policy, Disposition::unknown, 6, {}).step == RetryDecision::Step::give_up);
-    CHECK(after_attempt(policy, Disposition::retryable, 7, {}).step == RetryDecision::Step::give_up);
+    CHECK(after_attempt(policy, Disposition::unknown, 6, {}).kind == RetryDecision::Kind::give_up);
+    CHECK(after_attempt(policy, Disposition::retryable, 7, {}).kind == RetryDecision::Kind::give_up);
     policy.completer->attempts = 1000;
     CHECK(pause(999) == 30'000);  // no overflow on the way
 }

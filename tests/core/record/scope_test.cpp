@@ -46,7 +46,7 @@ TEST_CASE("a request without the principal is named for what it lacks", "[R37]")
     const std::vector<ScopePart> parts{{Kind::route, {}, false}, {Kind::header, "Authorization", false}};
     const auto missing = read_scope(parts, {"r", request()});
     REQUIRE(missing.has_error());
-    CHECK(missing.error() == "header:Authorization");
+    CHECK(missing.error().message == "header:Authorization");
     CHECK(read_scope(parts, {"r", request({{"Authorization", ""}})}).has_error());
 }
 
@@ -106,8 +106,8 @@ TEST_CASE("the client's address and certificate are parts that the connection br
     CHECK(id(by_certificate, "192.0.2.7", "subject:CN=a") == id(by_certificate, "192.0.2.8", "subject:CN=a"));
     CHECK(id(by_certificate, "192.0.2.7", "subject:CN=a") != id(by_certificate, "192.0.2.7", "subject:CN=b"));
 
-    CHECK(read_scope(by_certificate, {"r", head, "192.0.2.7"}).error() == "client_cert");
-    CHECK(read_scope(by_address, {"r", head}).error() == "client_ip");
+    CHECK(read_scope(by_certificate, {"r", head, "192.0.2.7"}).error().message == "client_cert");
+    CHECK(read_scope(by_address, {"r", head}).error().message == "client_ip");
     CHECK(read_scope({{Kind::client_cert, {}, true}}, {"r", head}).has_value());
 }
 
@@ -141,7 +141,7 @@ TEST_CASE("a claim of the verified token is a scope", "[R35][R36]") {
     for (const auto* absent : {"empty", "none", "list", "map", "Sub", "nobody"}) {
         CAPTURE(absent);
         CHECK_FALSE(value(absent).has_value());
-        CHECK(read_scope({{Kind::jwt, absent, false}}, source).error() == std::string("jwt:").append(absent));
+        CHECK(read_scope({{Kind::jwt, absent, false}}, source).error().message == std::string("jwt:").append(absent));
     }
 }
 
@@ -156,7 +156,7 @@ TEST_CASE("what the authorisation service answered is a scope and what the clien
     const auto head = request({{"X-Tenant", "spoofed"}});
     const Fields answer{{"x-tenant", "acme"}, {"X-Empty", ""}};
     ScopeSource source{"r", head};
-    CHECK(read_scope({{Kind::auth, "X-Tenant", false}}, source).error() == "auth:X-Tenant");
+    CHECK(read_scope({{Kind::auth, "X-Tenant", false}}, source).error().message == "auth:X-Tenant");
     source.authorization = &answer;
     CHECK(read_scope({{Kind::auth, "X-Tenant", false}}, source)->front().value == "acme");
     CHECK(read_scope({{Kind::auth, "X-Empty", false}}, source).has_error());

@@ -93,8 +93,8 @@ void send_elsewhere(ProxyUnderTest& proxy, const std::vector<store::RecordId>& o
     claim.take_over_unknown = true;
     const auto outcome = std::get<store::ClaimOutcome>(apply(claim));
     REQUIRE(std::get<store::Claimed>(outcome).attempt == 2);
-    const store::Reschedule given_up{id, 0, std::nullopt, "it was being sent"};
-    REQUIRE(test::run(io, backend->run(store::Command(given_up))).has_value());
+    const store::Reschedule dead_lettered{id, 0, std::nullopt, "it was being sent"};
+    REQUIRE(test::run(io, backend->run(store::Command(dead_lettered))).has_value());
     apply(store::MarkUnknown{store::FencingToken{id, claim.owner, 2}, "the upstream broke off"});
 }
 

@@ -41,7 +41,7 @@ CertificateWish with_names(const std::vector<std::string>& names) {
 
 std::shared_ptr<const TlsClient> load(const TlsClientOptions& options) {
     auto loaded = TlsClient::load(options);
-    if (!loaded) throw std::runtime_error(loaded.error());
+    if (!loaded) throw std::runtime_error(loaded.error().message);
     return *loaded;
 }
 
@@ -73,7 +73,7 @@ std::string read_some(asio::io_context& io, net::Stream& stream) {
 
 std::string fault_of(const TlsClientOptions& options) {
     auto loaded = TlsClient::load(options);
-    return loaded ? "loaded" : loaded.error();
+    return loaded ? "loaded" : loaded.error().message;
 }
 
 }  // namespace

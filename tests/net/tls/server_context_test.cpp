@@ -38,7 +38,7 @@ CertificateWish named(const std::string& name) {
 
 std::shared_ptr<const TlsServer> load(const TlsServerOptions& options) {
     auto loaded = TlsServer::load(options);
-    if (!loaded) throw std::runtime_error(loaded.error());
+    if (!loaded) throw std::runtime_error(loaded.error().message);
     return *loaded;
 }
 
@@ -68,7 +68,7 @@ void write(asio::io_context& io, net::Stream& stream, const std::string& text) {
 
 std::string fault_of(const TlsServerOptions& options) {
     auto loaded = TlsServer::load(options);
-    return loaded ? "loaded" : loaded.error();
+    return loaded ? "loaded" : loaded.error().message;
 }
 
 }  // namespace

@@ -103,7 +103,7 @@ TEST_CASE("close ends with close_notify and reset does not", "[R147]") {
     CHECK(reset.peer.wait_end() == TlsPeer::End::fault);
 
     auto half = accepted(io, party, version);
-    half.stream->close_sending();
+    half.stream->shutdown_send();
     CHECK(half.peer.wait_end() == TlsPeer::End::close_notify);
     half.peer.write("still here");
     std::string text;
@@ -118,7 +118,7 @@ TEST_CASE("close_notify that finds no room is sent by the reads of a staged clos
     auto both = accepted_over(io, party, full);
     CHECK_FALSE(run(io, write_text(*both.stream, "answer")).error);
     full = true;
-    both.stream->close_sending();
+    both.stream->shutdown_send();
     full = false;
     auto end = in_background([&] {
         const auto how = both.peer.wait_end();
@@ -204,7 +204,7 @@ TEST_CASE("garbage in place of a record is a fault that nothing is read from") {
     CHECK(read.error.message() == "decryption failed or bad record mac");
     CHECK(text.empty());
     CHECK(run(io, read_into(*both.stream, text, 100)).error);
-    CHECK_FALSE(both.stream->is_quiet());
+    CHECK_FALSE(both.stream->is_idle());
     both.stream->close();
 }
 

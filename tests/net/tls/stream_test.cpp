@@ -174,20 +174,20 @@ TEST_CASE("a connection with session tickets unread is quiet", "[R130]") {
     asio::io_context io;
     const TlsParty party;
     auto both = connected(io, party, version);
-    CHECK(both.stream->is_quiet());
-    CHECK(both.stream->is_quiet());
+    CHECK(both.stream->is_idle());
+    CHECK(both.stream->is_idle());
     both.peer.write("answer");
-    CHECK_FALSE(both.stream->is_quiet());
-    CHECK_FALSE(both.stream->is_quiet());
+    CHECK_FALSE(both.stream->is_idle());
+    CHECK_FALSE(both.stream->is_idle());
     std::string text;
     CHECK_FALSE(run(io, read_into(*both.stream, text, 3)).error);
     CHECK(text == "ans");
-    CHECK_FALSE(both.stream->is_quiet());  // the rest is held by OpenSSL
+    CHECK_FALSE(both.stream->is_idle());  // the rest is held by OpenSSL
     CHECK_FALSE(run(io, read_into(*both.stream, text, 100)).error);
     CHECK(text == "wer");
-    CHECK(both.stream->is_quiet());
+    CHECK(both.stream->is_idle());
     both.peer.close_notify();
-    CHECK_FALSE(both.stream->is_quiet());
+    CHECK_FALSE(both.stream->is_idle());
 }
 
 TEST_CASE("a connection that ended is not quiet", "[R130]") {
@@ -195,13 +195,13 @@ TEST_CASE("a connection that ended is not quiet", "[R130]") {
     const TlsParty party;
     auto cut = connected(io, party);
     cut.peer.shut_down_sending();
-    CHECK_FALSE(cut.stream->is_quiet());
+    CHECK_FALSE(cut.stream->is_idle());
     auto reset = connected(io, party);
     reset.peer.reset();
-    CHECK_FALSE(reset.stream->is_quiet());
+    CHECK_FALSE(reset.stream->is_idle());
     auto closed = connected(io, party);
     closed.stream->close();
-    CHECK_FALSE(closed.stream->is_quiet());
+    CHECK_FALSE(closed.stream->is_idle());
 }
 
 TEST_CASE("looking whether a connection is quiet takes nothing from a read that waits") {
@@ -221,9 +221,9 @@ TEST_CASE("looking whether a connection is quiet takes nothing from a read that 
         [](std::exception_ptr) {});
     io.restart();
     io.poll();
-    CHECK(both.stream->is_quiet());
+    CHECK(both.stream->is_idle());
     both.peer.write("hello");
-    CHECK_FALSE(both.stream->is_quiet());
+    CHECK_FALSE(both.stream->is_idle());
     test::run_until(io, [&] { return finished; });
     CHECK(text == "hello");
 }

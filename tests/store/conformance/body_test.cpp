@@ -47,7 +47,7 @@ TEST_CASE("every byte value survives in every field that takes bytes", "[R74]") 
     response->body = bytes + bytes;
     response->body_bytes = response->body.size();
     store::Complete complete;
-    complete.hold = hold_of(claim);
+    complete.token = hold_of(claim);
     complete.response = response;
     REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
 
@@ -79,7 +79,7 @@ TEST_CASE("an empty body and an empty head are not the same as none", "[R74]") {
     auto response = std::make_shared<core::StoredResponse>();
     response->status = 204;
     store::Complete complete;
-    complete.hold = hold_of(claim);
+    complete.token = hold_of(claim);
     complete.response = response;
     REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
     const auto record = standing(client.claim(claim_of(id_of(1))));
@@ -122,7 +122,7 @@ TEST_CASE("ten mebibytes lie in chunks", "[R74]") {
     response->chunks = chunks;
     response->body_bytes = body.size();
     store::Complete complete;
-    complete.hold = hold_of(claim);
+    complete.token = hold_of(claim);
     complete.response = response;
     REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
 
@@ -213,7 +213,7 @@ TEST_CASE("whoever reads the body of an earlier life is not given pieces of the 
         response->status = 200;
         response->chunks = 2;
         store::Complete complete;
-        complete.hold = hold_of(claim);
+        complete.token = hold_of(claim);
         complete.response = response;
         REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
         return found(client.lookup(id_of(1)));

@@ -122,7 +122,7 @@ TEST_CASE("a response that is not kept leaves a record that is not replayable", 
     const auto claim = claim_of(id_of(1));
     claimed(client.claim(claim));
     store::Complete complete;
-    complete.hold = hold_of(claim);
+    complete.token = hold_of(claim);
     complete.state = State::not_replayable;
     complete.reason = "larger than record.body_limit";
     CHECK(changed(client.complete(complete)) == WriteResult::applied);
@@ -216,12 +216,12 @@ TEST_CASE("whoever does not know his attempt lets go by the owner's token alone"
 TEST_CASE("changes of a key that has no record are stale except a release") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto hold = hold_of(claim_of(id_of(1)));
-    CHECK(changed(client.complete(completion_of(hold, "x"))) == WriteResult::stale);
-    CHECK(changed(client.mark_unknown(hold, "x")) == WriteResult::stale);
-    CHECK(changed(client.renew(hold, 60s)) == WriteResult::stale);
-    CHECK(changed(client.put_chunk(hold, 0, "x")) == WriteResult::stale);
-    CHECK(changed(client.release(hold)) == WriteResult::applied);
+    const auto token = hold_of(claim_of(id_of(1)));
+    CHECK(changed(client.complete(completion_of(token, "x"))) == WriteResult::stale);
+    CHECK(changed(client.mark_unknown(token, "x")) == WriteResult::stale);
+    CHECK(changed(client.renew(token, 60s)) == WriteResult::stale);
+    CHECK(changed(client.put_chunk(token, 0, "x")) == WriteResult::stale);
+    CHECK(changed(client.release(token)) == WriteResult::applied);
 }
 
 }  // namespace

@@ -50,9 +50,9 @@ TEST_CASE("a record tells the trace of the attempt that was made last, in every 
     second.trace = http::SpanContext("0af7651916cd43dd8448eb211c80319c", {});
     const auto taken = claimed(client.claim(second));
     CHECK(trace_now(second) == "0af7651916cd43dd8448eb211c80319c");
-    auto hold = hold_of(second);
-    hold.attempt = taken.attempt;
-    REQUIRE(changed(client.complete(completion_of(hold, "done"))) == store::WriteResult::applied);
+    auto token = hold_of(second);
+    token.attempt = taken.attempt;
+    REQUIRE(changed(client.complete(completion_of(token, "done"))) == store::WriteResult::applied);
     CHECK(trace_now(second) == "0af7651916cd43dd8448eb211c80319c");
 
     const auto without = claim_of(id_of(2));

@@ -103,7 +103,7 @@ TEST_CASE("a storm of claims and completions keeps every record whole", "[R56][R
                 Client client(sut->database());
                 const auto one_key = [&](std::uint32_t id) -> Task<void> {
                     auto claim = claim_of(id_of(id));
-                    const auto hold = hold_of(claim);
+                    const auto token = hold_of(claim);
                     const auto outcome = co_await client.store->claim(claim);
                     if (!outcome) co_return void(++wrong);
                     if (const auto* record = std::get_if<store::Record>(&*outcome)) {
@@ -112,7 +112,7 @@ TEST_CASE("a storm of claims and completions keeps every record whole", "[R56][R
                         if (!readable) ++wrong;
                         co_return;
                     }
-                    auto completion = completion_of(hold, std::to_string(id));
+                    auto completion = completion_of(token, std::to_string(id));
                     const auto change = co_await client.store->complete(std::move(completion));
                     if (change && *change == WriteResult::applied) {
                         ++completed;

@@ -122,7 +122,7 @@ TEST_CASE("a new life of the key has its own request and nothing of the old one"
     REQUIRE(status);
     CHECK(status->created_ms == begun.created_ms);
     CHECK(status->tries == 0);
-    CHECK_FALSE(status->given_up);
+    CHECK_FALSE(status->dead_lettered);
     CHECK(status->reason.empty());
     sut->advance(1h);
     const auto taken = client.ask(all_due);
@@ -136,25 +136,25 @@ TEST_CASE("the request goes when the outcome is known and not before", "[R57][R9
     Client client(sut->database());
     const auto claim = keeping(claim_of(id_of(1)));
     claimed(client.claim(claim));
-    const auto hold = hold_of(claim);
-    REQUIRE(changed(client.renew(hold, 60s)) == WriteResult::applied);
+    const auto token = hold_of(claim);
+    REQUIRE(changed(client.renew(token, 60s)) == WriteResult::applied);
     CHECK(client.ask(FindRequest{id_of(1)}));
-    if (GENERATE(false, true)) REQUIRE(changed(client.mark_unknown(hold, "reset")) == WriteResult::applied);
+    if (GENERATE(false, true)) REQUIRE(changed(client.mark_unknown(token, "reset")) == WriteResult::applied);
     CHECK(client.ask(FindRequest{id_of(1)}));
 
-    SECTION("completed") { CHECK(changed(client.complete(completion_of(hold, "done"))) == WriteResult::applied); }
+    SECTION("completed") { CHECK(changed(client.complete(completion_of(token, "done"))) == WriteResult::applied); }
     SECTION("completed without its response") {
-        auto complete = completion_of(hold, "");
+        auto complete = completion_of(token, "");
         complete.state = State::not_replayable;
         complete.response.reset();
         CHECK(changed(client.complete(complete)) == WriteResult::applied);
     }
     SECTION("completed by the upstream") {
-        auto complete = completion_of(hold, "done");
+        auto complete = completion_of(token, "done");
         complete.by = store::Complete::By::upstream;
         CHECK(changed(client.complete(complete)) == WriteResult::applied);
     }
-    SECTION("released") { CHECK(changed(client.release(hold)) == WriteResult::applied); }
+    SECTION("released") { CHECK(changed(client.release(token)) == WriteResult::applied); }
 
     CHECK_FALSE(client.ask(FindRequest{id_of(1)}));
     sut->advance(2h);
@@ -253,7 +253,7 @@ TEST_CASE("a request that is postponed is due then and says why") {
     CHECK(status->created_ms == begun.created_ms);
     CHECK(status->route == "create-payment");
     CHECK(status->tries == 1);
-    CHECK_FALSE(status->given_up);
+    CHECK_FALSE(status->dead_lettered);
     CHECK(status->due_ms >= begun.created_ms + 4 * 3'600'000);
     CHECK(status->due_ms < begun.created_ms + 4 * 3'600'000 + 60'000);
     CHECK(status->reason == "503 from the upstream");
@@ -290,16 +290,16 @@ TEST_CASE("an attempt that was taken over does not say what becomes of the reque
     Reschedule late{id_of(1), 0, 0ms, "of the first attempt"};
     late.attempt = 1;
     CHECK(client.ask(late) == WriteResult::stale);
-    CHECK(client.ask(FindRequest{id_of(1)})->given_up);
+    CHECK(client.ask(FindRequest{id_of(1)})->dead_lettered);
     Reschedule onlooker{id_of(1), 0, 0ms, "somebody is at it"};
-    onlooker.unless_given_up = true;
+    onlooker.unless_dead_lettered = true;
     CHECK(client.ask(onlooker) == WriteResult::stale);
-    CHECK(client.ask(FindRequest{id_of(1)})->given_up);
+    CHECK(client.ask(FindRequest{id_of(1)})->dead_lettered);
     Reschedule own{id_of(1), 0, 0ms, "nothing was done"};
     own.attempt = 2;
     CHECK(client.ask(own) == WriteResult::applied);
     CHECK(client.ask(onlooker) == WriteResult::applied);
-    CHECK_FALSE(client.ask(FindRequest{id_of(1)})->given_up);
+    CHECK_FALSE(client.ask(FindRequest{id_of(1)})->dead_lettered);
 }
 
 TEST_CASE("what belongs to some routes is passed over, a part at a time") {
@@ -348,10 +348,10 @@ TEST_CASE("what was given up is listed and waits until an operator has it sent a
     CHECK(listed[0].id == id_of(1));
     CHECK(listed[0].route == "create-payment");
     CHECK(listed[0].tries == 3);
-    CHECK(listed[0].given_up);
+    CHECK(listed[0].dead_lettered);
     CHECK(listed[0].reason == "connection refused");
 
-    CHECK(client.ask(Reschedule{id_of(1), 0, 0ms, "redelivered", Reschedule::Tries::begin_anew}) ==
+    CHECK(client.ask(Reschedule{id_of(1), 0, 0ms, "redelivered", Reschedule::RetryCount::reset}) ==
           WriteResult::applied);
     CHECK(client.ask(ListDeadLetters{}).empty());
     const auto taken = client.ask(all_due);
@@ -406,7 +406,7 @@ TEST_CASE("a request expires when its record does", "[R105][R107]") {
     CHECK_FALSE(client.ask(FindRequest{id_of(1)}));
     CHECK(client.ask(ListDeadLetters{}).empty());
     CHECK(client.ask(all_due).empty());
-    CHECK(client.ask(Reschedule{id_of(1), 0, 0ms, "too late", Reschedule::Tries::begin_anew}) == WriteResult::stale);
+    CHECK(client.ask(Reschedule{id_of(1), 0, 0ms, "too late", Reschedule::RetryCount::reset}) == WriteResult::stale);
     CHECK(client.ask(all_due).empty());
 }
 

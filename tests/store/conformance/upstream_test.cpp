@@ -21,10 +21,10 @@ constexpr const char* charged = R"({"charge": "ch_1", "amount": 1234567890123456
 struct Attempt {
     Attempt(Client& client, const store::Claim& claim) {
         const auto got = claimed(client.claim(claim));
-        hold = hold_of(claim, got.attempt);
-        hold.created_ms = got.created_ms;
+        token = hold_of(claim, got.attempt);
+        token.created_ms = got.created_ms;
     }
-    store::FencingToken hold;
+    store::FencingToken token;
 };
 
 Attempt taken_over(Client& client) {
@@ -33,19 +33,19 @@ Attempt taken_over(Client& client) {
     return Attempt(client, claim);
 }
 
-WriteResult put(Client& client, const store::FencingToken& hold, const std::string& name,
+WriteResult put(Client& client, const store::FencingToken& token, const std::string& name,
                 const std::string& state = "null") {
-    return client.ask(PutCheckpoint{hold, {name, state}});
+    return client.ask(PutCheckpoint{token, {name, state}});
 }
 
 /// The name of the last checkpoint; empty when there is none.
-std::string point_of(Client& client, const store::FencingToken& hold) {
-    const auto found = client.ask(GetCheckpoint{hold.id, hold.created_ms});
+std::string point_of(Client& client, const store::FencingToken& token) {
+    const auto found = client.ask(GetCheckpoint{token.id, token.created_ms});
     return found ? found->name : "";
 }
 
-store::Complete committed(const store::FencingToken& hold, std::string body) {
-    auto complete = completion_of(hold, std::move(body));
+store::Complete committed(const store::FencingToken& token, std::string body) {
+    auto complete = completion_of(token, std::move(body));
     complete.by = store::Complete::By::upstream;
     return complete;
 }
@@ -54,33 +54,33 @@ TEST_CASE("the last checkpoint of a key is there for its next attempt", "[R63]")
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, claim_of(id_of(1)));
-    CHECK(point_of(client, first.hold).empty());
-    CHECK(put(client, first.hold, "RIDE_CREATED") == WriteResult::applied);
-    CHECK(put(client, first.hold, "CHARGE_CREATED", charged) == WriteResult::applied);
-    REQUIRE(changed(client.mark_unknown(first.hold, "reset")) == WriteResult::applied);
+    CHECK(point_of(client, first.token).empty());
+    CHECK(put(client, first.token, "RIDE_CREATED") == WriteResult::applied);
+    CHECK(put(client, first.token, "CHARGE_CREATED", charged) == WriteResult::applied);
+    REQUIRE(changed(client.mark_unknown(first.token, "reset")) == WriteResult::applied);
     const auto second = taken_over(client);
-    REQUIRE(second.hold.attempt == 2);
+    REQUIRE(second.token.attempt == 2);
 
-    const auto found = client.ask(GetCheckpoint{id_of(1), second.hold.created_ms});
+    const auto found = client.ask(GetCheckpoint{id_of(1), second.token.created_ms});
     REQUIRE(found);
     CHECK(found->name == "CHARGE_CREATED");
     CHECK(boost::json::parse(found->state) == boost::json::parse(charged));
-    CHECK(put(client, second.hold, "RECEIPT_SENT") == WriteResult::applied);
-    CHECK(point_of(client, second.hold) == "RECEIPT_SENT");
+    CHECK(put(client, second.token, "RECEIPT_SENT") == WriteResult::applied);
+    CHECK(point_of(client, second.token) == "RECEIPT_SENT");
 }
 
 TEST_CASE("whoever has no say any more leaves no checkpoint", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, claim_of(id_of(1)));
-    CHECK(put(client, first.hold, "STARTED") == WriteResult::applied);
-    auto stranger = first.hold;
+    CHECK(put(client, first.token, "STARTED") == WriteResult::applied);
+    auto stranger = first.token;
     stranger.owner = new_owner();
     CHECK(put(client, stranger, "GUESSED") == WriteResult::stale);
     SECTION("unknown, it still has one") {
-        REQUIRE(changed(client.mark_unknown(first.hold, "timeout")) == WriteResult::applied);
-        CHECK(put(client, first.hold, "LATE") == WriteResult::applied);
-        CHECK(point_of(client, first.hold) == "LATE");
+        REQUIRE(changed(client.mark_unknown(first.token, "timeout")) == WriteResult::applied);
+        CHECK(put(client, first.token, "LATE") == WriteResult::applied);
+        CHECK(point_of(client, first.token) == "LATE");
         return;
     }
     SECTION("taken over") {
@@ -88,27 +88,27 @@ TEST_CASE("whoever has no say any more leaves no checkpoint", "[R68]") {
         taken_over(client);
     }
     SECTION("completed") {
-        REQUIRE(changed(client.complete(completion_of(first.hold, "done"))) == WriteResult::applied);
+        REQUIRE(changed(client.complete(completion_of(first.token, "done"))) == WriteResult::applied);
     }
-    CHECK(put(client, first.hold, "STALE") == WriteResult::stale);
-    CHECK(point_of(client, first.hold) == "STARTED");
+    CHECK(put(client, first.token, "STALE") == WriteResult::stale);
+    CHECK(point_of(client, first.token) == "STARTED");
 }
 
 TEST_CASE("a checkpoint is of one life of its key", "[R92][R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, claim_of(id_of(1)));
-    REQUIRE(put(client, first.hold, "STARTED") == WriteResult::applied);
-    SECTION("released") { REQUIRE(changed(client.release(first.hold)) == WriteResult::applied); }
+    REQUIRE(put(client, first.token, "STARTED") == WriteResult::applied);
+    SECTION("released") { REQUIRE(changed(client.release(first.token)) == WriteResult::applied); }
     SECTION("expired") {}
     SECTION("taken away") {
-        REQUIRE(changed(client.mark_unknown(first.hold, "reset")) == WriteResult::applied);
+        REQUIRE(changed(client.mark_unknown(first.token, "reset")) == WriteResult::applied);
         REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
-        CHECK(point_of(client, first.hold).empty());
+        CHECK(point_of(client, first.token).empty());
     }
     sut->advance(25h);
     const Attempt next(client, claim_of(id_of(1)));
-    CHECK(point_of(client, next.hold).empty());
+    CHECK(point_of(client, next.token).empty());
 }
 
 TEST_CASE("a checkpoint lives as long as its record", "[R63][R107]") {
@@ -117,32 +117,32 @@ TEST_CASE("a checkpoint lives as long as its record", "[R63][R107]") {
     auto claim = claim_of(id_of(1));
     claim.ttl = 3h;
     const Attempt first(client, claim);
-    REQUIRE(put(client, first.hold, "CHARGE_CREATED") == WriteResult::applied);
-    REQUIRE(changed(client.mark_unknown(first.hold, "reset")) == WriteResult::applied);
+    REQUIRE(put(client, first.token, "CHARGE_CREATED") == WriteResult::applied);
+    REQUIRE(changed(client.mark_unknown(first.token, "reset")) == WriteResult::applied);
     sut->advance(2h);
     const auto second = taken_over(client);
-    REQUIRE(changed(client.mark_unknown(second.hold, "reset again")) == WriteResult::applied);
+    REQUIRE(changed(client.mark_unknown(second.token, "reset again")) == WriteResult::applied);
     sut->advance(2h);
     gone_in_the_end(client);
     const auto third = taken_over(client);
-    REQUIRE(third.hold.attempt == 3);
-    CHECK(point_of(client, third.hold) == "CHARGE_CREATED");
+    REQUIRE(third.token.attempt == 3);
+    CHECK(point_of(client, third.token) == "CHARGE_CREATED");
 }
 
 TEST_CASE("an answer that the upstream recorded itself stands", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt only(client, claim_of(id_of(1)));
-    if (GENERATE(false, true)) REQUIRE(changed(client.mark_unknown(only.hold, "reset")) == WriteResult::applied);
-    CHECK(changed(client.complete(committed(only.hold, "committed"))) == WriteResult::applied);
+    if (GENERATE(false, true)) REQUIRE(changed(client.mark_unknown(only.token, "reset")) == WriteResult::applied);
+    CHECK(changed(client.complete(committed(only.token, "committed"))) == WriteResult::applied);
 
-    CHECK(changed(client.complete(completion_of(only.hold, "seen by the proxy"))) == WriteResult::committed);
-    CHECK(changed(client.mark_unknown(only.hold, "broken off")) == WriteResult::committed);
-    CHECK(changed(client.release(only.hold)) == WriteResult::committed);
-    auto whichever = only.hold;
+    CHECK(changed(client.complete(completion_of(only.token, "seen by the proxy"))) == WriteResult::committed);
+    CHECK(changed(client.mark_unknown(only.token, "broken off")) == WriteResult::committed);
+    CHECK(changed(client.release(only.token)) == WriteResult::committed);
+    auto whichever = only.token;
     whichever.attempt = 0;
     CHECK(changed(client.release(whichever)) == WriteResult::committed);
-    CHECK(changed(client.renew(only.hold, 60s)) == WriteResult::stale);
+    CHECK(changed(client.renew(only.token, 60s)) == WriteResult::stale);
 
     const auto record = standing(client.claim(claim_of(id_of(1))));
     CHECK(record.state == State::completed);
@@ -156,18 +156,18 @@ TEST_CASE("an upstream records the answer of an attempt once and only while it h
     Client client(sut->database());
     const Attempt first(client, claim_of(id_of(1)));
     std::string stands = "first";
-    SECTION("twice") { REQUIRE(changed(client.complete(committed(first.hold, stands))) == WriteResult::applied); }
+    SECTION("twice") { REQUIRE(changed(client.complete(committed(first.token, stands))) == WriteResult::applied); }
     SECTION("behind the proxy") {
-        REQUIRE(changed(client.complete(completion_of(first.hold, stands))) == WriteResult::applied);
+        REQUIRE(changed(client.complete(completion_of(first.token, stands))) == WriteResult::applied);
     }
     SECTION("after it was taken over") {
         sut->advance(61s);
         stands = "second";
-        REQUIRE(changed(client.complete(committed(taken_over(client).hold, stands))) == WriteResult::applied);
-        CHECK(changed(client.complete(completion_of(first.hold, "late"))) == WriteResult::stale);
-        CHECK(changed(client.release(first.hold)) == WriteResult::stale);
+        REQUIRE(changed(client.complete(committed(taken_over(client).token, stands))) == WriteResult::applied);
+        CHECK(changed(client.complete(completion_of(first.token, "late"))) == WriteResult::stale);
+        CHECK(changed(client.release(first.token)) == WriteResult::stale);
     }
-    CHECK(changed(client.complete(committed(first.hold, "again"))) == WriteResult::stale);
+    CHECK(changed(client.complete(committed(first.token, "again"))) == WriteResult::stale);
     CHECK(found(client.lookup(id_of(1))).response->body == stands);
 }
 

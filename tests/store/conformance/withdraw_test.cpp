@@ -89,10 +89,10 @@ TEST_CASE("a withdrawal that spares waiting requests leaves one that is still to
     Client client(sut->database());
     const auto claim = keeping(claim_of(id_of(1)));
     claimed(client.claim(claim));
-    auto hold = hold_of(claim);
-    hold.keeps_request = true;
+    auto token = hold_of(claim);
+    token.stores_request = true;
     if (GENERATE(true, false))
-        REQUIRE(changed(client.mark_unknown(hold, "the receiver was busy")) == WriteResult::applied);
+        REQUIRE(changed(client.mark_unknown(token, "the receiver was busy")) == WriteResult::applied);
     else
         sut->advance(2min);  // its owner was never heard of again
     const auto delete_record = [&](std::uint32_t number, bool spares_waiting = true) {
@@ -112,7 +112,7 @@ TEST_CASE("a withdrawal that spares waiting requests leaves one that is still to
         CHECK(delete_record(1) == WriteResult::applied);
     }
     SECTION("its outcome is known") {
-        REQUIRE(changed(client.complete(completion_of(hold, "done"))) == WriteResult::applied);
+        REQUIRE(changed(client.complete(completion_of(token, "done"))) == WriteResult::applied);
         CHECK(delete_record(1) == WriteResult::applied);
     }
     CHECK(is_absent(client.lookup(id_of(1))));

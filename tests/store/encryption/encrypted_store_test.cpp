@@ -32,30 +32,30 @@ class Sealed {
 
     /// A claim that was granted, as what its owner holds.
     store::FencingToken claimed_by(const store::Claim& claim) {
-        auto hold = hold_of(claim);
-        hold.created_ms = claimed(sealed.claim(claim)).created_ms;
-        return hold;
+        auto token = hold_of(claim);
+        token.created_ms = claimed(sealed.claim(claim)).created_ms;
+        return token;
     }
 
     store::FencingToken record(std::uint32_t number, const std::string& body) {
-        const auto hold = claimed_by(claim_of(id_of(number)));
-        REQUIRE(changed(sealed.complete(completion_of(hold, body))) == WriteResult::applied);
-        return hold;
+        const auto token = claimed_by(claim_of(id_of(number)));
+        REQUIRE(changed(sealed.complete(completion_of(token, body))) == WriteResult::applied);
+        return token;
     }
 
     /// A record whose body lies in these pieces.
     store::FencingToken record_pieces(std::uint32_t number, const std::vector<std::string>& pieces) {
-        const auto hold = claimed_by(claim_of(id_of(number)));
+        const auto token = claimed_by(claim_of(id_of(number)));
         auto response = std::make_shared<core::StoredResponse>(*response_of(""));
         for (const auto& bytes : pieces) {
-            REQUIRE(changed(sealed.put_chunk(hold, response->chunks++, bytes)) == WriteResult::applied);
+            REQUIRE(changed(sealed.put_chunk(token, response->chunks++, bytes)) == WriteResult::applied);
             response->body_bytes += bytes.size();
         }
         store::Complete complete;
-        complete.hold = hold;
+        complete.token = token;
         complete.response = response;
         REQUIRE(changed(sealed.complete(complete)) == WriteResult::applied);
-        return hold;
+        return token;
     }
 
     /// As somebody would who writes to the database by hand: a response under another record, with another life.
@@ -63,7 +63,7 @@ class Sealed {
         const auto claim = claim_of(id_of(number));
         claimed(raw.claim(claim));
         store::Complete complete;
-        complete.hold = hold_of(claim);
+        complete.token = hold_of(claim);
         complete.response = std::move(response);
         REQUIRE(changed(raw.complete(complete)) == WriteResult::applied);
         return found(raw.lookup(id_of(number)));
@@ -127,10 +127,10 @@ TEST_CASE("an empty body and pieces of any bytes come back from under a seal", "
 TEST_CASE("a record without a response and one in flight are as they were", "[R94]") {
     Sealed both(GENERATE(values(both_kinds)));
     both.use(key_1);
-    const auto hold = both.claimed_by(claim_of(id_of(1)));
+    const auto token = both.claimed_by(claim_of(id_of(1)));
     CHECK(found(both.sealed.lookup(id_of(1))).state == core::State::in_flight);
     store::Complete complete;
-    complete.hold = hold;
+    complete.token = token;
     complete.state = core::State::not_replayable;
     complete.reason = "too large";
     REQUIRE(changed(both.sealed.complete(complete)) == WriteResult::applied);
@@ -179,11 +179,11 @@ TEST_CASE("keys are rotated without losing a record", "[R94]") {
 TEST_CASE("a body whose keys changed while it was stored is whole", "[R94]") {
     Sealed both(GENERATE(values(both_kinds)));
     both.use(key_1);
-    const auto hold = both.claimed_by(claim_of(id_of(1)));
-    REQUIRE(changed(both.sealed.put_chunk(hold, 0, "first")) == WriteResult::applied);
+    const auto token = both.claimed_by(claim_of(id_of(1)));
+    REQUIRE(changed(both.sealed.put_chunk(token, 0, "first")) == WriteResult::applied);
     both.use(key_2 + key_1);
-    REQUIRE(changed(both.sealed.put_chunk(hold, 1, "second")) == WriteResult::applied);
-    auto complete = completion_of(hold, "");
+    REQUIRE(changed(both.sealed.put_chunk(token, 1, "second")) == WriteResult::applied);
+    auto complete = completion_of(token, "");
     auto response = std::make_shared<core::StoredResponse>(*complete.response);
     response->chunks = 2;
     response->body_bytes = 11;
@@ -241,17 +241,17 @@ TEST_CASE("a response that was moved to another record or changed is unreadable"
 }
 
 /// Completes with a head of its own over pieces that lie there; whether they open.
-std::vector<std::optional<std::string>> opened_over(Sealed& both, const store::FencingToken& hold,
+std::vector<std::optional<std::string>> opened_over(Sealed& both, const store::FencingToken& token,
                                                     const std::vector<std::string>& lying) {
-    auto complete = completion_of(hold, "");
+    auto complete = completion_of(token, "");
     auto response = std::make_shared<core::StoredResponse>(*complete.response);
     for (const auto& bytes : lying) {
-        REQUIRE(changed(both.raw.put_chunk(hold, response->chunks++, bytes)) == WriteResult::applied);
+        REQUIRE(changed(both.raw.put_chunk(token, response->chunks++, bytes)) == WriteResult::applied);
         response->body_bytes += bytes.size();
     }
     complete.response = response;
     REQUIRE(changed(both.sealed.complete(complete)) == WriteResult::applied);
-    const auto record = found(both.sealed.lookup(hold.id));
+    const auto record = found(both.sealed.lookup(token.id));
     std::vector<std::optional<std::string>> opened;
     for (std::uint32_t i = 0; i < lying.size(); ++i) {
         const auto chunk = both.sealed.get_chunk(record, i);
@@ -291,22 +291,22 @@ TEST_CASE("pieces in another order or of another attempt are unreadable", "[R94]
     twin.use(key_1);
     auto lying = pieces_as_they_lie(twin, 1, {secret, "another piece"});
     auto claim = claim_of(id_of(1));
-    auto hold = both.claimed_by(claim);
+    auto token = both.claimed_by(claim);
     SECTION("where they were") {
-        CHECK(opened_over(both, hold, lying) == std::vector<std::optional<std::string>>{secret, "another piece"});
+        CHECK(opened_over(both, token, lying) == std::vector<std::optional<std::string>>{secret, "another piece"});
     }
     SECTION("in another order") {
         std::swap(lying[0], lying[1]);
-        for (const auto& opened : opened_over(both, hold, lying)) CHECK_FALSE(opened);
+        for (const auto& opened : opened_over(both, token, lying)) CHECK_FALSE(opened);
     }
     SECTION("of another attempt") {
-        REQUIRE(changed(both.sealed.mark_unknown(hold, "broken off")) == WriteResult::applied);
+        REQUIRE(changed(both.sealed.mark_unknown(token, "broken off")) == WriteResult::applied);
         claim.owner = new_owner();
         claim.take_over_unknown = true;
-        hold.owner = claim.owner;
-        hold.attempt = claimed(both.sealed.claim(claim)).attempt;
-        REQUIRE(hold.attempt == 2);
-        for (const auto& opened : opened_over(both, hold, lying)) CHECK_FALSE(opened);
+        token.owner = claim.owner;
+        token.attempt = claimed(both.sealed.claim(claim)).attempt;
+        REQUIRE(token.attempt == 2);
+        for (const auto& opened : opened_over(both, token, lying)) CHECK_FALSE(opened);
     }
 }
 

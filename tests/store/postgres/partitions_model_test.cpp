@@ -45,7 +45,7 @@ Claim claim_by(std::uint8_t owner) {
 const std::vector<Batch>& script_of(std::size_t which) {
     static const std::vector<std::vector<Batch>> scripts = [] {
         Complete complete;
-        complete.hold = {key(), claim_by(1).owner, 0};
+        complete.token = {key(), claim_by(1).owner, 0};
         complete.response = std::make_shared<const core::StoredResponse>();
         return std::vector<std::vector<Batch>>{{{claim_by(1)}, {complete}}, {{claim_by(2)}}};
     }();

@@ -116,7 +116,7 @@ TEST_CASE("pieces written before and after a turn are one body") {
     response->chunks = 3;
     response->body_bytes = 18;
     store::Complete complete;
-    complete.hold = hold_of(claim);
+    complete.token = hold_of(claim);
     complete.response = response;
     REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
     REQUIRE(store.turn() == "t");

@@ -57,7 +57,7 @@ TEST_CASE("errands that only read are answered while nothing can be written", "[
     }
     const auto put = run(client.io, client.store->execute(Reschedule{id_of(1), 0, 1h, "again"}));
     const auto status = run(client.io, client.store->execute(store::FindRequest{id_of(1)}));
-    const auto given_up = run(client.io, client.store->execute(store::ListDeadLetters{}));
+    const auto dead_lettered = run(client.io, client.store->execute(store::ListDeadLetters{}));
     const auto point = run(client.io, client.store->execute(store::GetCheckpoint{id_of(1), begun.created_ms}));
     const auto page = run(client.io, client.store->execute(store::ListRecords{}));
     const auto due = run(client.io, client.store->execute(DequeueDue{}));
@@ -67,8 +67,8 @@ TEST_CASE("errands that only read are answered while nothing can be written", "[
     CHECK(put.has_error());
     REQUIRE(status.has_value());
     CHECK((*status)->reason == "given up");
-    REQUIRE(given_up.has_value());
-    CHECK(given_up->size() == 1);
+    REQUIRE(dead_lettered.has_value());
+    CHECK(dead_lettered->size() == 1);
     REQUIRE(point.has_value());
     CHECK((*point)->name == "STARTED");
     REQUIRE(page.has_value());

@@ -38,7 +38,7 @@ class FakeNames {
     int asked() const { return asked_; }
 
     net::Resolver::LookUp look_up() {
-        return [this](const std::string&, net::Resolver::Answered answered) {
+        return [this](const std::string&, net::Resolver::Callback answered) {
             ++asked_;
             if (holding_) {
                 held_.push_back(std::move(answered));
@@ -49,7 +49,7 @@ class FakeNames {
     }
 
  private:
-    void reply(net::Resolver::Answered answered) {
+    void reply(net::Resolver::Callback answered) {
         boost::asio::post(io_, [this, answered = std::move(answered)] { answered(error_, addresses_); });
     }
 
@@ -57,7 +57,7 @@ class FakeNames {
     boost::system::error_code error_;
     net::Resolver::Addresses addresses_;
     bool holding_ = false;
-    std::vector<net::Resolver::Answered> held_;
+    std::vector<net::Resolver::Callback> held_;
     int asked_ = 0;
 };
 

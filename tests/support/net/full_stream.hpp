@@ -38,13 +38,13 @@ class FullStream : public net::Stream {
     void deadline(net::milliseconds limit) override { below_->deadline(limit); }
     void no_deadline() override { below_->no_deadline(); }
     void cancel() override { below_->cancel(); }
-    void close_sending() override { below_->close_sending(); }
+    void shutdown_send() override { below_->shutdown_send(); }
     void close() override { below_->close(); }
     void reset() override { below_->reset(); }
-    bool is_quiet() override { return below_->is_quiet(); }
+    bool is_idle() override { return below_->is_idle(); }
     std::uint64_t bytes_written() const override { return below_->bytes_written(); }
     const std::string& peer_address() const override { return below_->peer_address(); }
-    void announce_peer(std::string address) override { below_->announce_peer(std::move(address)); }
+    void set_peer_address(std::string address) override { below_->set_peer_address(std::move(address)); }
     Executor executor() override { return below_->executor(); }
 
  private:

@@ -29,7 +29,7 @@ class TlsResponder {
         net::TlsServerOptions options;
         options.certificates.push_back({files.certificate, files.private_key});
         const auto loaded = net::TlsServer::load(options);
-        if (loaded.has_error()) throw PeerFailure(loaded.error());
+        if (loaded.has_error()) throw PeerFailure(loaded.error().message);
         tls_ = *loaded;
         auto accepted = [this](std::unique_ptr<net::Stream> stream) {
             boost::asio::co_spawn(io_, serve(std::move(stream)), boost::asio::detached);

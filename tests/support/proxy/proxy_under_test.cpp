@@ -67,7 +67,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
     access_log_ = std::make_unique<telemetry::AccessLog>(config.log);
     log_ = std::make_unique<telemetry::Logger>(config.log);
     generation_ = *proxy::ConfigSnapshot::make(std::move(config), *metrics_, *log_, nullptr);
-    shared_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_names_, "oncegate-test"});
+    shared_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_ids_, "oncegate-test"});
 
     const auto executor = io_.get_executor();
     std::vector<std::unique_ptr<store::Backend>> backends;
@@ -136,7 +136,7 @@ void ProxyUnderTest::commit_as_upstream(std::string_view token, int status, std:
     response->body_bytes = body.size();
     response->body = std::move(body);
     store::Complete operation;
-    operation.hold = hold_of(token);
+    operation.token = hold_of(token);
     operation.response = std::move(response);
     operation.by = store::Complete::By::upstream;
     asio::io_context io;
@@ -153,7 +153,7 @@ void ProxyUnderTest::note_checkpoint(std::string_view token, std::string name) {
     asio::io_context io;
     const auto backend = store_.connect(io.get_executor());
     store::PutCheckpoint point;
-    point.hold = hold_of(token);
+    point.token = hold_of(token);
     point.checkpoint = store::Checkpoint{std::move(name), "{}"};
     const auto noted = run(io, backend->run(store::Command(std::move(point))));
     if (noted.has_error() || std::get<store::WriteResult>(*noted) != store::WriteResult::applied)

@@ -61,7 +61,7 @@ class ProxyUnderTest {
     std::unique_ptr<telemetry::Metrics> metrics_;
     std::unique_ptr<telemetry::AccessLog> access_log_;
     std::unique_ptr<telemetry::Logger> log_;
-    core::LogIdCodec log_names_{"test"};
+    core::LogIdCodec log_ids_{"test"};
     std::unique_ptr<proxy::ProcessContext> shared_;
     std::shared_ptr<const proxy::ConfigSnapshot> generation_;
     MemoryDatabase store_;

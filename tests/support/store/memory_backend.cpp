@@ -225,7 +225,7 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
 }
 
 OperationResult MemoryDatabase::run(const store::Complete& operation) {
-    auto* row = find(operation.hold.id);
+    auto* row = find(operation.token.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (step != Transition::write) return store::write_result(step);
     row->record.state = operation.state;
@@ -239,16 +239,16 @@ OperationResult MemoryDatabase::run(const store::Complete& operation) {
 }
 
 OperationResult MemoryDatabase::run(const store::Release& operation) {
-    auto* row = find(operation.hold.id);
+    auto* row = find(operation.token.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (step != Transition::write) return store::write_result(step);
-    std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.hold.id; });
-    rows_.erase(operation.hold.id);
+    std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.token.id; });
+    rows_.erase(operation.token.id);
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
-    auto* row = find(operation.hold.id);
+    auto* row = find(operation.token.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (step != Transition::write) return store::write_result(step);
     row->record = store::marked_unknown(row->record, operation, now_ms_);
@@ -256,7 +256,7 @@ OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
 }
 
 OperationResult MemoryDatabase::run(const store::Renew& operation) {
-    auto* row = find(operation.hold.id);
+    auto* row = find(operation.token.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (step != Transition::write) return store::write_result(step);
     row->record.lease_until_ms = now_ms_ + operation.lease.count();
@@ -264,10 +264,10 @@ OperationResult MemoryDatabase::run(const store::Renew& operation) {
 }
 
 OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
-    const auto* row = find(operation.hold.id);
+    const auto* row = find(operation.token.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (step != Transition::write) return WriteResult::stale;
-    chunks_[{operation.hold.id, operation.hold.owner, operation.index}] = operation.bytes;
+    chunks_[{operation.token.id, operation.token.owner, operation.index}] = operation.bytes;
     return WriteResult::applied;
 }
 
@@ -293,7 +293,7 @@ OperationResult MemoryDatabase::run(const store::Delete& operation) {
     const auto* row = find(operation.id);
     const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
     if (step == Transition::stale) return WriteResult::stale;
-    if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->given_up) return WriteResult::stale;
+    if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->dead_lettered) return WriteResult::stale;
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_.erase(operation.id);
     const auto note = withdrawn_.find(operation.id);

@@ -72,7 +72,7 @@ class MemoryDatabase final : public store::Database {
         std::shared_ptr<const store::StoredRequest> request;
         std::int64_t due_ms = 0;
         std::uint32_t tries = 0;
-        bool given_up = false;
+        bool dead_lettered = false;
         std::string reason;
         bool maybe_executed = false;
         std::uint32_t missing_route_count = 0;
@@ -83,7 +83,7 @@ class MemoryDatabase final : public store::Database {
         std::optional<Kept> kept;
         std::optional<store::Checkpoint> checkpoint;
     };
-    struct Turn {
+    struct EntityLock {
         std::string sequence;  ///< delivered last
         store::RecordId holder{};
         std::int64_t expires_ms = 0;
@@ -146,7 +146,7 @@ class MemoryDatabase final : public store::Database {
     std::int64_t now_ms_ = 1'700'000'000'000;
     std::map<store::RecordId, Row> rows_;
     std::map<ChunkName, std::string> chunks_;
-    std::map<store::RecordId, Turn> turns_;              ///< by entity
+    std::map<store::RecordId, EntityLock> turns_;        ///< by entity
     std::map<store::RecordId, std::int64_t> withdrawn_;  ///< when each was withdrawn last
     std::int64_t schema_version_ = 1;
     std::list<Failure> failures_;

@@ -49,8 +49,8 @@ store::DeliveryStatus MemoryDatabase::status_of(const store::RecordId& id, const
     status.created_ms = row.record.created_ms;
     status.route = row.record.route;
     status.tries = row.kept->tries;
-    status.given_up = row.kept->given_up;
-    status.due_ms = row.kept->given_up ? store::expiry(row.record) : row.kept->due_ms;
+    status.dead_lettered = row.kept->dead_lettered;
+    status.due_ms = row.kept->dead_lettered ? store::expiry(row.record) : row.kept->due_ms;
     status.reason = row.kept->reason;
     status.maybe_executed = row.kept->maybe_executed;
     status.missing_route_count = row.kept->missing_route_count;
@@ -61,7 +61,7 @@ std::vector<std::pair<std::int64_t, store::RecordId>> MemoryDatabase::due_betwee
                                                                                   std::int64_t until_ms) {
     std::vector<std::pair<std::int64_t, store::RecordId>> due;
     for (const auto& [id, row] : rows_) {
-        const bool waits = find_kept(id) != nullptr && !row.kept->given_up;
+        const bool waits = find_kept(id) != nullptr && !row.kept->dead_lettered;
         if (waits && row.kept->due_ms >= from_ms && row.kept->due_ms <= until_ms)
             due.emplace_back(row.kept->due_ms, id);
     }
@@ -97,11 +97,11 @@ CommandResult MemoryDatabase::run(const store::Reschedule& command) {
         row != nullptr && (command.created_ms == 0 || command.created_ms == row->record.created_ms);
     if (!is_that_life) return WriteResult::stale;
     if (command.attempt != 0 && command.attempt != row->record.attempt) return WriteResult::stale;
-    if (command.unless_given_up && row->kept->given_up) return WriteResult::stale;
-    row->kept->given_up = !command.after;
+    if (command.unless_dead_lettered && row->kept->dead_lettered) return WriteResult::stale;
+    row->kept->dead_lettered = !command.after;
     row->record.awaits_delivery = command.after && row->kept->request->acknowledged;
     if (command.after) row->kept->due_ms = now_ms_ + command.after->count();
-    if (command.tries == store::Reschedule::Tries::begin_anew) row->kept->tries = 0;
+    if (command.tries == store::Reschedule::RetryCount::reset) row->kept->tries = 0;
     row->kept->reason = store::stored_reason(command);
     row->kept->maybe_executed = command.maybe_executed;
     row->kept->missing_route_count = command.missing_route_count;
@@ -126,7 +126,7 @@ CommandResult MemoryDatabase::run(const store::ListDeadLetters& command) {
     auto next = command.after ? rows_.upper_bound(*command.after) : rows_.begin();
     for (; next != rows_.end() && listed.size() < command.limit; ++next) {
         const auto* row = find_kept(next->first);
-        if (row != nullptr && row->kept->given_up) listed.push_back(status_of(next->first, *row));
+        if (row != nullptr && row->kept->dead_lettered) listed.push_back(status_of(next->first, *row));
     }
     return listed;
 }
@@ -139,11 +139,11 @@ bool MemoryDatabase::is_running(const store::RecordId& id) {
 CommandResult MemoryDatabase::run(const store::LockEntity& command) {
     auto& turn = turns_[command.entity];
     if (turn.expires_ms <= now_ms_) turn.sequence.clear();
-    if (turn.sequence > command.sequence) return store::LockEntity::Turn::overtaken;
-    if (turn.holder != command.id && is_running(turn.holder)) return store::LockEntity::Turn::busy;
+    if (turn.sequence > command.sequence) return store::LockEntity::Status::superseded;
+    if (turn.holder != command.id && is_running(turn.holder)) return store::LockEntity::Status::busy;
     turn.holder = command.id;
     turn.expires_ms = std::max(turn.expires_ms, now_ms_ + command.remember.count());
-    return store::LockEntity::Turn::taken;
+    return store::LockEntity::Status::taken;
 }
 
 CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
@@ -165,8 +165,8 @@ std::size_t MemoryDatabase::purge_entity_locks(std::size_t limit) {
 }
 
 CommandResult MemoryDatabase::run(const store::PutCheckpoint& command) {
-    auto* row = find(command.hold.id);
-    if (!store::is_open_for(command.hold, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
+    auto* row = find(command.token.id);
+    if (!store::is_open_for(command.token, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
     row->checkpoint = command.checkpoint;
     return WriteResult::applied;
 }

@@ -29,8 +29,8 @@ class Many {
 
  private:
     static store::RecordId& id_in(Operation& operation) {
-        if constexpr (requires { operation.hold; })
-            return operation.hold.id;
+        if constexpr (requires { operation.token; })
+            return operation.token.id;
         else
             return operation.id;
     }

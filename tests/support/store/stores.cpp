@@ -144,12 +144,12 @@ store::Claim keeping(store::Claim claim, std::string body) {
 }
 
 store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt) {
-    store::FencingToken hold;
-    hold.id = claim.id;
-    hold.owner = claim.owner;
-    hold.attempt = attempt;
-    hold.keeps_request = claim.request != nullptr;
-    return hold;
+    store::FencingToken token;
+    token.id = claim.id;
+    token.owner = claim.owner;
+    token.attempt = attempt;
+    token.stores_request = claim.request != nullptr;
+    return token;
 }
 
 std::shared_ptr<const core::StoredResponse> response_of(std::string body) {
@@ -164,9 +164,9 @@ std::shared_ptr<const core::StoredResponse> response_of(std::string body) {
     return response;
 }
 
-store::Complete completion_of(const store::FencingToken& hold, std::string body) {
+store::Complete completion_of(const store::FencingToken& token, std::string body) {
     store::Complete complete;
-    complete.hold = hold;
+    complete.token = token;
     complete.response = response_of(std::move(body));
     return complete;
 }

@@ -57,7 +57,7 @@ class IgnoringObserver final : public store::StoreObserver {
         work.statements += done.statements;
         work.round_trips += done.round_trips;
     }
-    void fault(const store::StoreError&) override { ++faults; }
+    void on_error(const store::StoreError&) override { ++faults; }
 
     std::size_t largest_batch = 0;
     store::BackendWork work;
@@ -78,18 +78,18 @@ class Client {
     store::StoreResult<store::WriteResult> complete(store::Complete operation) {
         return run(io, store->complete(std::move(operation)));
     }
-    store::StoreResult<store::WriteResult> release(const store::FencingToken& hold) {
-        return run(io, store->release(store::Release{hold}));
+    store::StoreResult<store::WriteResult> release(const store::FencingToken& token) {
+        return run(io, store->release(store::Release{token}));
     }
-    store::StoreResult<store::WriteResult> mark_unknown(const store::FencingToken& hold, std::string reason) {
-        return run(io, store->mark_unknown(store::MarkUnknown{hold, std::move(reason)}));
+    store::StoreResult<store::WriteResult> mark_unknown(const store::FencingToken& token, std::string reason) {
+        return run(io, store->mark_unknown(store::MarkUnknown{token, std::move(reason)}));
     }
-    store::StoreResult<store::WriteResult> renew(const store::FencingToken& hold, store::milliseconds lease) {
-        return run(io, store->renew(store::Renew{hold, lease}));
+    store::StoreResult<store::WriteResult> renew(const store::FencingToken& token, store::milliseconds lease) {
+        return run(io, store->renew(store::Renew{token, lease}));
     }
-    store::StoreResult<store::WriteResult> put_chunk(const store::FencingToken& hold, std::uint32_t index,
+    store::StoreResult<store::WriteResult> put_chunk(const store::FencingToken& token, std::uint32_t index,
                                                      std::string bytes) {
-        return run(io, store->put_chunk(store::PutChunk{hold, index, std::move(bytes)}));
+        return run(io, store->put_chunk(store::PutChunk{token, index, std::move(bytes)}));
     }
     store::StoreResult<std::optional<store::Record>> lookup(const store::RecordId& id) {
         return run(io, store->lookup(store::Lookup{id}));
@@ -128,7 +128,7 @@ store::Claim keeping(store::Claim claim, std::string body = "{\"amount\":5}");
 /// What the claimant holds when it was granted `attempt`.
 store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt = 1);
 std::shared_ptr<const core::StoredResponse> response_of(std::string body);
-store::Complete completion_of(const store::FencingToken& hold, std::string body);
+store::Complete completion_of(const store::FencingToken& token, std::string body);
 
 /// The claim, or a failed test.
 store::Claimed claimed(const store::StoreResult<store::ClaimOutcome>& outcome);

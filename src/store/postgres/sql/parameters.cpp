@@ -62,9 +62,9 @@ class BatchParameters {
 
     /// Appends three arrays: the IDs, the owners and the attempts.
     void fencing_tokens() {
-        bytea([](Row op) { return op->hold.id; });
-        bytea([](Row op) { return op->hold.owner; });
-        int4([](Row op) { return op->hold.attempt; });
+        bytea([](Row op) { return op->token.id; });
+        bytea([](Row op) { return op->token.owner; });
+        int4([](Row op) { return op->token.attempt; });
     }
 
     /// Returns the mean of `size` over the rows, rounded up, so that a buffer for large bodies is allocated once.

@@ -127,7 +127,7 @@ enum : int { id, created_at, route, tries, entity, sequence, head, body };
 
 /// What is said of a kept request.
 namespace request_column {
-enum : int { id, created_at, route, tries, given_up, due_at, reason, maybe_executed, missing_route_count };
+enum : int { id, created_at, route, tries, dead_lettered, due_at, reason, maybe_executed, missing_route_count };
 }
 
 namespace invalidation_column {
