@@ -28,13 +28,12 @@ Result<http::RequestHead, Error> explained_request(const std::string& method, co
         lines += header + "\r\n";
     }
     if (!has_host) lines = fmt::format("Host: {}\r\n{}", host, lines);
-const auto raw = fmt::format("{} {} HTTP/1.1\r\n{}\r\n", method, target, lines);
-codec::http1::Parser<true> parser(raw.size());
-const auto size = parser.parse_head(raw);
-if (!size) return Error{std::string(size.error().detail)};
-if (*size != raw.size()) return Error{"a header may not be empty"};
-return std::move(parser.head());
+    const auto raw = fmt::format("{} {} HTTP/1.1\r\n{}\r\n", method, target, lines);
+    codec::http1::Parser<true> parser(raw.size());
+    const auto size = parser.parse_head(raw);
+    if (!size) return Error{std::string(size.error().detail)};
+    if (*size != raw.size()) return Error{"a header may not be empty"};
+    return std::move(parser.head());
 }
-
 
 }  // namespace oncegate::cli

@@ -8,7 +8,7 @@ void Fields::add(std::string_view name, std::string_view value) {
     const auto at = static_cast<std::uint32_t>(text_.size());
     text_.append(name).append(value);
     const auto name_bytes = static_cast<std::uint32_t>(name.size());
-name_bits_ |= name_bit(name);
+    name_bits_ |= name_bit(name);
     lines_.push_back({at, name_bytes, static_cast<std::uint32_t>(value.size())});
 }
 
@@ -18,7 +18,7 @@ void Fields::set(std::string_view name, std::string_view value) {
 }
 
 std::size_t Fields::remove(std::string_view name) {
-if (!may_contain(name)) return 0;
+    if (!may_contain(name)) return 0;
     return remove_if([&](const FieldView& line) { return base::iequals(line.name, name); });
 }
 
@@ -31,7 +31,7 @@ std::optional<std::string_view> Fields::search(std::string_view name) const {
 }
 
 std::size_t Fields::count(std::string_view name) const {
-if (!may_contain(name)) return 0;
+    if (!may_contain(name)) return 0;
     std::size_t found = 0;
     for (const auto& line : lines_) found += base::iequals(view(line).name, name) ? 1U : 0U;
     return found;
@@ -39,7 +39,7 @@ if (!may_contain(name)) return 0;
 
 std::optional<std::string> Fields::combined(std::string_view name) const {
     std::optional<std::string> joined;
-if (!may_contain(name)) return joined;
+    if (!may_contain(name)) return joined;
     for (const auto& line : lines_) {
         const auto field = view(line);
         if (!base::iequals(field.name, name)) continue;

@@ -44,10 +44,11 @@ class Handler {
         if (!*identity) co_return Bypass();
         identity_ = std::move(**identity);
         if (auto read = co_await body_.read(); !read) co_return reject(std::move(read).error());
-if (is_async() && body_.size() > max_stored_request_bytes) {
-const auto detail = fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes));
-co_return reject(proxy::rejection(ProblemKind::body_too_large, detail));
-}
+        if (is_async() && body_.size() > max_stored_request_bytes) {
+            const auto detail =
+                fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes));
+            co_return reject(proxy::rejection(ProblemKind::body_too_large, detail));
+        }
         auto fingerprint = body_.fingerprint(policy_.fingerprint);
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);

@@ -56,7 +56,7 @@ class UpstreamRequest {
 
  private:
     Task<void> pump_body(RequestBody body);
-Task<void> abort_request();
+    Task<void> abort_request();
     Task<void> stop_pump();
     Task<codec::HeadResult> read_head_or_cancel();
     Task<core::Failure> fail_without_response(codec::StreamError error);

@@ -26,7 +26,9 @@ constexpr std::size_t max_size(Quoted value) { return 6 * value.text.size() + 2;
 constexpr std::size_t max_size(std::uint64_t) { return 20; }
 constexpr std::size_t max_size(std::chrono::nanoseconds) { return 24; }
 
-[[gnu::always_inline]] inline char* put(char* to, std::string_view text) { return std::copy(text.begin(), text.end(), to); }
+[[gnu::always_inline]] inline char* put(char* to, std::string_view text) {
+    return std::copy(text.begin(), text.end(), to);
+}
 char* put(char* to, std::uint64_t number) { return fmt::format_to(to, FMT_COMPILE("{}"), number); }
 
 char* put(char* to, Quoted value) {

@@ -85,7 +85,8 @@ std::optional<T> parse_integer(std::string_view text) {
 inline constexpr auto token_characters = [] {
     std::array<bool, 256> table{};
     for (char c = '!'; c <= '~'; ++c) {
-        table[static_cast<unsigned char>(c)] = is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
+        table[static_cast<unsigned char>(c)] =
+            is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
     }
     return table;
 }();

@@ -14,6 +14,4 @@ void append_quoted(std::string& out, std::string_view text);
 
 void append_digits(std::string& out, std::uint64_t value);
 
-
-
 }  // namespace oncegate::base

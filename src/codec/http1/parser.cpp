@@ -181,7 +181,8 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
         checked_ = 2;
         chunk_part_ = ChunkPart::size_line;
     }
-    if (chunk_part_ == ChunkPart::size_line && checked_ < input.size() && base::hex_value(input[checked_]) < 0) return std::nullopt;
+    if (chunk_part_ == ChunkPart::size_line && checked_ < input.size() && base::hex_value(input[checked_]) < 0)
+        return std::nullopt;
     for (bool complete = false; !complete;) {
         const auto line = next_line(input);
         if (!line || searched_ > max_overhead + plain_chunk_line) return std::nullopt;

@@ -17,9 +17,7 @@ class LineBuffer {
     LineBuffer(const http::Fields& fields, std::size_t other_bytes)
         : text_(fields.text_bytes() + 4 * fields.size() + other_bytes, '\0'), end_(text_.data()) {}
 
-    [[gnu::always_inline]] void add_line(const auto&... pieces) {
-        (add(pieces), ..., add("\r\n"));
-    }
+    [[gnu::always_inline]] void add_line(const auto&... pieces) { (add(pieces), ..., add("\r\n")); }
 
     /// Adds the empty line that ends a field section and returns the text.
     std::string finish() {
@@ -29,7 +27,7 @@ class LineBuffer {
     }
 
  private:
-[[gnu::always_inline]] void add(std::string_view text) { end_ = std::copy(text.begin(), text.end(), end_); }
+    [[gnu::always_inline]] void add(std::string_view text) { end_ = std::copy(text.begin(), text.end(), end_); }
 
     std::string text_;
     char* end_;

@@ -75,7 +75,8 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
         if (!response) co_return service_failed(request, response.error());
         response->head = http::for_client(response->head, {});
         if (response->head.status >= 300)
-            co_return Rejection{core::problem_of(core::ProblemKind::unauthorized), std::make_shared<codec::BufferedResponse>(std::move(*response))};
+            co_return Rejection{core::problem_of(core::ProblemKind::unauthorized),
+                                std::make_shared<codec::BufferedResponse>(std::move(*response))};
         request.authorization = std::move(response->head.fields);
     }
     co_return Result<void, Rejection>();

@@ -247,7 +247,7 @@ TEST_CASE("bytes that arrive although nothing was sent are not a response", "[R6
     asio::io_context io;
     test::ConnectedPair pair(io);
     pair.theirs.send(length(0));
-    pair.ours.stream().close_sending();
+    pair.ours.stream().shutdown_send();
     const auto request = codec::http1::open_request(pair.ours);
     const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
     request->start_request(head, 0);
@@ -263,7 +263,7 @@ TEST_CASE("a server that stops reading still has the whole response timeout") {
     const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
     request->start_request(head, 2);
     run(io, request->write({"a", false}, 10s));
-    pair.ours.stream().close_sending();
+    pair.ours.stream().shutdown_send();
     run(io, request->write({"b", true}, 10s));
     REQUIRE(request->write_failed());
     Timer late(io, 1200ms);
