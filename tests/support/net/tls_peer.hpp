@@ -93,7 +93,7 @@ auto in_background(Script script) {
 
 /// Both ends after a handshake that may have failed on either side.
 struct Handshake {
-    using Result = Result<std::unique_ptr<net::Stream>, error_code>;
+    using Result = oncegate::Result<std::unique_ptr<net::Stream>, error_code>;
 
     /// `side` makes the task of the code under test from the transport.
     template <class Side>
