@@ -8,7 +8,7 @@ project(oncegate VERSION 0.1.0 LANGUAGES CXX)
 option(CMAKE_UNITY_BUILD "Compile each folder as one translation unit" ON)
 option(ONCEGATE_TESTS "Build the test programs" OFF)
 option(ONCEGATE_JEMALLOC "Link jemalloc if it is installed" ON)
-option(ONCEGATE_FUZZ "Build the fuzz targets instead: needs Clang, see the preset of that name" OFF)
+option(ONCEGATE_FUZZ "Build only the fuzz targets; requires Clang (see the fuzz preset)" OFF)
 option(ONCEGATE_WERROR "Treat warnings as errors; on by default if the environment has CI=true" $ENV{CI})
 set(ONCEGATE_SANITIZE "" CACHE STRING "Sanitizers: 'address,undefined' or 'thread'")
 
@@ -24,7 +24,7 @@ if(NOT DEFINED CACHE{CCACHE})
   find_program(CCACHE ccache)
 endif()
 if(CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
-  # Precompiled headers need the two sloppiness settings to be cacheable at all.
+  # ccache cannot cache builds that use precompiled headers without these sloppiness settings.
   set(CMAKE_CXX_COMPILER_LAUNCHER
       "${CMAKE_COMMAND}" -E env "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime" "${CCACHE}")
 endif()
@@ -46,22 +46,22 @@ pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
 pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 
-# Every target of the project compiles with these: warnings, sanitizers, and the Boost settings that must agree everywhere.
+# Options for all targets: warnings, sanitizers, and the Boost settings that must match across translation units.
 add_library(oncegate_options INTERFACE)
 target_compile_options(oncegate_options INTERFACE
     -Wall -Wextra -Wpedantic -Wconversion -Wswitch-enum -Wnon-virtual-dtor -Woverloaded-virtual
     $<$<BOOL:${ONCEGATE_WERROR}>:-Werror>
     # GCC 12 false positives on Asio's awaitables and on headers inlined at -O2.
     $<$<CXX_COMPILER_ID:GNU>:-Wno-mismatched-new-delete;-Wno-null-dereference;-Wno-maybe-uninitialized>
-    # Clang counts the signs of C++ to -Wconversion, GCC does not.
+    # Unlike GCC, Clang includes sign conversions in -Wconversion for C++.
     $<$<CXX_COMPILER_ID:Clang>:-Wno-sign-conversion>
     # std::stable_sort in libstdc++ 12 calls a function that the same library deprecates.
     $<$<CXX_COMPILER_ID:Clang>:-Wno-deprecated-declarations>
-    # The libraries bring -pthread; a precompiled header must be made with it to be usable beside them.
+    # The libraries add -pthread, and a precompiled header is only usable if it was built with the same flag.
     -pthread
-    # Calls into shared libraries skip one jump.
+    # Avoids one jump in each call to a shared library.
     -fno-plt
-    # GCC checks a precompiled header against the flags it was made with; ccache needs the preprocessed form.
+    # ccache requires this option to work with GCC's precompiled headers.
     $<$<CXX_COMPILER_ID:GNU>:-fpch-preprocess>)
 if(CMAKE_UNITY_BUILD)
   # In a unity build, file-local names are visible in unrelated files, and GCC treats each source file as a header.
@@ -93,7 +93,7 @@ if(ONCEGATE_FUZZ)
 endif()
 
 add_subdirectory(src)
-include(deploy/package/package.cmake OPTIONAL)  # the image's build leaves it out
+include(deploy/package/package.cmake OPTIONAL)  # not copied into the container build
 if(ONCEGATE_TESTS)
   enable_testing()
   add_subdirectory(tests)

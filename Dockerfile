@@ -1,14 +1,15 @@
-# The program alone, built from source, on Debian 12's slim image. It runs without root, needs no shell, and works with a read-only root
-# file system. No BuildKit feature is needed.
+# Builds Oncegate from source on the Debian 12 slim image. The container runs as a non-root user, needs no shell, and
+# supports a read-only root file system. The build does not require BuildKit.
 #
-# The same sources, base and packages give the same files with the same times, SOURCE_DATE_EPOCH; those of folders and of the image itself are the
-# engine's (BuildKit: rewrite-timestamp=true, buildah: --timestamp). To hold the base still, name its digest (--build-arg BASE=debian@sha256:...).
-# With a folder mounted at /ccache (buildah build --volume DIR:/ccache) the compiler's work is kept.
+# Given the same sources, base image and packages, the files and their timestamps (SOURCE_DATE_EPOCH) are reproducible.
+# To fix the timestamps of directories and of the image as well, use rewrite-timestamp=true (BuildKit) or --timestamp
+# (buildah). To pin the base image, pass --build-arg BASE=debian@sha256:...
+# To reuse compiler output across builds, mount a directory at /ccache (buildah build --volume DIR:/ccache).
 ARG BASE=debian:bookworm-slim
 ARG SOURCE_DATE_EPOCH=1767225600
 
 FROM ${BASE} AS build
-# The language is among what the compiler's cache tells builds apart by.
+# LANG is fixed because it is part of the ccache key.
 ENV LANG=C.UTF-8 CCACHE_DIR=/ccache CCACHE_BASEDIR=/src CCACHE_NOHASHDIR=1 CCACHE_MAXSIZE=0
 WORKDIR /src
 COPY deploy/debian.sh deploy/debian.sh
@@ -42,16 +43,16 @@ LABEL org.opencontainers.image.title="Oncegate" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 
-# A container is reached from outside, so its loopback is of no use as an address to listen on. Large bodies pass through temporary files:
-# they lie beside the records, so that nothing else needs to be writable.
+# Clients connect from outside the container, so the proxy listens on all interfaces. Large request bodies are spooled
+# to the data directory, so no other path has to be writable.
 ENV ONCEGATE_BIND=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
-# By number, so that an orchestrator can see that it is not root.
+# A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001:10001
 WORKDIR /var/lib/oncegate
 VOLUME /var/lib/oncegate
 EXPOSE 8080
-# Only whether the process lives: who restarts what is unhealthy must not do so because the store is away.
+# The check tests only liveness, because a store outage must not cause the container to be restarted.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 CMD ["oncegate", "health", "--live"]
 ENTRYPOINT ["oncegate"]
-# Something to try. For real use mount a file of your own and name it: docker run ... oncegate serve -c /etc/oncegate/mine.yaml
+# The default configuration is a demo. In production, mount your own and run: serve -c /etc/oncegate/custom.yaml
 CMD ["serve", "-c", "/etc/oncegate/quickstart.yaml"]

@@ -1,30 +1,30 @@
-# In front of several services, in several instances that share one PostgreSQL: any instance answers any retry.
-# Check it with: oncegate check -c edge.yaml
+# An edge gateway for several services. All instances share a PostgreSQL database, so any of them can handle a retry.
+# To validate this file, run: oncegate check -c edge.yaml
 server:
   listeners:
     - bind: 0.0.0.0:8080
-    # TLS here rather than at a balancer before it; the files are read again when they change.
+    # Uncomment to terminate TLS here instead of at a load balancer. The files are reloaded when they change.
     # - bind: 0.0.0.0:8443
     #   tls:
     #     - { certificate: /etc/oncegate/api.crt, private_key: /etc/oncegate/api.key }
     #     - { certificate: /etc/oncegate/hooks.crt, private_key: /etc/oncegate/hooks.key }
-  # The balancers in front: what they say of the client is believed. Nobody else may have an address in here.
+  # Forwarding headers from these addresses are trusted. The range must contain only your load balancers.
   trusted_proxies: [10.0.0.0/24]
   limits: { request_head: 32KiB, request_body: 64MiB, memory_body: 1MiB, connections: 20000, in_flight: 10000 }
   timeouts: { head: 10s, body_idle: 30s, keep_alive: 75s, write_idle: 30s, drain: 60s }
 
 admin:
-  # Reachable from other machines only with admin.token_file; scrape it from this one. Kubernetes asks from outside: deploy/docs/kubernetes.md
-  # has the lines that it needs.
+  # A non-loopback address requires admin.token_file. Kubernetes probes need such an address; see
+  # deploy/docs/how-to/kubernetes.md.
   bind: 127.0.0.1:9901
 
 store:
-  # Several hosts and read-write: the connection follows the primary. With a password, use url_file instead.
+  # With several hosts, target_session_attrs=read-write selects the primary. Use url_file if the URL has a password.
   url: ${ONCEGATE_STORE_URL:-postgresql://oncegate@127.0.0.1:5432/oncegate?target_session_attrs=read-write}
-  # One for all instances of this gateway. Danger: whoever else has it in the same database shares its keys.
+  # All instances of this gateway must use the same schema. Warning: any other deployment that uses it shares the keys.
   schema: oncegate
   timeout: 2s
-  # Start without it and answer 503 where a key is needed: the unkeyed traffic goes on.
+  # Start even if the store is unavailable. Keyed requests then get 503, and other requests are still forwarded.
   required: false
 
 upstreams:
@@ -37,14 +37,14 @@ upstreams:
     servers: ["http://10.0.2.10:9000", "http://10.0.2.11:9000"]
     balance: least_requests
     health: { path: /healthz }
-    # With https:// servers, checked against an authority of one's own:
+    # To verify https:// servers against a private CA:
     # tls: { ca: /etc/oncegate/internal-ca.crt }
   hooks:
     servers: ["http://10.0.3.10:9000"]
 
 policies:
-  # Waiting, because few HTTP clients retry a 409: most hand it to the application as a final error, though the answer of the
-  # first request is a moment away. Five seconds, then 409 with Retry-After.
+  # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409 with Retry-After.
+  # Waiting helps because most HTTP clients treat 409 as a permanent error.
   api:
     key: { syntax: any }
     in_flight: { action: wait, wait: 5s }
@@ -80,7 +80,7 @@ routes:
     upstream: hooks
     idempotency:
       preset: webhook
-      # The path holds the sender: two senders may use the same id.
+      # Two senders may use the same message ID, so the scope includes the path, which identifies the sender.
       scope: [route, path]
 
   - name: hooks-else
@@ -94,6 +94,6 @@ routes:
   - name: everything-else
     match: { path: /** }
     upstream: orders
-    # Reads that got no answer are tried once more, on another server.
+    # If a request with a safe method gets no response, retry it once on another server.
     retries: 1
     headers: { response: { remove: [Server, X-Powered-By] } }

@@ -1,5 +1,5 @@
-# The smallest useful set-up, all on this machine: the embedded store, the demo upstream on port 9000, one protected route.
-# deploy/quickstart.sh starts it.
+# A minimal local configuration with an SQLite store, the demo upstream on port 9000 and one keyed route.
+# deploy/quickstart.sh uses this file.
 server:
   listeners:
     - bind: ${ONCEGATE_BIND:-127.0.0.1:8080}
@@ -19,9 +19,9 @@ routes:
     match: { methods: [POST], path: /v1/payments }
     upstream: demo
     idempotency:
-      # What curl users write ("k-1", with quotes) and what SDKs send (k-1) is the same key.
+      # Treat the quoted form ("k-1") and the bare form that SDKs send (k-1) as the same key.
       key: { syntax: any }
-      # A caller's key is its own: the same key with another Authorization is another request. `?` lets it be absent.
+      # Each Authorization value has a separate set of keys. The `?` makes the header optional.
       scope: [route, "header:Authorization?"]
       # A request with a known key but different credentials gets 422, not the first caller's response.
       # Add any other header that the upstream uses to identify callers.

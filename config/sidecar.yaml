@@ -1,5 +1,5 @@
-# Beside one application: callers on this machine speak to port 8080 instead of the application's own port.
-# One process, the embedded store, one upstream. Check it with: oncegate check -c sidecar.yaml
+# A sidecar for one application, with an SQLite store. Local clients connect to port 8080 instead of the application.
+# To validate this file, run: oncegate check -c sidecar.yaml
 server:
   listeners:
     - bind: 127.0.0.1:8080
@@ -9,9 +9,9 @@ admin:
   bind: 127.0.0.1:9901
 
 store:
-  # On a disk that survives a restart: the records are the promise.
+  # Put the database on persistent storage. If the records are lost, retries are executed again.
   url: sqlite:${ONCEGATE_DB:-oncegate.db}
-  # Without its store a sidecar protects nothing; better it does not start.
+  # Exit at startup if the store is unavailable.
   required: true
 
 upstreams:
@@ -24,7 +24,7 @@ routes:
     match: { methods: [POST, PATCH], path: /** }
     upstream: app
     idempotency:
-      # SDKs send bare keys, the draft's examples are quoted; both name the same record here.
+      # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.
       key: { syntax: any, required: false }
       scope: [route, "header:Authorization?"]
       # A request with a known key but different credentials gets 422, not the first caller's response.
@@ -33,8 +33,8 @@ routes:
       fingerprint:
         include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
                   "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
-      # A retry that arrives while the first request runs waits for its answer. Few HTTP clients retry a 409: most hand it to the
-      # application as a final error, though the answer is a moment away. Five seconds cover most of them; then 409 after all.
+      # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409.
+      # Waiting helps because most HTTP clients treat 409 as a permanent error.
       in_flight: { action: wait, wait: 5s }
 
   - name: everything-else

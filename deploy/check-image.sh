@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds the Dockerfile where no container engine runs (with Debian's buildah, on a base made by debootstrap), starts the program in its
-# image as an engine would, hardened, and passes the quickstart through it. A whole compilation: some ten minutes the first time.
+# Builds and tests the container image without a container engine, using buildah and a base image from debootstrap.
+# The test starts the image with hardened settings and checks that a retry is replayed. The first run compiles the
+# program and takes about ten minutes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
@@ -16,14 +17,14 @@ usage() {
 usage: deploy/check-image.sh
 
 Environment:
-  ONCEGATE_CCACHE   a folder that keeps the compiler's work for the next time (default: that of ccache on this machine, where there is one)
+  ONCEGATE_CCACHE   compiler cache directory (default: the host's ccache directory, if ccache is installed)
 TEXT
 }
 
-# Stands in for debian:bookworm-slim, and is kept for the next time.
+# Creates a local substitute for debian:bookworm-slim, unless an earlier run already created it.
 make_base() {
     if buildah inspect --type image "$base" >/dev/null 2>&1; then return 0; fi
-    say "Making a base image of Debian 12"
+    say "Creating a Debian 12 base image"
     local root container
     root=$(mktemp -d)
     debootstrap --variant=minbase bookworm "$root" >/dev/null
@@ -38,39 +39,39 @@ build() {
     say "Building the image"
     local cache=${ONCEGATE_CCACHE:-$(ccache --get-config cache_dir 2>/dev/null || true)} mounts=()
     if [ -n "$cache" ]; then mkdir -p "$cache" && mounts=(--volume "$cache:/ccache"); fi
-    # Docker's own format, because the other has no health check.
+    # The OCI image format does not support HEALTHCHECK.
     buildah build --pull-never --layers --format docker "${mounts[@]}" --build-arg BASE="$base" -t "$image" .
 }
 
-# Without what apt and logs leave behind, which the base made here has and the real one has not.
-mib_of() { du -sxm --exclude="$1"/var/{cache,log,lib/apt} "$1" | cut -f1; }
+# Prints the size of a root file system in MiB. Excludes apt data and logs, which the official base image omits.
+size_mib() { du -sxm --exclude="$1"/var/{cache,log,lib/apt} "$1" | cut -f1; }
 
 check_size() {
-    local root=$1 container bare beyond
+    local root=$1 container base_mib added_mib
     container=$(buildah from --pull-never "$base")
-    bare=$(mib_of "$(buildah mount "$container")")
+    base_mib=$(size_mib "$(buildah mount "$container")")
     buildah rm "$container" >/dev/null
-    beyond=$(($(mib_of "$root") - bare))
-    echo "$beyond MiB beyond the base"
-    [ "$beyond" -le "$size_limit_mib" ] || fail "the image adds $beyond MiB to its base, more than $size_limit_mib"
+    added_mib=$(($(size_mib "$root") - base_mib))
+    echo "The image adds $added_mib MiB to the base image"
+    [ "$added_mib" -le "$size_limit_mib" ] || fail "the image adds $added_mib MiB; the limit is $size_limit_mib MiB"
 }
 
 setting() { buildah inspect --type image --format "{{$1}}" "$image"; }
 
 check_settings() {
-    [ "$(setting .Docker.Config.User)" = 10001:10001 ] || fail "the image does not name its user"
-    [[ $(setting .Docker.Config.Healthcheck.Test) == *"oncegate health"* ]] || fail "the image has no health check of its own"
-    [[ $(setting .Docker.Config.Labels) == *org.opencontainers.image.version* ]] || fail "the image has no labels"
+    [ "$(setting .Docker.Config.User)" = 10001:10001 ] || fail "the image user is not 10001:10001"
+    [[ $(setting .Docker.Config.Healthcheck.Test) == *"oncegate health"* ]] || fail "the image has no health check"
+    [[ $(setting .Docker.Config.Labels) == *org.opencontainers.image.version* ]] || fail "the version label is missing"
 }
 
 wait_for() {
-    local what=$1 tries
+    local description=$1 tries
     shift
     for ((tries = 0; tries < 300; tries++)); do
         if "$@" >/dev/null 2>&1; then return 0; fi
         sleep 0.1
     done
-    fail "$what: not within half a minute"
+    fail "timed out after 30 seconds waiting until $description"
 }
 
 pay() {
@@ -78,10 +79,10 @@ pay() {
         -d '{"amount": 1200, "currency": "eur"}' | tr -d '\r'
 }
 
-# In namespaces of its own, so that mounts, ports and processes are gone when it ends.
-try_out() {
+# Tests the image mounted at $1. Runs in new namespaces, so mounts, ports and processes are released on exit.
+smoke_test() {
     local root=$1 first second proxy
-    # As an engine does with --read-only --cap-drop=ALL --security-opt=no-new-privileges.
+    # Emulates docker run --read-only --cap-drop=ALL --security-opt=no-new-privileges.
     local run=(setpriv --no-new-privs chroot --userspec=10001:10001 --groups= "$root"
         env -i PATH=/usr/local/bin:/usr/bin:/bin ONCEGATE_BIND=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
         ONCEGATE_DB=/var/lib/oncegate/oncegate.db)
@@ -100,20 +101,20 @@ try_out() {
     first=$(pay)
     second=$(pay)
     printf '%s\n\n%s\n' "$first" "$second"
-    grep -qi '^idempotent-replayed: true$' <<<"$second" || fail "the second answer is no replay"
-    [ "$(tail -n 1 <<<"$first")" = "$(tail -n 1 <<<"$second")" ] || fail "the two answers differ"
+    grep -qi '^idempotent-replayed: true$' <<<"$second" || fail "the second response is not a replay"
+    [ "$(tail -n 1 <<<"$first")" = "$(tail -n 1 <<<"$second")" ] || fail "the two response bodies differ"
     grep -qE '"executions": ?1[,}]' < <(curl -sS http://127.0.0.1:9000/count) || fail "the payment was not executed exactly once"
     if touch "$root/written" 2>/dev/null; then fail "the root file system is not read-only"; fi
     kill -TERM "$proxy"
-    wait "$proxy" || fail "the proxy did not end well"
+    wait "$proxy" || fail "the proxy exited with an error"
 }
 
 if [ "${1:-}" = --inside ]; then
-    try_out "$2"
+    smoke_test "$2"
     exit
 fi
 if [ $# -gt 0 ]; then usage; [ "$1" = --help ] || [ "$1" = -h ]; exit; fi
-[ "$(id -u)" = 0 ] || fail "this makes images and mounts, which needs root"
+[ "$(id -u)" = 0 ] || fail "run this script as root; it creates images and mounts file systems"
 
 install_missing buildah crun debootstrap curl iproute2 util-linux
 make_base
@@ -123,6 +124,6 @@ trap 'buildah rm "$container" >/dev/null' EXIT
 root=$(buildah mount "$container")
 check_settings
 check_size "$root"
-say "Starting it: read-only, without root, without capabilities"
+say "Starting the image as an unprivileged user with a read-only root file system"
 unshare --mount --net --pid --fork --kill-child --mount-proc "$0" --inside "$root"
-say "Done: the image works, two requests, one payment."
+say "Done: the image passed all checks."

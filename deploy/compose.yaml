@@ -1,9 +1,9 @@
-# Two proxies that share their records in one PostgreSQL, a demo API behind them, Prometheus with the alert rules and Grafana with the
-# dashboard. Everything is reached on this machine only.
+# Runs two proxies with a shared PostgreSQL store, a demo API, Prometheus with the alert rules, and Grafana with the
+# dashboard. All ports are published on the loopback interface only.
 #
 #   docker compose -f deploy/compose.yaml up --build
 #
-#   http://127.0.0.1:8080 and :8081   the proxies: any of them answers any retry
+#   http://127.0.0.1:8080 and :8081   The proxies; a retry can go to either one
 #   http://127.0.0.1:9090             Prometheus
 #   http://127.0.0.1:3000             Grafana
 name: oncegate
@@ -11,7 +11,7 @@ name: oncegate
 x-hardened: &hardened
   read_only: true
   cap_drop: [ALL]
-  # The engine's seccomp profile stays in force, too: nothing here turns it off.
+  # The container engine's default seccomp profile also applies.
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
 
@@ -25,7 +25,8 @@ x-proxy: &proxy
     - admin-token:/run/secrets/admin:ro
     - store-secrets:/run/secrets/store:ro
   healthcheck: { test: [CMD, oncegate, health], interval: 5s, timeout: 5s, retries: 3 }
-  # Longer than server.timeouts.drain, which is 60 s in config/edge.yaml: what is cut off is an outcome that nobody knows.
+  # Must exceed server.timeouts.drain (30s here, 60s in config/edge.yaml), because an interrupted request has an unknown
+  # outcome.
   stop_grace_period: 70s
   mem_limit: 1g
   pids_limit: 256
@@ -42,7 +43,7 @@ services:
     <<: *proxy
     ports: ["127.0.0.1:8081:8080"]
 
-  # Your API takes its place: upstreams in compose/oncegate.yaml says where it is.
+  # Replace this service with your API, and update `upstreams` in compose/oncegate.yaml.
   demo:
     <<: *hardened
     build: { context: .., dockerfile: Dockerfile }
@@ -67,7 +68,7 @@ services:
     depends_on:
       secrets: { condition: service_completed_successfully }
 
-  # Makes the passwords at the first start; they stay in their volumes.
+  # Generates the admin token and the database password on the first start, and stores them in volumes.
   secrets:
     <<: *hardened
     image: postgres:15-bookworm
@@ -101,7 +102,7 @@ services:
     <<: *hardened
     image: grafana/grafana:12.1.0
     environment:
-      # Whoever can open the page may look and nobody may change anything: there is no administrator.
+      # Access is anonymous and read-only. No administrator account is created.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"

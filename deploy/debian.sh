@@ -14,7 +14,7 @@ as_root() {
 }
 
 # Prints the named packages that are not installed, one per line.
-missing_of() {
+missing_packages() {
     local package
     for package in "$@"; do
         dpkg-query -W -f='${db:Status-Status}\n' "$package" 2>/dev/null | grep -qx installed || printf '%s\n' "$package"
@@ -32,7 +32,7 @@ update_package_lists() {
 # Installs the named packages without prompting. Needs neither root nor the network if all of them are installed.
 install_missing() {
     local missing
-    mapfile -t missing < <(missing_of "$@")
+    mapfile -t missing < <(missing_packages "$@")
     if [ ${#missing[@]} -eq 0 ]; then return 0; fi
     say "Installing ${#missing[@]} packages: ${missing[*]}"
     update_package_lists
@@ -43,7 +43,7 @@ install_missing() {
 # Like install_missing, but does not start the packages' services. See invoke-rc.d(8).
 install_unstarted() (
     policy=/usr/sbin/policy-rc.d
-    if [ -n "$(missing_of "$@")" ] && [ ! -e "$policy" ]; then
+    if [ -n "$(missing_packages "$@")" ] && [ ! -e "$policy" ]; then
         as_root sh -c "printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy"
         trap 'as_root rm -f "$policy"' EXIT
     fi

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# From a fresh Debian 12 or 13 to a running proxy: installs what is missing, builds a release, starts the demo upstream and Oncegate
-# on its embedded store, sends one keyed payment twice and shows both answers. Then runs until Ctrl-C.
+# Builds Oncegate and runs a demo on Debian 12 or 13. The script installs missing packages, starts the demo upstream and
+# the proxy, sends the same payment twice and prints both responses. The servers then run until you press Ctrl-C.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
@@ -10,8 +10,8 @@ usage() {
     cat <<'TEXT'
 usage: deploy/quickstart.sh [--once]
 
-  --once   ends after the demonstration instead of running until Ctrl-C;
-           fails unless the payment was executed exactly once
+  --once   Exit after the demo instead of running until Ctrl-C.
+           The script fails unless the payment was executed exactly once.
 TEXT
 }
 
@@ -27,7 +27,7 @@ done
 work=$(mktemp -d "${TMPDIR:-/tmp}/oncegate-quickstart.XXXXXX")
 pids=()
 
-# Stops what this script started, and nothing else; what does not end on SIGTERM within ten seconds is killed.
+# Stops the processes that this script started. A process that is still running 10 seconds after SIGTERM is killed.
 clean_up() {
     local pid tries
     for pid in "${pids[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
@@ -43,27 +43,27 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 
 build() {
-    # A tree that the tests have configured is used as it is, so that neither invalidates the other.
+    # Reuse an existing build directory, because reconfiguring it could invalidate the build of tests/run.sh.
     if [ ! -f build/release/build.ninja ]; then
         say "Configuring the release build"
         cmake --preset release
     fi
-    say "Building oncegate (the first time takes some minutes)"
+    say "Building Oncegate (the first build takes a few minutes)"
     cmake --build build/release --target oncegate -j "$(build_jobs)"
 }
 
-port_is_taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+port_in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# The wanted port, or the next one up that nobody listens on.
+# Prints the first unused port, starting at $1.
 free_port() {
     local port
     for ((port = $1; port < $1 + 100; port++)); do
-        if ! port_is_taken "$port"; then echo "$port"; return; fi
+        if ! port_in_use "$port"; then echo "$port"; return; fi
     done
     fail "no free port from $1 to $port"
 }
 
-# Starts a program of ours with its output in a file of its name.
+# Runs oncegate in the background. $1 is the base name of its output files; the other arguments are passed to it.
 start() {
     local name=$1
     shift
@@ -87,7 +87,7 @@ pay() {
         -H "Idempotency-Key: $key" -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}' | tr -d '\r'
 }
 
-show() { sed -e 's/^/    /' -e 's/^\( *idempotent-replayed:.*\)$/\1     <-- the recorded answer/I' "$1"; echo; }
+show() { sed -e 's/^/    /' -e 's/^\( *idempotent-replayed:.*\)$/\1     <-- replayed response/I' "$1"; echo; }
 
 install_build_packages curl
 build
@@ -95,10 +95,10 @@ build
 upstream=127.0.0.1:$(free_port 9000)
 listener=127.0.0.1:$(free_port 8080)
 admin=127.0.0.1:$(free_port 9901)
-# The shipped file takes these: ports that are free here, and the store in this run's own directory.
+# config/quickstart.yaml reads these variables.
 export ONCEGATE_BIND=$listener ONCEGATE_ADMIN=$admin ONCEGATE_DEMO=$upstream ONCEGATE_DB=$work/oncegate.db
 
-say "Starting the demo upstream on $upstream: a payments API that counts what it really executes"
+say "Starting the demo payments API on $upstream"
 start demo-upstream demo-upstream --bind "$upstream"
 wait_until_ready demo-upstream "http://$upstream/healthz"
 
@@ -106,9 +106,9 @@ say "Starting Oncegate on $listener (admin on $admin) with config/quickstart.yam
 start oncegate serve -c config/quickstart.yaml
 wait_until_ready oncegate "http://$admin/readyz"
 
-# A key in double quotes, as the standard has it: a Structured Field String.
+# The IETF draft defines the key as a Structured Field String, which requires double quotes.
 key="\"quickstart-$(date +%s)-$$\""
-say "A payment, sent through Oncegate"
+say "Sending a payment through Oncegate"
 cat <<TEXT
     curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: $key' \\
          -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}'
@@ -116,14 +116,14 @@ cat <<TEXT
 TEXT
 pay >"$work/first"
 show "$work/first"
-say "The same request again: a retry, as a client sends it after a lost answer"
+say "Retrying the same request, as a client would after a timeout"
 pay >"$work/second"
 show "$work/second"
 executions=$(curl -sS --max-time 10 "http://$upstream/count")
-say "What the upstream has executed (GET http://$upstream/count)"
+say "Checking how many payments the upstream executed (GET http://$upstream/count)"
 printf '    %s\n' "$executions"
 
-grep -qi '^idempotent-replayed: true$' "$work/second" || fail "the second answer is no replay"
+grep -qi '^idempotent-replayed: true$' "$work/second" || fail "the second response is not a replay"
 grep -qE '"executions": ?1[,}]' <<<"$executions" || fail "the payment was not executed exactly once"
 
 if [ $once = yes ]; then
@@ -132,7 +132,7 @@ if [ $once = yes ]; then
 fi
 
 trap 'exit 0' INT TERM
-say "Running until Ctrl-C. Try it:"
+say "Oncegate is running. Press Ctrl-C to stop it, or try these commands in another terminal:"
 cat <<TEXT
     curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: "my-first-key"' -d 'amount=500&currency=eur'
     curl -s http://$upstream/count
@@ -143,4 +143,4 @@ cat <<TEXT
 TEXT
 tail -n +1 -f --pid="${pids[-1]}" "$work/oncegate.out" &
 pids+=("$!")
-wait "${pids[1]}" || fail "oncegate ended by itself: $(tail -n 5 "$work/oncegate.log")"
+wait "${pids[1]}" || fail "oncegate exited unexpectedly: $(tail -n 5 "$work/oncegate.log")"

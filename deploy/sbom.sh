@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# What a built program is made of, as a CycloneDX document: every Debian package whose library it loads or whose headers are compiled in, with
-# version and licences. The same program on the same packages gives the same document.
+# Prints a CycloneDX software bill of materials for a built program. It lists the version and licences of each Debian
+# package that provides a shared or header-only library. The output is reproducible.
 set -euo pipefail
 
 if [ $# -ne 1 ] || [ ! -x "$1" ]; then
-    echo "usage: deploy/sbom.sh PROGRAM >sbom.json        (such as build/release/src/oncegate)" >&2
+    echo "usage: deploy/sbom.sh PROGRAM >sbom.json        (for example, build/release/src/oncegate)" >&2
     exit 1
 fi
 program=$1
@@ -13,7 +13,7 @@ program=$1
 source "$(dirname "$0")/debian.sh"
 
 # Prints the packages of the program's shared libraries and header-only libraries.
-packages_of() {
+list_packages() {
     runtime_packages "$program"
     dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp | sed 's/: .*//'
 }
@@ -23,9 +23,9 @@ quoted() {
     printf '"%s"' "${text//\"/\\\"}"
 }
 
-# The short names in the package's copyright file, in Debian's spelling ("Expat" is the MIT licence). They cover its whole source, build
-# scripts and tests included, so not each of them holds for the library itself.
-licences_of() {
+# Prints the licences in a package's copyright file, using Debian's names ("Expat" is the MIT licence). The file also
+# covers build scripts and tests, so some of the licences may not apply to the library.
+list_licences() {
     local file=/usr/share/doc/${1%%:*}/copyright name separator=""
     if ! grep -q '^License: *[^ ]' "$file" 2>/dev/null; then
         printf '{"license": {"name": %s}}' "$(quoted "see $file")"
@@ -41,7 +41,7 @@ component() {
     local package=$1 name version architecture
     read -r name version architecture < <(dpkg-query --show --showformat '${Package} ${Version} ${Architecture}\n' "$package")
     printf '    {"type": "library", "name": %s, "version": %s,\n     "purl": %s,\n     "licenses": [%s]}' "$(quoted "$name")" "$(quoted "$version")" \
-        "$(quoted "pkg:deb/debian/$name@${version//+/%2B}?arch=$architecture")" "$(licences_of "$package")"
+        "$(quoted "pkg:deb/debian/$name@${version//+/%2B}?arch=$architecture")" "$(list_licences "$package")"
 }
 
 cat <<TEXT
@@ -56,7 +56,7 @@ cat <<TEXT
   "components": [
 TEXT
 separator=""
-for package in $(packages_of | LC_ALL=C sort -u); do
+for package in $(list_packages | LC_ALL=C sort -u); do
     printf '%s' "$separator"
     component "$package"
     separator=$',\n'

@@ -1,11 +1,11 @@
-# One static library a layer. The link lines below are the layering: a layer sees what it links and nothing else,
-# and tests/tidy checks the includes against the same arrows.
+# Each folder is one static library. The LINK arguments below define the allowed dependencies, and tests/tidy checks
+# that the includes follow the same rules.
 
-# Asio is compiled once, here, instead of in every file that names them.
+# Asio is compiled once instead of in every file that includes it.
 add_library(oncegate_boost STATIC boost_impl.cpp)
 target_link_libraries(oncegate_boost PUBLIC oncegate_options Boost::headers Threads::Threads OpenSSL::SSL fmt::fmt)
 
-# The precompiled header that every layer above core shares.
+# The precompiled header for all layers that use Asio.
 add_library(oncegate_pch STATIC pch.cpp)
 target_link_libraries(oncegate_pch PUBLIC oncegate_boost)
 target_precompile_headers(oncegate_pch PRIVATE
@@ -72,8 +72,8 @@ include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
 add_executable(oncegate cli/main.cpp)
 target_link_libraries(oncegate PRIVATE oncegate_cli)
-# A request makes some eighty allocations, many of them coroutine frames too large for glibc's per-thread caches: a tenth of its
-# time (tests/bench/README.md). Sanitizers bring an allocator of their own.
+# A request makes about 80 allocations, and many are coroutine frames too large for glibc's per-thread caches. With
+# glibc, allocation takes about 10% of the CPU time. Sanitizers require their own allocator.
 if(ONCEGATE_JEMALLOC AND jemalloc_FOUND AND NOT ONCEGATE_SANITIZE)
   target_link_libraries(oncegate PRIVATE PkgConfig::jemalloc)
 endif()

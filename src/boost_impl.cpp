@@ -1,2 +1,2 @@
-// The one translation unit that holds Asio's out-of-line code (see CMakeLists.txt: BOOST_ASIO_SEPARATE_COMPILATION).
+// Compiles Asio's non-template code, as BOOST_ASIO_SEPARATE_COMPILATION requires.
 #include <boost/asio/impl/src.hpp>

@@ -1,1 +1,1 @@
-// Carries the shared precompiled header; holds no code.
+// Intentionally empty. CMake needs a source file to build the shared precompiled header.

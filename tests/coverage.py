@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""Which lines of a folder the tests have reached, file by file: coverage.py BUILD FOLDER LEAST. gcov reads the counts; a line counts as reached when
-any program that was built from it came there. (gcovr 5.2 gives up on what GCC 12 writes of some files.)"""
+"""Prints the line coverage of each file in a folder. Usage: coverage.py BUILD FOLDER MIN_PERCENT
+
+A line is covered if any program executed it. The script calls gcov directly, because gcovr 5.2 cannot parse some of
+the output of GCC 12.
+"""
 
 import collections
 import json
@@ -9,37 +12,37 @@ import subprocess
 import sys
 
 
-def documents(build):
-    """What gcov says of each object that has run."""
+def gcov_reports(build):
+    """Yields the gcov JSON report for each object file that has coverage data."""
     for folder, _, names in os.walk(build):
         for name in names:
             if name.endswith(".gcda"):
-                told = subprocess.run(["gcov", "--stdout", "--json-format", os.path.join(folder, name)], cwd=build, capture_output=True, check=False).stdout
-                yield from (json.loads(line) for line in told.decode(errors="replace").splitlines() if line.startswith("{"))
+                output = subprocess.run(["gcov", "--stdout", "--json-format", os.path.join(folder, name)], cwd=build, capture_output=True, check=False).stdout
+                yield from (json.loads(line) for line in output.decode(errors="replace").splitlines() if line.startswith("{"))
 
 
-def counts_of(build, wanted):
-    """path -> line -> how often it was reached."""
+def line_counts(build, folder):
+    """Returns the execution counts for the files in `folder` as {path: {line: count}}."""
     counts = collections.defaultdict(collections.Counter)
-    for document in documents(build):
-        for file in document["files"]:
-            path = os.path.realpath(os.path.join(document["current_working_directory"], file["file"]))
-            if path.startswith(wanted + os.sep):
+    for report in gcov_reports(build):
+        for file in report["files"]:
+            path = os.path.realpath(os.path.join(report["current_working_directory"], file["file"]))
+            if path.startswith(folder + os.sep):
                 for line in file["lines"]:
                     counts[path][line["line_number"]] += line["count"]
     return counts
 
 
 def main():
-    build, folder, least = os.path.realpath(sys.argv[1]), os.path.realpath(sys.argv[2]), float(sys.argv[3])
-    every = reached = 0
-    for path, lines in sorted(counts_of(build, folder).items(), key=lambda item: -sum(not count for count in item[1].values())):
-        here = sum(count > 0 for count in lines.values())
-        every, reached = every + len(lines), reached + here
-        print(f"{here:6} of {len(lines):5}  {os.path.relpath(path, folder)}")
-    share = 100 * reached / max(every, 1)
-    print(f"{reached} of {every} lines, {share:.1f} %; wanted: {least:g} %")
-    return share < least
+    build, folder, min_percent = os.path.realpath(sys.argv[1]), os.path.realpath(sys.argv[2]), float(sys.argv[3])
+    total = covered = 0
+    for path, lines in sorted(line_counts(build, folder).items(), key=lambda item: -sum(not count for count in item[1].values())):
+        file_covered = sum(count > 0 for count in lines.values())
+        total, covered = total + len(lines), covered + file_covered
+        print(f"{file_covered:6} of {len(lines):5}  {os.path.relpath(path, folder)}")
+    percent = 100 * covered / max(total, 1)
+    print(f"{covered} of {total} lines covered ({percent:.1f}%); the minimum is {min_percent:g}%")
+    return percent < min_percent
 
 
 if __name__ == "__main__":

@@ -12,9 +12,9 @@ target_compile_definitions(test_options INTERFACE
 target_include_directories(test_options INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(test_options INTERFACE Catch2::Catch2 oncegate_boost)
 if(ONCEGATE_SANITIZE MATCHES "thread")
-  target_compile_definitions(test_options INTERFACE ONCEGATE_TURN_MS=200)
+  target_compile_definitions(test_options INTERFACE ONCEGATE_ROTATION_MS=200)
 elseif(ONCEGATE_SANITIZE)
-  target_compile_definitions(test_options INTERFACE ONCEGATE_TURN_MS=20)
+  target_compile_definitions(test_options INTERFACE ONCEGATE_ROTATION_MS=20)
 endif()
 
 add_library(test_pch STATIC support/pch.cpp)

@@ -18,12 +18,12 @@ Without options, the script tests every feature on the release build.
               Kubernetes tests, and long chaos runs.
   -R REGEX    Run only the tests whose names match.
   -E REGEX    Skip the tests whose names match.
-  -L LABEL    Run only the tests with this label: unit, store, net, proxy, system, deploy or tidy.
+  -L LABEL    Run only the tests with this label, such as core, store, net, proxy, system, deploy or tidy.
               With --full, the label fuzz is also available.
 TEXT
 }
 
-# Many tests wait for a timeout or a server, so several run per core. Beyond 16, the longest test sets the total time.
+# Many tests mostly wait, so several run per core. More than 16 jobs do not help, because the longest test dominates.
 jobs=${CTEST_PARALLEL_LEVEL:-$(($(nproc) < 8 ? 2 * $(nproc) + 1 : 16))}
 tier=default
 selection=()
@@ -44,7 +44,7 @@ done
 # The tests start their own servers in temporary directories, so Debian's default cluster is not created.
 install_postgresql() {
     if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
-    if [ -n "$(missing_of postgresql-common)" ]; then
+    if [ -n "$(missing_packages postgresql-common)" ]; then
         install_unstarted postgresql-common
         as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' \
             /etc/postgresql-common/createcluster.conf
@@ -52,14 +52,14 @@ install_postgresql() {
     install_unstarted postgresql
 }
 
-# Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program from another source is kept,
-# because its package can conflict with the distribution's.
+# Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program that is already installed is
+# skipped, because it may come from a third-party package that conflicts with the distribution's.
 install_programs() {
-    local wanted=() pair
+    local packages=() pair
     for pair in "$@"; do
-        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || wanted+=("${pair#*:}")
+        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
     done
-    install_unstarted "${wanted[@]}"
+    install_unstarted "${packages[@]}"
 }
 
 apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }

@@ -1,4 +1,4 @@
-# What both proxies of compose.yaml run. Check it with: oncegate check -c FILE
+# The configuration of both proxies in compose.yaml. To validate it, run: oncegate check -c FILE
 server:
   listeners:
     - bind: 0.0.0.0:8080
@@ -6,7 +6,7 @@ server:
   timeouts: { drain: 30s }
 
 admin:
-  # Prometheus asks from another container, so the loopback is not enough and a token is needed.
+  # Prometheus scrapes from another container. A non-loopback address requires a token.
   bind: 0.0.0.0:9901
   token_file: ${ONCEGATE_ADMIN_TOKEN_FILE:-/run/secrets/admin/token}
 

@@ -1,5 +1,5 @@
 -- Tables for Citus 13. Oncegate does not currently work on Citus; see README.md.
--- All of a record lies in one shard: a claim, its completion and its response are local to one worker.
+-- The tables are colocated by record ID, so a record's claim, completion and response stay on one worker.
 \ir tables.sql
 SELECT create_reference_table('generations');
 SELECT create_reference_table('log_secret');

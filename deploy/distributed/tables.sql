@@ -1,6 +1,6 @@
--- Oncegate's tables for a database that spreads one table over many machines and keeps it in trees of its own: one slot
--- instead of PostgreSQL's eight (the program sees it from the table of generations), an index by which expired records
--- are removed one by one, and every table's key beginning with the record's id. Included by the files beside this one.
+-- The Oncegate schema for distributed databases, included by the other scripts in this directory. It has one partition
+-- instead of eight, which Oncegate detects from the `generations` table. Expired records are deleted individually
+-- through an index. The primary key of each per-record table starts with the record ID.
 CREATE SCHEMA IF NOT EXISTS oncegate;
 SET search_path TO oncegate;
 

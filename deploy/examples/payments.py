@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""A payments API behind Oncegate: a payment and the answer to its key are one commit, or as good as one.
+"""An example API behind Oncegate that records its response together with each payment.
 
 usage: DATABASE_URL=postgresql://... payments.py [PORT]
 
-With ONCEGATE_ADMIN=http://127.0.0.1:9901 it reports its answer over HTTP instead of SQL, as an API does that does not share
-Oncegate's database. The route needs `expose_token: true`. Needs Debian's python3-psycopg.
+The route must set `expose_token: true`. If the API does not share Oncegate's database, set
+ONCEGATE_ADMIN=http://127.0.0.1:9901 to record responses through the admin API instead of SQL.
+Requires psycopg 3 (the Debian package python3-psycopg).
 """
 import json
 import os
@@ -20,27 +21,30 @@ ADMIN = os.environ.get("ONCEGATE_ADMIN")
 
 
 def pay_by_sql(token, amount):
-    """One transaction: when it commits, the payment is there and its answer recorded; when it does not, neither is."""
+    """Inserts the payment and records the response in one transaction."""
     with psycopg.connect(os.environ["DATABASE_URL"]) as db:
-        number = db.execute("INSERT INTO payments (amount) VALUES (%s) RETURNING id", [amount]).fetchone()[0]
-        answer = json.dumps({"id": number, "amount": amount})
-        db.execute("SELECT oncegate.complete(%s, 201, %s::jsonb, %s)", [token, json.dumps(HEADERS), answer.encode()])
-        return answer
+        payment_id = db.execute("INSERT INTO payments (amount) VALUES (%s) RETURNING id", [amount]).fetchone()[0]
+        body = json.dumps({"id": payment_id, "amount": amount})
+        db.execute("SELECT oncegate.complete(%s, 201, %s::jsonb, %s)", [token, json.dumps(HEADERS), body.encode()])
+        return body
 
 
 def pay_by_http(token, amount):
-    """Two steps. If everything dies between them the next attempt finds the payment by the key derived from its token."""
-    key = json.load(ask("GET", f"/v1/attempts/{token}?derive=payment"))["derived_keys"]["payment"]
+    """Inserts the payment, then records the response.
+
+    After a crash between the two steps, the next attempt derives the same key from its token and finds the payment.
+    """
+    key = json.load(admin_request("GET", f"/v1/attempts/{token}?derive=payment"))["derived_keys"]["payment"]
     with psycopg.connect(os.environ["DATABASE_URL"]) as db:
         db.execute("INSERT INTO payments (key, amount) VALUES (%s, %s) ON CONFLICT (key) DO NOTHING", [key, amount])
-        number = db.execute("SELECT id FROM payments WHERE key = %s", [key]).fetchone()[0]
-    answer = json.dumps({"id": number, "amount": amount})
-    ask("PUT", f"/v1/attempts/{token}/response", {"status": 201, "headers": HEADERS, "body_text": answer})
-    return answer
+        payment_id = db.execute("SELECT id FROM payments WHERE key = %s", [key]).fetchone()[0]
+    body = json.dumps({"id": payment_id, "amount": amount})
+    admin_request("PUT", f"/v1/attempts/{token}/response", {"status": 201, "headers": HEADERS, "body_text": body})
+    return body
 
 
-def ask(method, path, content=None):
-    data = None if content is None else json.dumps(content).encode()
+def admin_request(method, path, body=None):
+    data = None if body is None else json.dumps(body).encode()
     return urllib.request.urlopen(urllib.request.Request(ADMIN + path, data, HEADERS, method=method), timeout=5)
 
 
@@ -51,13 +55,14 @@ class Payments(BaseHTTPRequestHandler):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         pay = pay_by_http if ADMIN else pay_by_sql
         try:
-            self.answer(201, pay(self.headers["Idempotency-Token"], request["amount"]))
+            self.respond(201, pay(self.headers["Idempotency-Token"], request["amount"]))
         except (psycopg.Error, OSError) as error:
-            # Taken over (SQLSTATE OG001, HTTP 409), or a database away: perhaps in the very moment of the commit. 502 says that
-            # nobody knows, and the next attempt finds out; 503 would say that nothing was done.
-            self.answer(502, json.dumps({"error": type(error).__name__}))
+            # Either another attempt took over (SQLSTATE OG001, HTTP 409) or the database failed, possibly during the
+            # commit. A 502 marks the outcome as unknown, for the next attempt to resolve. A 503 would mean that no
+            # payment was made.
+            self.respond(502, json.dumps({"error": type(error).__name__}))
 
-    def answer(self, status, text):
+    def respond(self, status, text):
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(text)))

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Kills everything at random, and shows that money was moved once.
+"""Kills processes at random and verifies that each payment is executed exactly once.
 
-Starts a PostgreSQL of its own, a payments API (payments.py or payments.mjs), and Oncegate in front of it, all on loopback and in a
-temporary directory. Clients pay, each payment under a key of its own, and try again with that key until they have an answer, while
-kill -9 hits the API, the proxy and the database in turn. In the end there is one payment for each key, and the answer that the client
-holds is the one that was committed.
+The script starts PostgreSQL, a payments API (payments.py or payments.mjs) and Oncegate on loopback ports, with their
+files in a temporary directory. Clients send payments with unique keys and retry each one until it succeeds, while the
+script kills the three servers with SIGKILL and restarts them. At the end, it checks that there is one payment per key
+and that each client received the response that was committed.
 """
 import argparse
 import collections
@@ -24,7 +24,7 @@ import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-SETTLING_SECONDS = 90  # after the last kill: leases pass, the next attempt pays
+RECOVERY_SECONDS = 90  # Time allowed after the last kill for leases to expire and retries to succeed.
 
 CONFIG = """
 server: {{ listeners: [{{ bind: "127.0.0.1:{proxy}" }}], threads: 2 }}
@@ -37,14 +37,14 @@ routes:
     match: {{ path: /pay }}
     upstream: payments
     idempotency:
-      preset: brandur            # the next attempt goes on where the last one broke off; its token fences that off
+      preset: brandur            # a retry resumes an interrupted attempt and invalidates that attempt's token
       lease: 3s
       scope: [route]
 """
 
 
-class Part:
-    """A process that is killed and started again."""
+class Service:
+    """A server process that can be killed and restarted."""
 
     def __init__(self, name, command, directory, environment=None, user=None):
         self.name, self.kills, self.process = name, 0, None
@@ -55,8 +55,11 @@ class Part:
     def start(self):
         self.process = subprocess.Popen(self._command, stdout=self._log, stderr=self._log, stdin=subprocess.DEVNULL, **self._options)
 
-    def keep_running(self):
-        """A database that was killed refuses to start while its last children still end, an API without one does too."""
+    def restart_if_exited(self):
+        """Restarts the process if it was killed or failed to start.
+
+        PostgreSQL cannot start while its old backends are alive, and the API cannot start without PostgreSQL.
+        """
         if self.process.poll() is not None:
             self.start()
 
@@ -73,7 +76,7 @@ def free_port():
         return probe.getsockname()[1]
 
 
-def database_part(directory, port):
+def create_database(directory, port):
     programs = sorted(glob.glob("/usr/lib/postgresql/*/bin"))[-1]
     user = {}
     if os.geteuid() == 0:  # PostgreSQL does not run as root
@@ -83,19 +86,19 @@ def database_part(directory, port):
     data = os.path.join(directory, "data")
     subprocess.run([f"{programs}/initdb", "-D", data, "-U", "postgres", "-A", "trust", "--no-sync"], check=True, cwd=directory,
                    stdout=subprocess.DEVNULL, **user)
-    return Part("database", [f"{programs}/postgres", "-D", data, "-p", str(port), "-k", "", "-h", "127.0.0.1"], directory, user=user)
+    return Service("database", [f"{programs}/postgres", "-D", data, "-p", str(port), "-k", "", "-h", "127.0.0.1"], directory, user=user)
 
 
-def pay(port, key, amount, until):
-    """Tries until there is an answer that says what became of the payment."""
-    while time.monotonic() < until:
+def pay(port, key, amount, deadline):
+    """Retries a payment until it returns 201. Returns the response body, or None if the deadline expires."""
+    while time.monotonic() < deadline:
         connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
         try:
             connection.request("POST", "/pay", json.dumps({"amount": amount}),
                                {"Content-Type": "application/json", "Idempotency-Key": key})
-            answer = connection.getresponse()
-            body = answer.read()
-            if answer.status == 201:
+            response = connection.getresponse()
+            body = response.read()
+            if response.status == 201:
                 return body
         except (OSError, http.client.HTTPException):
             pass
@@ -106,77 +109,78 @@ def pay(port, key, amount, until):
 
 
 class Clients:
-    def __init__(self, port, number, seconds):
-        self.answers = {}
+    def __init__(self, port, count, seconds):
+        self.responses = {}
         self.end = time.monotonic() + seconds
-        self._threads = [threading.Thread(target=self._run, args=(port, name)) for name in range(number)]
+        self._threads = [threading.Thread(target=self._run, args=(port, client_id)) for client_id in range(count)]
         for thread in self._threads:
             thread.start()
 
-    def _run(self, port, name):
+    def _run(self, port, client_id):
         for payment in range(1_000_000):
             if time.monotonic() > self.end:
                 return
-            key = f"client-{name}-payment-{payment}"
-            self.answers[key] = pay(port, key, payment, self.end + SETTLING_SECONDS)
+            key = f"client-{client_id}-payment-{payment}"
+            self.responses[key] = pay(port, key, payment, self.end + RECOVERY_SECONDS)
 
     def running(self):
         return any(thread.is_alive() for thread in self._threads)
 
 
-def storm(parts, clients, chance):
+def kill_randomly(services, clients, rng):
     next_kill = 0.0
     while clients.running():
         now = time.monotonic()
         if next_kill < now < clients.end:
-            chance.choice(parts).kill()
-            next_kill = now + chance.uniform(0.1, 2.0)
-        for part in parts:
-            part.keep_running()
+            rng.choice(services).kill()
+            next_kill = now + rng.uniform(0.1, 2.0)
+        for service in services:
+            service.restart_if_exited()
         time.sleep(0.05)
 
 
-def crash_once_more(database, port):
-    """What counts is what the database finds when it comes back: it is killed last, and asked when it is ready."""
+def crash_and_recover(database, port):
+    """Kills the database and waits for its recovery, so that the final checks see only durable data."""
     database.kill()
-    until = time.monotonic() + SETTLING_SECONDS
+    deadline = time.monotonic() + RECOVERY_SECONDS
     while subprocess.run(["pg_isready", "-q", "-h", "127.0.0.1", "-p", str(port)], check=False).returncode != 0:
-        if time.monotonic() > until:
-            sys.exit("the database did not come back")
-        database.keep_running()
+        if time.monotonic() > deadline:
+            sys.exit("timed out waiting for the database to restart")
+        database.restart_if_exited()
         time.sleep(0.05)
 
 
 def query(port, sql):
-    done = subprocess.run(["psql", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres", "-XAtc", sql], check=True, capture_output=True,
+    result = subprocess.run(["psql", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres", "-XAtc", sql], check=True, capture_output=True,
                           text=True)
-    return done.stdout.split()
+    return result.stdout.split()
 
 
-def judge(clients, port):
-    """What is wrong, as lines; none when all is well."""
+def find_violations(clients, port):
+    """Yields a message for each inconsistency between the database and the responses that the clients received."""
     payments = query(port, "SELECT id FROM payments")
-    held = [json.loads(answer)["id"] for answer in clients.answers.values() if answer]
-    twice = [number for number, times in collections.Counter(held).items() if times > 1]
-    unanswered = [key for key, answer in clients.answers.items() if not answer]
+    confirmed = [json.loads(response)["id"] for response in clients.responses.values() if response]
+    duplicates = [payment_id for payment_id, count in collections.Counter(confirmed).items() if count > 1]
+    unconfirmed = [key for key, response in clients.responses.items() if not response]
     recorded = int(query(port, "SELECT count(*) FROM oncegate.records WHERE state = 2")[0])
-    if unanswered:
-        yield f"{len(unanswered)} payments have no answer: {unanswered[:3]}"
-    if twice:
-        yield f"{len(twice)} payments answered two keys: {twice[:3]}"
-    if sorted(map(int, payments)) != sorted(held):
-        yield f"{len(payments)} payments were made, {len(held)} answers are held"
+    if unconfirmed:
+        yield f"{len(unconfirmed)} keys never got a successful response: {unconfirmed[:3]}"
+    if duplicates:
+        yield f"{len(duplicates)} payments were returned for more than one key: {duplicates[:3]}"
+    if sorted(map(int, payments)) != sorted(confirmed):
+        yield f"the {len(payments)} payments in the database do not match the {len(confirmed)} responses received"
     if recorded != len(payments):
-        yield f"{len(payments)} payments were made, {recorded} answers are recorded"
+        yield f"the database has {len(payments)} payments but {recorded} recorded responses"
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--oncegate", default="oncegate", help="the program")
+    parser.add_argument("--oncegate", default="oncegate", help="path to the oncegate binary")
     parser.add_argument("--seconds", type=float, default=30)
     parser.add_argument("--clients", type=int, default=8)
-    parser.add_argument("--api", default=f"{HERE}/payments.py", help="payments.py, or payments.mjs beside its node_modules")
-    parser.add_argument("--by", choices=["sql", "http"], default="sql", help="how the API reports its answers")
+    parser.add_argument("--api", default=f"{HERE}/payments.py",
+                        help="path to payments.py, or to payments.mjs with node_modules in the same directory")
+    parser.add_argument("--by", choices=["sql", "http"], default="sql", help="how the API records its responses")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
     options = parser.parse_args()
 
@@ -189,23 +193,25 @@ def main():
     if options.by == "http":
         environment["ONCEGATE_ADMIN"] = f"http://127.0.0.1:{ports['admin']}"
     interpreter = sys.executable if options.api.endswith(".py") else "node"
-    parts = [database_part(directory, ports["database"]),
-             Part("proxy", [os.path.abspath(shutil.which(options.oncegate) or options.oncegate), "serve", "-c", config], directory),
-             Part("api", [interpreter, os.path.abspath(options.api), str(ports["api"])], directory, environment)]
+    services = [
+        create_database(directory, ports["database"]),
+        Service("proxy", [os.path.abspath(shutil.which(options.oncegate) or options.oncegate), "serve", "-c", config],
+                directory),
+        Service("api", [interpreter, os.path.abspath(options.api), str(ports["api"])], directory, environment)]
     try:
-        for part in parts:
-            part.start()
+        for service in services:
+            service.start()
         clients = Clients(ports["proxy"], options.clients, options.seconds)
-        storm(parts, clients, random.Random(options.seed))
-        crash_once_more(parts[0], ports["database"])
-        faults = list(judge(clients, ports["database"]))
-        kills = ", ".join(f"{part.name} {part.kills}" for part in parts)
-        print(f"{len(clients.answers)} payments by {options.clients} clients; killed: {kills}; seed {options.seed}")
-        print("\n".join(faults) or "money was moved once for each of them, and every client knows it")
-        return 1 if faults else 0
+        kill_randomly(services, clients, random.Random(options.seed))
+        crash_and_recover(services[0], ports["database"])
+        violations = list(find_violations(clients, ports["database"]))
+        kills = ", ".join(f"{service.name} {service.kills}" for service in services)
+        print(f"{len(clients.responses)} payments by {options.clients} clients; killed: {kills}; seed {options.seed}")
+        print("\n".join(violations) or "each payment was executed exactly once and confirmed to its client")
+        return 1 if violations else 0
     finally:
-        for part in parts:
-            part.kill()
+        for service in services:
+            service.kill()
         if not os.environ.get("KEEP"):
             shutil.rmtree(directory, ignore_errors=True)
 

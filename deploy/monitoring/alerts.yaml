@@ -1,4 +1,4 @@
-# What a person should hear of. Each alert names the place in deploy/docs/running.md that says what to do.
+# Prometheus alerting rules. Each alert links to its runbook in deploy/docs/how-to/operations.md.
 groups:
   - name: oncegate
     rules:
@@ -7,44 +7,44 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          runbook: deploy/docs/running.md#a-proxy-is-down
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          runbook: deploy/docs/how-to/operations.md#instance-down
 
       - alert: OncegateStoreDown
-        # The second half: a store that answers, but not to everything.
+        # The second condition detects a store that is reachable but fails some operations.
         expr: |
           max by (instance) (oncegate_store_up) == 0
             or sum by (instance) (rate(oncegate_store_errors_total{kind=~"unreachable|timeout|overloaded"}[2m])) > 0.1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cannot use its store: requests with a key get 503"
-          runbook: deploy/docs/running.md#the-store-is-down
+          summary: "The store is unavailable to {{ $labels.instance }}; keyed requests get 503"
+          runbook: deploy/docs/how-to/operations.md#store-unavailable
 
       - alert: OncegateRecordsUnreadable
         expr: sum by (instance) (increase(oncegate_store_errors_total{kind="unreadable"}[15m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} met records that it cannot read: is an encryption key missing?"
-          runbook: deploy/docs/running.md#records-cannot-be-read
+          summary: "{{ $labels.instance }} cannot read some records; check for a missing encryption key"
+          runbook: deploy/docs/how-to/operations.md#unreadable-records
 
       - alert: OncegateOutcomesUnknown
-        # The first half is PostgreSQL's, whose records are counted. With the embedded store the clients tell, who ask again.
+        # Only PostgreSQL reports oncegate_records. With SQLite, the second condition detects the rejected retries.
         expr: |
           max(oncegate_records{state="unknown"}) > 0
             or sum(increase(oncegate_requests_total{outcome="outcome_unknown"}[15m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Requests may have been executed and have no known answer
-          runbook: deploy/docs/running.md#unknown-outcomes-pile-up
+          summary: Some requests have an unknown outcome and may have been executed
+          runbook: deploy/docs/how-to/operations.md#unknown-outcomes
 
-      - alert: OncegateAnswersNotRecorded
+      - alert: OncegateResponsesNotRecorded
         expr: sum by (route) (increase(oncegate_unrecorded_total[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Answers of route {{ $labels.route }} were given before they could be recorded"
-          runbook: deploy/docs/running.md#answers-were-not-recorded
+          summary: "Responses on route {{ $labels.route }} were sent before they could be recorded"
+          runbook: deploy/docs/how-to/operations.md#unrecorded-responses
 
       - alert: OncegateKeysStuck
         expr: |
@@ -53,37 +53,37 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "A fifth of the keyed requests of route {{ $labels.route }} are told that the first one still runs"
-          runbook: deploy/docs/running.md#stuck-keys
+          summary: "Over 20% of keyed requests on route {{ $labels.route }} are rejected because the key is in flight"
+          runbook: deploy/docs/how-to/operations.md#stuck-keys
 
       - alert: OncegateLateCompletion
         expr: sum by (route) (increase(oncegate_stale_completions_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "An attempt of route {{ $labels.route }} ended after another had taken over its key: the request may have been executed twice"
-          runbook: deploy/docs/running.md#an-operation-may-have-been-done-twice
+          summary: "An attempt on route {{ $labels.route }} completed after a takeover; the request may have run twice"
+          runbook: deploy/docs/how-to/operations.md#duplicate-executions
 
       - alert: OncegateMessagesUndelivered
         expr: sum by (route) (increase(oncegate_deliveries_total{result="undelivered"}[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Messages of route {{ $labels.route }} were given up: nobody sends them any more"
-          runbook: deploy/docs/running.md#messages-are-not-delivered
+          summary: "Messages on route {{ $labels.route }} became dead letters and will not be retried"
+          runbook: deploy/docs/how-to/operations.md#dead-letters
 
       - alert: OncegateKeysUsedAfterExpiry
         expr: sum by (route) (increase(oncegate_expired_key_retries_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Clients of route {{ $labels.route }} retry after the ttl: it is too short"
-          runbook: deploy/docs/running.md#keys-are-used-after-their-ttl
+          summary: "Clients retry expired keys on route {{ $labels.route }}; increase the ttl"
+          runbook: deploy/docs/how-to/operations.md#expired-keys
 
       - alert: OncegateUpstreamServerDown
         expr: min by (upstream, server) (oncegate_upstream_server_up) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.server }} of upstream {{ $labels.upstream }} is left out"
-          runbook: deploy/docs/running.md#an-upstream-fails
+          summary: "Server {{ $labels.server }} of upstream {{ $labels.upstream }} is unhealthy or ejected"
+          runbook: deploy/docs/how-to/operations.md#upstream-failures
 
       - alert: OncegateUpstreamFailing
         expr: |
@@ -93,20 +93,20 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "More than one in twenty requests to upstream {{ $labels.upstream }} fail"
-          runbook: deploy/docs/running.md#an-upstream-fails
+          summary: "Over 5% of requests to upstream {{ $labels.upstream }} are failing"
+          runbook: deploy/docs/how-to/operations.md#upstream-failures
 
       - alert: OncegateStoreSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(oncegate_store_duration_seconds_bucket{operation="claim"}[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One claim in a hundred takes longer than a quarter of a second"
-          runbook: deploy/docs/running.md#the-store-is-slow
+          summary: "The 99th percentile of claim latency exceeds 250 ms"
+          runbook: deploy/docs/how-to/operations.md#slow-store
 
-      - alert: OncegateConfigurationRefused
+      - alert: OncegateReloadFailed
         expr: sum by (instance) (increase(oncegate_config_reloads_total{result="failure"}[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refused a configuration and goes on with the old one"
-          runbook: deploy/docs/running.md#a-configuration-is-refused
+          summary: "A reload failed on {{ $labels.instance }}; the previous configuration is still active"
+          runbook: deploy/docs/how-to/operations.md#failed-reloads

@@ -1,4 +1,4 @@
-# Scrapes the proxies of compose.yaml and watches the alert rules. Elsewhere, take the job over into your own configuration.
+# Scrapes the proxies in compose.yaml and evaluates the alerting rules. For other deployments, copy the scrape job.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -7,7 +7,7 @@ rule_files: [alerts.yaml]
 
 scrape_configs:
   - job_name: oncegate
-    # The admin listener's token; not needed where Prometheus runs beside the proxy and asks on the loopback.
+    # The admin token. It is optional if Prometheus runs on the same host and the admin listener is bound to loopback.
     authorization: { credentials_file: /run/secrets/admin/token }
     static_configs:
       - targets: ["oncegate-1:9901", "oncegate-2:9901"]

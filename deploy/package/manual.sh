@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The manual page, written from what the program says of its own commands: deploy/package/manual.sh PROGRAM >oncegate.1
+# Generates the man page from the program's --help output. Usage: deploy/package/manual.sh PROGRAM >oncegate.1
 set -euo pipefail
 program=$1
 
-help_of() { "$program" "$@" --help; }
+print_help() { "$program" "$@" --help; }
 
-# The lines of one section of a help text as tagged paragraphs: the name, then what it is.
+# Reads help text from standard input and prints the section $1 as roff tagged paragraphs.
 section() {
     awk -v title="$1:" '
         function roff(text) {
@@ -25,17 +25,17 @@ section() {
         inside { sub(/^ +/, ""); print roff($0) }'
 }
 
-commands_of() { help_of "$@" | awk '$0 == "Subcommands:" { inside = 1; next } /^$/ { inside = 0 } inside && /^  [^ ]/ { print $1 }'; }
+list_commands() { print_help "$@" | awk '$0 == "Subcommands:" { inside = 1; next } /^$/ { inside = 0 } inside && /^  [^ ]/ { print $1 }'; }
 
-# One command and those below it.
+# Prints the man page sections for a command and its subcommands.
 describe() {
     local text command
-    text=$(help_of "$@")
+    text=$(print_help "$@")
     printf '.SS "%s"\n' "$*"
     sed -e 's/-/\\-/g' -e 1q <<<"$text"
     section Positionals <<<"$text"
-    section Options <<<"$text" | awk '/^\.TP$/ { skip = 0; held = 1; next } held { skip = /^\.B \\-h,/; held = 0; if (!skip) print ".TP" } !skip'
-    for command in $(commands_of "$@"); do describe "$@" "$command"; done
+    section Options <<<"$text" | awk '/^\.TP$/ { skip = 0; pending = 1; next } pending { skip = /^\.B \\-h,/; pending = 0; if (!skip) print ".TP" } !skip'
+    for command in $(list_commands "$@"); do describe "$@" "$command"; done
 }
 
 cat <<TEXT
@@ -47,46 +47,47 @@ oncegate \\- HTTP reverse proxy that makes retries safe
 .I COMMAND
 .RI [ OPTION ...]
 .SH DESCRIPTION
-A request that carries an
+Oncegate forwards a request with an
 .B Idempotency\\-Key
-reaches the service behind the proxy at most once; every later request with the same key gets the recorded response, byte for byte.
-Everything is configured in one YAML file.
+header to the upstream at most once and replays the recorded response to every retry.
+It is configured with a single YAML file.
 .SH COMMANDS
 TEXT
-for command in $(commands_of); do describe "$command"; done
+for command in $(list_commands); do describe "$command"; done
 cat <<'TEXT'
 .SH SIGNALS
 .TP
 .B SIGTERM, SIGINT, SIGQUIT
-The listeners close, requests under way finish, then
+Close the listeners, wait for requests in progress to finish, and exit.
+A second signal, sent at least one second after the first, makes
 .B oncegate serve
-ends. Another one, a second later or more, ends it at once.
+exit immediately.
 .TP
 .B SIGHUP
-Loads the configuration anew. One with errors is refused, and the running one goes on.
+Reload the configuration. If the file has errors, the previous configuration remains active.
 .TP
 .B SIGUSR1
-Opens the access log's file anew.
+Reopen the access log file.
 .SH EXIT STATUS
 .TP
 .B 0
-Fine.
+Success.
 .TP
 .B 1
-Bad input: configuration or arguments.
+Invalid configuration or arguments.
 .TP
 .B 2
-Could not run: a port is taken, or the store cannot be reached.
+Runtime failure, such as a port that is in use or an unavailable store.
 .SH FILES
 .TP
 .I /etc/oncegate/oncegate.yaml
-What the service runs with.
+Configuration of the systemd service.
 .TP
 .I /usr/share/doc/oncegate/examples
-Configurations to begin with; oncegate.yaml there holds every key with its default.
+Example configurations. The file oncegate.yaml lists every setting with its default.
 .TP
 .I /var/lib/oncegate
-The embedded store of the service.
+Data directory, which contains the SQLite store.
 .SH EXAMPLES
 .nf
 oncegate check \-c /etc/oncegate/oncegate.yaml

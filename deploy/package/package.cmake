@@ -1,5 +1,5 @@
-# What `cmake --install` lays down, and the Debian package that `cpack -G DEB` makes of it in a build tree:
-# the program, its manual page, the systemd unit, and a configuration to begin with.
+# Install rules for the program, its man page, the systemd unit and an initial configuration. To build a Debian package
+# from them, run `cpack -G DEB` in the build directory.
 include(GNUInstallDirs)
 
 install(TARGETS oncegate RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
@@ -8,7 +8,7 @@ install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate
 install(FILES config/oncegate.yaml config/quickstart.yaml config/sidecar.yaml config/edge.yaml
     DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES README.md ${CMAKE_CURRENT_LIST_DIR}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
-# The manual page is written from what the program says of itself, so that it cannot lag behind. Packages have such texts compressed.
+# The man page is generated from --help so that it stays current. Debian requires compressed man pages and changelogs.
 install(CODE "
     set(prefix \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}\")
     file(MAKE_DIRECTORY \"\${prefix}/${CMAKE_INSTALL_MANDIR}/man1\" \"\${prefix}/${CMAKE_INSTALL_DOCDIR}\")
@@ -21,9 +21,9 @@ set(CPACK_PACKAGE_NAME oncegate)
 set(CPACK_PACKAGE_VENDOR "The Oncegate authors")
 set(CPACK_PACKAGE_CONTACT "The Oncegate authors <oncegate@localhost>")
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "HTTP reverse proxy that makes retries safe")
-set(CPACK_PACKAGE_DESCRIPTION "A client that times out on a payment sends the request again with the same
-Idempotency-Key: the service behind Oncegate is reached at most once, and every
-later request with that key gets the recorded response, byte for byte.")
+set(CPACK_PACKAGE_DESCRIPTION "Oncegate forwards a request with an Idempotency-Key header at most once and
+replays the recorded response to every retry. A client can therefore retry a
+payment after a timeout without paying twice.")
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SECTION httpd)

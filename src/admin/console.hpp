@@ -1,6 +1,6 @@
 #pragma once
-// The console: a page for people over the same endpoints that everybody has (console/), carried by the program. The
-// page itself says nothing of records; what it asks for needs the admin token where there is one.
+// Serves the web console, a client of the admin API whose files (console/) are embedded in the binary. The files
+// contain no record data and need no authentication. The console's API calls need the admin token, if one is set.
 
 #include <string_view>
 
@@ -14,13 +14,13 @@ extern const std::string_view console_page;
 extern const std::string_view console_style;
 extern const std::string_view console_script;
 
-/// For who opens the listener's address in a browser.
+/// Redirects `/` to `/console`.
 Task<Response> redirect_to_console(const Request& request);
 Task<Response> show_console(const Request& request);
 Task<Response> show_console_style(const Request& request);
 Task<Response> show_console_script(const Request& request);
 
-/// What this process answered to requests with one record's key, as far as it remembers (RecentRequests).
+/// Returns the recent requests that this process handled for a record. See telemetry::RecentRequests.
 Task<Response> show_events(const Request& request);
 
 }  // namespace oncegate::admin

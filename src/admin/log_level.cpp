@@ -25,23 +25,24 @@ constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning"
 Result<void, Error> read_member(std::string_view name, const json::value& value, const config::Config& config,
                                 telemetry::LogOverride& setting) {
     if (value.is_null()) return {};
-    if (!value.is_string()) return Error{fmt::format("{} is a text.", name)};
+    if (!value.is_string()) return Error{fmt::format("\"{}\" must be a string.", name)};
     const std::string_view text = value.get_string();
     if (name == "level") {
         const auto* const found = std::ranges::find(level_names, text);
-        if (found == level_names.end()) return Error{"level is one of debug, info, warning and error."};
+        if (found == level_names.end()) return Error{"\"level\" must be debug, info, warning or error."};
         setting.level = static_cast<config::Log::Level>(found - level_names.begin());
     } else if (name == "route") {
         if (std::ranges::count(config.routes, text, &config::Route::name) == 0)
-            return Error{"There is no route of that name."};
+            return Error{"\"route\" must be the name of a configured route."};
         setting.route = text;
     } else if (name == "duration") {
         const auto duration = config::parse_duration(text);
-        if (!duration) return Error{fmt::format("duration: {}", duration.error().message)};
-        if (duration->count() <= 0 || *duration > max_duration) return Error{"duration is from 1ms to 24h."};
+        if (!duration) return Error{fmt::format("\"duration\" is invalid: {}.", duration.error().message)};
+        if (duration->count() <= 0 || *duration > max_duration)
+            return Error{"\"duration\" must be between 1ms and 24h."};
         setting.until = steady_clock::now() + *duration;
     } else {
-        return Error{fmt::format("'{}' is not known: there are level, route and duration.", name)};
+        return Error{fmt::format("The body has an unknown member \"{}\". Use level, route or duration.", name)};
     }
     return {};
 }
@@ -49,27 +50,27 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
 }  // namespace
 
 Task<Response> show_log(const Request& request) {
-    const auto now = request.services.log.current_override();
-    const auto level = static_cast<std::size_t>(now.level.value_or(request.services.status.config()->log.level));
+    const auto current = request.services.log.current_override();
+    const auto level = static_cast<std::size_t>(current.level.value_or(request.services.status.config()->log.level));
     json::object body{{"level", level_names[level]}, {"route", nullptr}, {"duration", nullptr}};
-    if (!now.route.empty()) body["route"] = now.route;
-    if (now.level || !now.route.empty()) {
-        const auto left = std::chrono::ceil<std::chrono::seconds>(now.until - steady_clock::now());
-        body["duration"] = fmt::format("{}s", std::max<std::int64_t>(left.count(), 1));
+    if (!current.route.empty()) body["route"] = current.route;
+    if (current.level || !current.route.empty()) {
+        const auto remaining = std::chrono::ceil<std::chrono::seconds>(current.until - steady_clock::now());
+        body["duration"] = fmt::format("{}s", std::max<std::int64_t>(remaining.count(), 1));
     }
     co_return json_response(body);
 }
 
 Task<Response> change_log(const Request& request) {
-    boost::system::error_code malformed;
-    const auto body = json::parse(request.body, malformed);
-    if (malformed) co_return problem(400, "The body is not JSON.");
-    if (!body.is_object()) co_return problem(400, "Send a JSON object.");
+    boost::system::error_code error;
+    const auto body = json::parse(request.body, error);
+    if (error) co_return problem(400, "The body is not valid JSON.");
+    if (!body.is_object()) co_return problem(400, "The body must be a JSON object.");
     telemetry::LogOverride setting;
     setting.until = steady_clock::now() + default_duration;
     for (const auto& [name, value] : body.get_object()) {
-        if (const auto read = read_member(name, value, *request.services.status.config(), setting); !read)
-            co_return problem(400, read.error().message);
+        if (const auto result = read_member(name, value, *request.services.status.config(), setting); !result)
+            co_return problem(400, result.error().message);
     }
     request.services.log.set_override(std::move(setting));
     co_return co_await show_log(request);

@@ -1,5 +1,5 @@
 #pragma once
-// `/v1/log`: what the program's log tells, changed while it runs and for a while only.
+// The `/v1/log` endpoint, which temporarily changes the log level or enables debug logging for one route.
 
 #include "admin/api/request.hpp"
 #include "admin/api/response.hpp"

@@ -17,7 +17,7 @@ namespace oncegate::admin {
 
 namespace {
 
-/// Where a literal path and one with a place both match, the first row counts.
+/// The first matching row is used, so literal paths must precede patterns that also match them.
 constexpr std::array endpoints{
     Endpoint{"GET", "/healthz", Access::anyone, show_health},
     Endpoint{"GET", "/readyz", Access::anyone, show_readiness},
@@ -45,15 +45,15 @@ constexpr std::array endpoints{
     Endpoint{"PUT", "/v1/attempts/{}/checkpoint", Access::attempts, put_checkpoint},
 };
 
-/// What stands at the place of a pattern (empty when it has none); nothing when `path` is another one.
+/// Returns the segment that matches `{}`, an empty string if a literal pattern matches, or nullopt on a mismatch.
 std::optional<std::string_view> match(std::string_view pattern, std::string_view path) {
     const auto brace = pattern.find("{}");
     if (brace == std::string_view::npos) return path == pattern ? std::optional(std::string_view()) : std::nullopt;
-    const auto before = pattern.substr(0, brace);
-    const auto after = pattern.substr(brace + 2);
-    if (path.size() <= before.size() + after.size() || !path.starts_with(before) || !path.ends_with(after))
+    const auto prefix = pattern.substr(0, brace);
+    const auto suffix = pattern.substr(brace + 2);
+    if (path.size() <= prefix.size() + suffix.size() || !path.starts_with(prefix) || !path.ends_with(suffix))
         return std::nullopt;
-    const auto path_parameter = path.substr(before.size(), path.size() - before.size() - after.size());
+    const auto path_parameter = path.substr(prefix.size(), path.size() - prefix.size() - suffix.size());
     return path_parameter.find('/') == std::string_view::npos ? std::optional(path_parameter) : std::nullopt;
 }
 
@@ -75,12 +75,13 @@ Result<RouteMatch, Response> route_request(const http::RequestHead& head, const 
         if (const auto checked = check_access(endpoint.access, head, admin); !checked) return checked.error();
         return RouteMatch{&endpoint, *path_parameter};
     }
-    // What there is, is no business of those who may not see it.
-    http::RequestHead query = head;
-    query.method = "GET";
-    if (const auto checked = check_access(access, query, admin); !checked) return checked.error();
-    if (!allowed.empty()) return problem(405, fmt::format("Use {}.", allowed), {{"Allow", allowed}});
-    return problem(404, "There is nothing here. The endpoints are listed in config/README.md, \"The admin API\".");
+    // Check access first, so that 404 and 405 responses do not reveal the endpoints to unauthorized clients.
+    http::RequestHead get_request = head;
+    get_request.method = "GET";
+    if (const auto checked = check_access(access, get_request, admin); !checked) return checked.error();
+    if (!allowed.empty())
+        return problem(405, fmt::format("This endpoint only supports {}.", allowed), {{"Allow", allowed}});
+    return problem(404, "The endpoint does not exist. See deploy/docs/reference/admin-api.md.");
 }
 
 }  // namespace oncegate::admin

@@ -1,5 +1,5 @@
 #pragma once
-// Everything that the admin listener offers, as one table: a further endpoint is a row and a function.
+// Routing for the admin API. To add an endpoint, write a handler and add a row to the table in routes.cpp.
 
 #include <string_view>
 
@@ -12,11 +12,11 @@
 namespace oncegate::admin {
 
 struct Endpoint {
-    std::string_view method;  ///< GET answers HEAD too
-    std::string_view path;    ///< `{}` stands for one segment, which is Request::path_parameter
+    std::string_view method;  ///< GET also matches HEAD
+    std::string_view path;    ///< `{}` matches one segment, which is passed as Request::path_parameter
     Access access;
-    /// Called when the caller is let in and the whole body is there. Goes on to its end even when the program is told
-    /// to stop, so it must be of bounded length.
+    /// Called after the access check, with the complete body. A shutdown does not cancel the handler, so its running
+    /// time must be bounded.
     Task<Response> (*handler)(const Request& request);
 };
 
@@ -25,7 +25,7 @@ struct RouteMatch {
     std::string_view path_parameter;  ///< a view into the head's target
 };
 
-/// The endpoint that a request asks for, or why it is refused.
+/// Finds the endpoint for a request and checks access to it. Returns the error response if either step fails.
 Result<RouteMatch, Response> route_request(const http::RequestHead& head, const config::Admin& admin);
 
 }  // namespace oncegate::admin

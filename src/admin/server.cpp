@@ -34,7 +34,7 @@ Task<Result<std::string, Response>> read_request_body(codec::ServerStream& strea
             co_return problem(503, "Too many large requests are in progress.", {{"Retry-After", "1"}});
         if (part->last) co_return std::move(body);
     }
-    co_return problem(413, "The body is longer than 8 MiB. A larger response can only be recorded through the proxy.");
+    co_return problem(413, "The body exceeds 8 MiB. Larger responses can only be recorded through the proxy.");
 }
 
 }  // namespace
@@ -48,7 +48,7 @@ Task<void> AdminServer::serve(std::unique_ptr<net::Stream> stream) {
 
 Task<void> AdminServer::handle(codec::ServerStream& stream) {
     auto response = co_await read_and_respond(stream);
-    // The listener spends no time on discarding a body that it did not want.
+    // Close the connection instead of draining an unread request body.
     const auto rest = stream.try_read(1);
     const bool unread = !rest || rest->has_error() || !(*rest)->data.empty();
     if (closing_ || unread) stream.close_after_response();
@@ -74,7 +74,7 @@ Task<Response> AdminServer::respond(http::RequestHead head, std::string body, st
     const auto match = route_request(head, services_.status.config()->admin);
     if (!match) {
         if (match.error().status == 401)
-            services_.log.warn_throttled("admin", "no admin token in a request from " + peer);
+            services_.log.warn_throttled("admin", "missing or invalid admin token in a request from " + peer);
         co_return match.error();
     }
     // A shutdown must not leave an operator's change half done.
@@ -85,7 +85,7 @@ Task<Response> AdminServer::respond(http::RequestHead head, std::string body, st
         response = co_await match->endpoint->handler(request);
     } catch (const std::exception& error) {
         services_.log.error(fmt::format("admin: {}: {}", match->endpoint->path, error.what()));
-        response = problem(500, "The request failed. The error log has the details.");
+        response = problem(500, "An internal error occurred. See the error log for details.");
     }
     co_await asio::this_coro::reset_cancellation_state();
     co_return response;

@@ -1,5 +1,5 @@
 #pragma once
-// What the program says of itself: liveness, readiness, metrics, policies. For monitoring; it changes nothing.
+// Read-only monitoring endpoints: liveness, readiness, metrics and policies.
 
 #include "admin/api/request.hpp"
 #include "admin/api/response.hpp"

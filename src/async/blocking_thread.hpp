@@ -1,6 +1,6 @@
 #pragma once
-// Blocking calls (name look-ups, files, libraries without an asynchronous interface) on a thread of their own, so that
-// no event loop waits for them. Calls run one after the other.
+// Runs blocking calls (DNS lookups, file I/O, synchronous libraries) on a dedicated thread, one at a time, so that they
+// do not stall an event loop.
 
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
@@ -17,18 +17,18 @@
 
 namespace oncegate::async {
 
-/// Any thread may call run(). Destroy it before the io_contexts of its callers: the destructor waits for the call under
-/// way and drops those that have not begun.
+/// A thread with a queue of blocking calls. run() is thread-safe. The object must be destroyed before the io_contexts
+/// of its callers. The destructor waits for the running call and discards queued calls.
 class BlockingThread {
  public:
-    /// `name`: as the system's tools show it, 15 characters.
+    /// `name` is the thread name that tools such as top display. It is truncated to 15 characters.
     explicit BlockingThread(const std::string& name);
     ~BlockingThread();
     BlockingThread(const BlockingThread&) = delete;
     BlockingThread& operator=(const BlockingThread&) = delete;
 
-    /// Runs `call` on the thread; its result or exception comes back on the awaiting coroutine's executor.
-    /// A cancelled caller returns at once; the call itself goes on, so it must own everything it uses.
+    /// Runs `call` on the thread, then returns its result or rethrows its exception on the caller's executor.
+    /// If the caller is cancelled, it resumes immediately while `call` continues, so `call` must own all of its data.
     template <class Call>
     Task<std::invoke_result_t<Call>> run(Call call);
 
@@ -41,7 +41,7 @@ Task<std::invoke_result_t<Call>> BlockingThread::run(Call call) {
     using Result = std::invoke_result_t<Call>;
     using Outcome = std::variant<Result, std::exception_ptr>;
     const Executor executor = co_await boost::asio::this_coro::executor;
-    // Shared, since either the caller or the call may be the first to go.
+    // Ownership is shared because the call can outlive a cancelled caller.
     const auto slot = std::make_shared<OneShot<Outcome>>(executor);
     auto work = [slot, executor, call = std::move(call)]() mutable {
         auto outcome = [&]() -> Outcome {

@@ -9,8 +9,9 @@
 
 namespace oncegate::async {
 
-/// The parent must call join() on every path before it destroys the child. Cancelling the parent does not cancel the
-/// child, so the parent must first make the child's I/O fail.
+/// Starts a coroutine that its parent awaits later. The parent must call join() on every path before it destroys the
+/// child. Cancellation does not propagate to the child, so a cancelled parent must make the child's I/O fail before it
+/// calls join().
 class ChildTask {
  public:
     ChildTask(const Executor& executor, Task<void> task) : finished_(executor) {

@@ -1,13 +1,13 @@
 #pragma once
-// The steady clock as of the last tick of the system: a few milliseconds behind at most and much cheaper to read. For
-// limits of seconds on the path of every request.
+// A monotonic clock with the resolution of the kernel tick (a few milliseconds). It is much cheaper to read than
+// steady_clock and is precise enough for request timeouts.
 
 #include <chrono>
 #include <ctime>
 
 namespace oncegate::async {
 
-/// Comparable with std::chrono::steady_clock::now(), and never ahead of it.
+/// Returns the coarse time. The value is comparable with std::chrono::steady_clock::now() and is never ahead of it.
 inline std::chrono::steady_clock::time_point coarse_now() {
     timespec now{};
     clock_gettime(CLOCK_MONOTONIC_COARSE, &now);

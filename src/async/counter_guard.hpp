@@ -1,15 +1,15 @@
 #pragma once
-// Counts something open for as long as it lives: connections, for a gauge that other threads read.
+// A scope guard for gauges that several threads share, such as the number of open connections.
 
 #include <atomic>
 #include <utility>
 
 namespace oncegate::async {
 
-/// Movable; counts once wherever it goes. The counter must outlive it.
+/// Increments a counter on construction and decrements it on destruction. The counter must outlive the guard.
 class CounterGuard {
  public:
-    /// Counts nothing.
+    /// Creates an empty guard that is not attached to a counter.
     CounterGuard() = default;
     explicit CounterGuard(std::atomic<int>* counter) : counter_(counter) {
         if (counter_ != nullptr) counter_->fetch_add(1, std::memory_order_relaxed);

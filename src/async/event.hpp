@@ -1,5 +1,5 @@
 #pragma once
-// A signal that interrupts waits, such as the start of a drain.
+// An event that interrupts waiting coroutines, for example when graceful shutdown begins.
 
 #include <list>
 
@@ -7,7 +7,8 @@
 
 namespace oncegate::async {
 
-/// Once set, an event stays set. It belongs to one event loop and must outlive its waits.
+/// A flag that coroutines can wait for. Once set, it stays set. It must be used on a single event loop and must outlive
+/// pending wait() calls.
 class Event {
  public:
     bool is_set() const { return is_set_; }

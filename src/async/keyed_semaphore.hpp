@@ -8,7 +8,8 @@
 
 namespace oncegate::async {
 
-/// It belongs to one event loop and must outlive its permits and waits.
+/// Limits concurrency separately for each key. Not thread-safe. The object must outlive its permits and pending
+/// acquire() calls.
 class KeyedSemaphore {
  public:
     struct Permit {
@@ -19,7 +20,7 @@ class KeyedSemaphore {
     KeyedSemaphore(Executor executor, Event& interrupt) : executor_(std::move(executor)), interrupt_(interrupt) {}
 
     /// Waits for one of the `capacity` permits of `key`. Returns nullopt if the queue is full, the interrupt is set
-    /// first, or a day passes.
+    /// first, or the wait exceeds 24 hours.
     Task<std::optional<Permit>> acquire(std::string key, std::size_t capacity);
     /// Returns the number of keys in use.
     std::size_t size() const { return semaphores_.size(); }

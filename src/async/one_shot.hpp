@@ -1,6 +1,6 @@
 #pragma once
-// One value, set once, awaited by one coroutine of the same executor. The seam between coroutines and whatever
-// completes elsewhere: set() is called on the awaiting executor (from another thread: post there first).
+// A single-assignment value that one coroutine can await, typically to receive the result of a callback. It is not
+// thread-safe: another thread must post its set() call to the executor of the waiting coroutine.
 
 #include <chrono>
 #include <optional>
@@ -13,45 +13,45 @@ namespace oncegate::async {
 template <class T>
 class OneShot {
  public:
-    explicit OneShot(const Executor& executor) : wake_(executor, Timer::time_point::max()) {}
+    explicit OneShot(const Executor& executor) : timer_(executor, Timer::time_point::max()) {}
 
-    /// The first call counts; later ones change nothing.
+    /// Stores the value and wakes the waiter. Calls after the first are ignored.
     void set(T value) {
         if (value_) return;
         value_.emplace(std::move(value));
-        wake_.cancel();
+        timer_.cancel();
     }
 
     bool is_set() const { return value_.has_value(); }
 
-    /// The value; waits for it without limit.
+    /// Waits for the value without a timeout and moves it out.
     Task<T> get() {
-        while (!value_) co_await wake_.async_wait(as_result);
+        while (!value_) co_await timer_.async_wait(as_result);
         co_return std::move(*value_);
     }
 
-    /// Returns once it is set; the value stays.
+    /// Waits until the value is set, without consuming it.
     Task<void> wait() {
-        while (!value_) co_await wake_.async_wait(as_result);
+        while (!value_) co_await timer_.async_wait(as_result);
     }
 
-    /// Returns the value, or nullopt if `limit` expires or `interrupt` is set first. The caller may then wait again.
-    Task<std::optional<T>> get_within(std::chrono::milliseconds limit, Event* interrupt = nullptr) {
+    /// Returns the value, or nullopt if `timeout` expires or `interrupt` is set first. The caller may then wait again.
+    Task<std::optional<T>> get_within(std::chrono::milliseconds timeout, Event* interrupt = nullptr) {
         if (!value_) {
-            wake_.expires_after(limit);
+            timer_.expires_after(timeout);
             if (interrupt != nullptr) {
-                co_await interrupt->wait(wake_);
+                co_await interrupt->wait(timer_);
             } else {
-                co_await wake_.async_wait(as_result);
+                co_await timer_.async_wait(as_result);
             }
-            wake_.expires_at(Timer::time_point::max());
+            timer_.expires_at(Timer::time_point::max());
         }
         if (!value_) co_return std::nullopt;
         co_return std::move(*value_);
     }
 
  private:
-    Timer wake_;
+    Timer timer_;
     std::optional<T> value_;
 };
 

@@ -6,7 +6,8 @@
 
 namespace oncegate::async {
 
-/// Holds a share of `total` until it is destroyed. `total` must outlive it.
+/// Adds a reserved amount to the shared counter `total` and subtracts it on destruction. The counter must outlive the
+/// reservation.
 class Reservation {
  public:
     explicit Reservation(std::atomic<std::uint64_t>& total) : total_(total) {}
@@ -16,7 +17,7 @@ class Reservation {
     Reservation(const Reservation&) = delete;
     Reservation& operator=(const Reservation&) = delete;
 
-    /// Grows the share to `size`. Returns false and changes nothing if the total would exceed `limit`.
+    /// Grows the reservation to `size`. Returns false and changes nothing if the total would exceed `limit`.
     bool grow_to(std::uint64_t size, std::uint64_t limit) {
         if (size <= size_) return true;
         auto current = total_.load();

@@ -4,6 +4,7 @@
 
 namespace oncegate::async {
 
+/// A queued acquire() call.
 /// If the waiting coroutine is cancelled after a permit was granted, destroying `permit` passes it to the next waiter.
 struct Semaphore::Waiter {
     explicit Waiter(Semaphore& owner)

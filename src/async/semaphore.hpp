@@ -8,7 +8,8 @@
 
 namespace oncegate::async {
 
-/// It belongs to one event loop and must outlive its permits and waits.
+/// Limits how many coroutines use a resource concurrently. Not thread-safe. The semaphore must outlive its permits and
+/// pending acquire() calls.
 class Semaphore {
     struct Release {
         void operator()(Semaphore* semaphore) const { semaphore->release(); }

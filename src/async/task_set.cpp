@@ -11,37 +11,37 @@ namespace oncegate::async {
 TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_exception)
     : executor_(std::move(executor)),
       on_exception_(std::move(on_exception)),
-      emptied_(executor_, Timer::time_point::max()) {}
+      empty_signal_(executor_, Timer::time_point::max()) {}
 
 TaskSet::~TaskSet() = default;
 
-/// Keeps two cancellations from Asio 1.81, whose own frame around a coroutine would throw them into the event loop: one
-/// that comes before the first step, and one that is seen by a task that never had to wait.
+/// Works around two cases in which co_spawn in Asio 1.81 throws a cancellation exception into the event loop: the task
+/// is cancelled before it starts, or it is cancelled and then finishes without suspending.
 Task<void> TaskSet::run_task(Entry& entry, Task<void> task) {
     entry.started = true;
     if (entry.stop_requested) co_return;
-    std::exception_ptr escaped;
+    std::exception_ptr error;
     try {
         co_await std::move(task);
     } catch (...) {
-        escaped = std::current_exception();
+        error = std::current_exception();
     }
     co_await asio::this_coro::throw_if_cancelled(false);
-    if (escaped) std::rethrow_exception(escaped);
+    if (error) std::rethrow_exception(error);
 }
 
 void TaskSet::spawn(Task<void> task) {
     finished_.clear();
     const auto entry = running_.emplace(running_.end());
     entry->stop_requested = cancelled_;
-    auto on_end = [this, entry](std::exception_ptr escaped) {
-        // The ending coroutine still refers to the signal: it is kept until this call has returned for good.
+    auto on_complete = [this, entry](std::exception_ptr error) {
+        // The coroutine still references the cancellation signal, so the entry must outlive this handler.
         finished_.splice(finished_.end(), running_, entry);
-        if (escaped) on_exception_(escaped);
-        if (running_.empty()) emptied_.cancel();
+        if (error) on_exception_(error);
+        if (running_.empty()) empty_signal_.cancel();
     };
     asio::co_spawn(executor_, run_task(*entry, std::move(task)),
-                   asio::bind_cancellation_slot(entry->stop.slot(), std::move(on_end)));
+                   asio::bind_cancellation_slot(entry->stop.slot(), std::move(on_complete)));
 }
 
 void TaskSet::cancel_all() {
@@ -58,7 +58,7 @@ void TaskSet::cancel_all() {
 }
 
 Task<void> TaskSet::wait_empty() {
-    while (!running_.empty()) co_await emptied_.async_wait(as_result);
+    while (!running_.empty()) co_await empty_signal_.async_wait(as_result);
 }
 
 std::size_t TaskSet::size() const { return running_.size(); }

@@ -1,5 +1,5 @@
 #pragma once
-// Owned background tasks of one executor: nothing is ever detached. The owner can cancel all and wait for all.
+// Tracks the background tasks of one executor so that their owner can cancel them and wait for them to finish.
 
 #include <boost/asio/cancellation_signal.hpp>
 #include <cstddef>
@@ -11,23 +11,23 @@
 
 namespace oncegate::async {
 
-/// Not thread-safe: every call from within the executor's loop, or before it runs.
+/// A group of background coroutines. Use it only on the executor's thread, or before the event loop starts.
 class TaskSet {
  public:
-    /// `on_exception` hears of exceptions that left a task; the task is over by then. It must not spawn.
+    /// `on_exception` is called after a task has ended with an uncaught exception. It must not call spawn().
     TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_exception);
     ~TaskSet();
     TaskSet(const TaskSet&) = delete;
     TaskSet& operator=(const TaskSet&) = delete;
 
-    /// Starts `task`. Its references must outlive the set's wait_empty().
+    /// Starts `task`. Objects that the task references must stay valid until wait_empty() returns.
     void spawn(Task<void> task);
 
-    /// Asks every task to end (terminal cancellation); one that has not begun never does, nor one that is spawned
-    /// later.
+    /// Sends a terminal cancellation to every running task. Tasks that have not started, including tasks that are
+    /// spawned later, never run.
     void cancel_all();
 
-    /// Returns once no task is left. One waiter at a time.
+    /// Waits until all tasks have finished. Only one coroutine may wait at a time.
     Task<void> wait_empty();
 
     std::size_t size() const;
@@ -36,7 +36,7 @@ class TaskSet {
     struct Entry {
         boost::asio::cancellation_signal stop;
         bool started = false;
-        bool stop_requested = false;  ///< before it began
+        bool stop_requested = false;  ///< The task was cancelled before it started.
     };
     static Task<void> run_task(Entry& entry, Task<void> task);
 
@@ -44,8 +44,8 @@ class TaskSet {
     std::function<void(std::exception_ptr)> on_exception_;
     std::list<Entry> running_;
     bool cancelled_ = false;
-    std::list<Entry> finished_;  ///< emptied by the next spawn()
-    Timer emptied_;
+    std::list<Entry> finished_;  ///< Entries that the next spawn() frees.
+    Timer empty_signal_;
 };
 
 }  // namespace oncegate::async

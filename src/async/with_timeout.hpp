@@ -1,6 +1,6 @@
 #pragma once
-// A deadline for any awaitable. For single operations of a hot path use the stream's own deadline instead: this one
-// starts two coroutines and a timer.
+// Applies a timeout to any task. This costs two coroutines and a timer, so I/O on a hot path should use
+// net::Stream::deadline() instead.
 
 #include <boost/asio/experimental/awaitable_operators.hpp>
 #include <boost/asio/this_coro.hpp>
@@ -12,16 +12,16 @@
 
 namespace oncegate::async {
 
-/// The result of `operation`, or nothing when `limit` passed: the operation has then been cancelled and has ended, and
-/// may still have had its effect. `operation` must end when cancelled (terminal) and must not throw: an exception of
-/// the loser would be lost.
+/// Returns the result of `operation`, or nullopt if `timeout` expires. In that case the operation has been cancelled
+/// and has finished, but it may still have taken effect. `operation` must support terminal cancellation. It must not
+/// throw, because the exception would be discarded.
 template <class T>
-Task<std::optional<T>> with_timeout(std::chrono::milliseconds limit, Task<T> operation) {
+Task<std::optional<T>> with_timeout(std::chrono::milliseconds timeout, Task<T> operation) {
     using namespace boost::asio::experimental::awaitable_operators;
-    Timer timer(co_await boost::asio::this_coro::executor, limit);
-    auto winner = co_await (std::move(operation) || timer.async_wait(as_result));
-    if (winner.index() == 1) co_return std::nullopt;
-    co_return std::get<0>(std::move(winner));
+    Timer timer(co_await boost::asio::this_coro::executor, timeout);
+    auto result = co_await (std::move(operation) || timer.async_wait(as_result));
+    if (result.index() == 1) co_return std::nullopt;
+    co_return std::get<0>(std::move(result));
 }
 
 }  // namespace oncegate::async

@@ -7,11 +7,11 @@
 
 namespace oncegate::base {
 
-/// Prints `rule` and aborts the process unless `condition` is true. Never use it to validate input.
-inline void require(bool condition, const char* rule) {
+/// Prints `message` and aborts the process unless `condition` is true. Never use this function to validate input.
+inline void require(bool condition, const char* message) {
     if (condition) return;
     std::fputs("oncegate: internal error: ", stderr);
-    std::fputs(rule, stderr);
+    std::fputs(message, stderr);
     std::fputc('\n', stderr);
     std::abort();
 }

@@ -15,31 +15,31 @@ using Bytes = std::array<std::uint8_t, 16>;
 
 constexpr unsigned mapped_prefix_bits = 96;
 
-struct Parsed {
+struct ParsedAddress {
     Bytes bytes{};
     bool v4 = false;
 };
 
-std::optional<Parsed> parse_address(std::string_view text) {
+std::optional<ParsedAddress> parse_address(std::string_view text) {
     std::array<char, INET6_ADDRSTRLEN> terminated{};
     if (text.size() >= terminated.size()) return std::nullopt;
     text.copy(terminated.data(), text.size());
-    Parsed parsed;
+    ParsedAddress parsed;
     if (inet_pton(AF_INET6, terminated.data(), parsed.bytes.data()) == 1) return parsed;
-    std::array<std::uint8_t, 4> four{};
-    if (inet_pton(AF_INET, terminated.data(), four.data()) != 1) return std::nullopt;
+    std::array<std::uint8_t, 4> octets{};
+    if (inet_pton(AF_INET, terminated.data(), octets.data()) != 1) return std::nullopt;
     parsed.v4 = true;
-    parsed.bytes = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, four[0], four[1], four[2], four[3]};
+    parsed.bytes = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, octets[0], octets[1], octets[2], octets[3]};
     return parsed;
 }
 
-/// Whether IPv4 in its mapped form.
+/// Returns true for an IPv4-mapped IPv6 address (RFC 4291, section 2.5.5.2).
 bool is_mapped(const Bytes& bytes) {
     return std::all_of(bytes.begin(), bytes.begin() + 10, [](std::uint8_t byte) { return byte == 0; }) &&
            bytes[10] == 0xff && bytes[11] == 0xff;
 }
 
-std::string text_of(const Bytes& bytes) {
+std::string format_address(const Bytes& bytes) {
     std::array<char, INET6_ADDRSTRLEN> text{};
     const bool v4 = is_mapped(bytes);
     inet_ntop(v4 ? AF_INET : AF_INET6, v4 ? bytes.data() + 12 : bytes.data(), text.data(), text.size());
@@ -51,7 +51,7 @@ std::string text_of(const Bytes& bytes) {
 std::optional<std::string> canonical_address(std::string_view text) {
     const auto parsed = parse_address(text);
     if (!parsed) return std::nullopt;
-    return text_of(parsed->bytes);
+    return format_address(parsed->bytes);
 }
 
 std::optional<Cidr> Cidr::parse(std::string_view text) {
@@ -73,18 +73,18 @@ std::optional<Cidr> Cidr::parse(std::string_view text) {
 Cidr Cidr::masked() const {
     Cidr network = *this;
     for (std::size_t i = 0; i < network.address.size(); ++i) {
-        const unsigned kept = std::min(8U, bits > i * 8 ? bits - static_cast<unsigned>(i) * 8 : 0U);
-        network.address[i] = static_cast<std::uint8_t>(network.address[i] & (0xff00U >> kept));
+        const unsigned prefix_bits = std::min(8U, bits > i * 8 ? bits - static_cast<unsigned>(i) * 8 : 0U);
+        network.address[i] = static_cast<std::uint8_t>(network.address[i] & (0xff00U >> prefix_bits));
     }
     return network;
 }
 
 std::string Cidr::text() const {
     const bool v4 = is_mapped(address) && bits >= mapped_prefix_bits;
-    auto out = text_of(address);
-    const unsigned shown = v4 ? bits - mapped_prefix_bits : bits;
-    if (shown == (v4 ? 32 : 128)) return out;
-    return fmt::format("{}/{}", out, shown);
+    auto out = format_address(address);
+    const unsigned prefix_length = v4 ? bits - mapped_prefix_bits : bits;
+    if (prefix_length == (v4 ? 32 : 128)) return out;
+    return fmt::format("{}/{}", out, prefix_length);
 }
 
 bool Cidr::contains(std::string_view text) const {
@@ -93,7 +93,8 @@ bool Cidr::contains(std::string_view text) const {
 }
 
 bool contains_address(std::string_view address, const std::vector<Cidr>& networks) {
-    return std::any_of(networks.begin(), networks.end(), [address](const Cidr& one) { return one.contains(address); });
+    return std::any_of(networks.begin(), networks.end(),
+                       [address](const Cidr& network) { return network.contains(address); });
 }
 
 }  // namespace oncegate::base

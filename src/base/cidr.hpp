@@ -1,5 +1,5 @@
 #pragma once
-// Networks in CIDR notation and what lies in them: whose word on the client is believed (`trusted_proxies`).
+// IP addresses and CIDR ranges, as used by `trusted_proxies`.
 
 #include <array>
 #include <cstdint>
@@ -10,29 +10,32 @@
 
 namespace oncegate::base {
 
-/// The one spelling of an IPv4 or IPv6 address (RFC 5952), an IPv4-mapped one as IPv4; nothing when it is none.
+/// Returns the canonical form of an IP address (RFC 5952), or nullopt if `text` is invalid. An IPv4-mapped address is
+/// returned as IPv4.
 std::optional<std::string> canonical_address(std::string_view text);
 
-/// IPv4 is kept as its IPv4-mapped IPv6 form, so that both compare alike.
+/// An IP network. IPv4 networks are stored in IPv4-mapped IPv6 form, so one comparison works for both families.
 struct Cidr {
     std::array<std::uint8_t, 16> address{};
-    unsigned bits = 0;  ///< of the 128
+    unsigned bits = 0;  ///< prefix length within the 128-bit address
 
-    /// "10.0.0.0/8", "10.1.2.3", "fd00::/8"; nothing when it is none of these.
+    /// Parses a network ("10.0.0.0/8", "fd00::/8") or a single address. Returns nullopt if `text` is invalid.
     static std::optional<Cidr> parse(std::string_view text);
 
-    /// With the bits after the prefix set to zero: of 10.1.2.3/8 it is 10.0.0.0/8.
+    /// Returns a copy with the host bits cleared. For example, 10.1.2.3/8 becomes 10.0.0.0/8.
     Cidr masked() const;
 
-    /// "10.0.0.0/8"; a single address without the length.
+    /// Formats the network as "10.0.0.0/8". The prefix length is omitted for a single address.
     std::string text() const;
 
-    /// `address`: IPv4 or IPv6 without brackets or port, a zone after % is passed over; false for anything else.
+    /// Returns true if `address` is a valid IP address in this network. It must not have brackets or a port. An IPv6
+    /// zone such as "%eth0" is ignored.
     bool contains(std::string_view address) const;
 
     friend bool operator==(const Cidr&, const Cidr&) = default;
 };
 
+/// Returns true if any of `networks` contains `address`.
 bool contains_address(std::string_view address, const std::vector<Cidr>& networks);
 
 }  // namespace oncegate::base

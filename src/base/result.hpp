@@ -25,7 +25,7 @@ namespace oncegate {
 template <class T, class E = boost::system::error_code>
 using Result = boost::system::result<T, E>;
 
-/// An error that only has to be shown to a person.
+/// A human-readable error, for cases where the caller only displays or logs it.
 struct Error {
     std::string message;
 

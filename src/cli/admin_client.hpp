@@ -9,7 +9,7 @@
 
 namespace oncegate::cli {
 
-/// The request failed, or the server is not an admin listener.
+/// Thrown if an admin request fails or the server is not an admin listener.
 struct AdminUnreachable : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
@@ -19,7 +19,7 @@ struct AdminReply {
     std::string body;
 };
 
-/// Each request uses a new connection and is never retried. Failures throw AdminUnreachable.
+/// Sends requests to the admin API, each on a new connection and without retries. Throws AdminUnreachable on failure.
 class AdminClient {
  public:
     /// An empty `token` is not sent. `timeout` covers a whole request.
@@ -37,7 +37,7 @@ class AdminClient {
     std::chrono::seconds timeout_;
 };
 
-/// Returns the address under which a listener on `bind` is reachable from the same host.
+/// Returns the address at which a listener on `bind` is reachable from the same host.
 base::Endpoint local_endpoint(const std::string& bind);
 
 }  // namespace oncegate::cli

@@ -16,22 +16,22 @@ namespace oncegate::cli {
 namespace {
 
 constexpr const char* footer =
-    "Exit codes: 0 fine, 1 bad input (configuration, arguments), 2 could not run (port taken, store unreachable).";
+    "Exit codes: 0 success, 1 invalid configuration or arguments, 2 runtime error (port in use, store unavailable).";
 
 void add_config_option(CLI::App& command, std::string& file) {
-    command.add_option("-c,--config", file, "the configuration file")->required()->type_name("FILE");
+    command.add_option("-c,--config", file, "Configuration file")->required()->type_name("FILE");
 }
 
 CLI::App* add_health(CLI::App& program, HealthOptions& options) {
-    auto* health = program.add_subcommand("health", "ask a running proxy whether it takes requests; exit code 0 or 1");
-    auto* file = health->add_option("-c,--config", options.config_file, "finds the admin listener in this file");
+    auto* health = program.add_subcommand("health", "Check whether a running proxy is ready (exit code 0 or 1)");
+    auto* file = health->add_option("-c,--config", options.config_file, "Read the admin address from this file");
     file->type_name("FILE");
-    health->add_option("--admin", options.admin, "where the admin listener is")
+    health->add_option("--admin", options.admin, "URL of the admin listener")
         ->capture_default_str()
         ->type_name("URL")
         ->excludes(file);
     const auto liveness = [&options](std::int64_t) { options.subject = HealthOptions::Subject::liveness; };
-    health->add_flag("--live", liveness, "ask only whether the process runs, whatever its store does");
+    health->add_flag("--live", liveness, "Check liveness only, ignoring the state of the store");
     return health;
 }
 
@@ -51,24 +51,23 @@ int run(int argc, char** argv) {
     bool print_only = false;
     int exit_code = exit_ok;
 
-    auto* serve = program.add_subcommand("serve", "run the proxy in the foreground");
+    auto* serve = program.add_subcommand("serve", "Run the proxy in the foreground");
     add_config_option(*serve, config_file);
-    auto* check = program.add_subcommand("check", "validate a configuration file and print every error");
+    auto* check = program.add_subcommand("check", "Validate a configuration file and print all errors");
     add_config_option(*check, config_file);
-    auto* explain =
-        program.add_subcommand("explain", "print the route and the complete policy that a request would meet");
+    auto* explain = program.add_subcommand("explain", "Show the route and effective policy for a request");
     add_config_option(*explain, config_file);
-    explain->add_option("METHOD", method, "POST, say")->required();
-    explain->add_option("URL", url, "http://host/path?query or /path")->required();
-    explain->add_option("-H,--header", headers, "a header line, 'Name: value'; may be repeated")->type_name("LINE");
-    auto* migrate = program.add_subcommand("migrate", "bring the store's schema up to date");
+    explain->add_option("METHOD", method, "Request method, such as POST")->required();
+    explain->add_option("URL", url, "Request URL: http://host/path?query or /path")->required();
+    explain->add_option("-H,--header", headers, "Request header as 'Name: value' (repeatable)")->type_name("LINE");
+    auto* migrate = program.add_subcommand("migrate", "Create or upgrade the store schema");
     add_config_option(*migrate, config_file);
-    migrate->add_flag("--print", print_only, "show the SQL and change nothing");
+    migrate->add_flag("--print", print_only, "Print the SQL without running it");
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
     add_keys_command(program, exit_code);
-    auto* demo = program.add_subcommand("demo-upstream", "a small payments API for trying things out");
-    demo->add_option("--bind", bind, "address to listen on")->capture_default_str()->type_name("ADDR");
+    auto* demo = program.add_subcommand("demo-upstream", "Run a mock payments API for testing");
+    demo->add_option("--bind", bind, "Address to listen on")->capture_default_str()->type_name("ADDR");
 
     try {
         program.parse(argc, argv);

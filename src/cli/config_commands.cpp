@@ -23,12 +23,12 @@ int run_check(const std::string& file) {
     if (!config) return exit_bad_input;
     telemetry::Metrics metrics(server::version());
     telemetry::Logger log(config->log);
-    const auto usable = proxy::ConfigSnapshot::make(std::move(*config), metrics, log, nullptr);
-    if (usable.has_error()) {
-        std::cerr << file << ": " << usable.error().message << '\n';
+    const auto snapshot = proxy::ConfigSnapshot::make(std::move(*config), metrics, log, nullptr);
+    if (snapshot.has_error()) {
+        std::cerr << file << ": " << snapshot.error().message << '\n';
         return exit_bad_input;
     }
-    std::cout << file << ": fine\n";
+    std::cout << file << ": configuration is valid\n";
     return exit_ok;
 }
 
@@ -36,7 +36,7 @@ int run_explain(const std::string& file, const std::string& method, const std::s
                 const std::vector<std::string>& headers) {
     const auto config = load_or_report(file);
     if (!config) return exit_bad_input;
-    const auto request = explained_request(method, url, headers);
+    const auto request = make_explain_request(method, url, headers);
     if (!request) {
         std::cerr << "oncegate: " << request.error().message << '\n';
         return exit_bad_input;
@@ -56,7 +56,7 @@ int run_migrate(const std::string& file, Migration migration) {
         return exit_runtime_error;
     }
     if (migration == Migration::print) {
-        std::cout << "-- The whole schema, as for an empty database; the store was not asked.\n"
+        std::cout << "-- Complete schema for an empty database. The store was not queried.\n"
                   << database->migration_sql();
         return exit_ok;
     }
@@ -64,9 +64,9 @@ int run_migrate(const std::string& file, Migration migration) {
         std::cerr << "oncegate: " << migrated.error().message << '\n';
         return exit_runtime_error;
     }
-    if (const auto begun = database->begun(); !begun.empty())
-        std::cout << "a new database was begun: " << begun << '\n';
-    std::cout << "the store's schema is up to date\n";
+    if (const auto path = database->created_path(); !path.empty())
+        std::cout << "created a new database: " << path << '\n';
+    std::cout << "the store schema is up to date\n";
     return exit_ok;
 }
 

@@ -1,6 +1,5 @@
 #pragma once
-// The commands that read a configuration and say something about it: check, explain and migrate. Each returns its exit
-// code.
+// The check, explain and migrate commands. Each loads a configuration file and returns an exit code.
 
 #include <optional>
 #include <string>
@@ -10,7 +9,7 @@
 
 namespace oncegate::cli {
 
-/// The configuration, or nothing when its errors were printed to standard error.
+/// Loads a configuration file. If it is invalid, prints the errors to standard error and returns nullopt.
 std::optional<config::Config> load_or_report(const std::string& file);
 
 int run_check(const std::string& file);

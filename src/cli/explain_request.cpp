@@ -7,8 +7,8 @@
 
 namespace oncegate::cli {
 
-Result<http::RequestHead, Error> explained_request(const std::string& method, const std::string& url,
-                                                   const std::vector<std::string>& headers) {
+Result<http::RequestHead, Error> make_explain_request(const std::string& method, const std::string& url,
+                                                      const std::vector<std::string>& headers) {
     std::string target = url;
     std::string host = "localhost";
     if (const auto scheme = url.find("://"); scheme != std::string::npos && url.find('/') > scheme) {
@@ -23,7 +23,7 @@ Result<http::RequestHead, Error> explained_request(const std::string& method, co
     std::string lines;
     bool has_host = false;
     for (const auto& header : headers) {
-        if (header.find_first_of("\r\n") != std::string::npos) return Error{"a header may not hold a line break"};
+        if (header.find_first_of("\r\n") != std::string::npos) return Error{"a header must not contain a line break"};
         has_host = has_host || base::iequals(header.substr(0, header.find(':')), "host");
         lines += header + "\r\n";
     }
@@ -32,7 +32,7 @@ Result<http::RequestHead, Error> explained_request(const std::string& method, co
     codec::http1::Parser<true> parser(raw.size());
     const auto size = parser.parse_head(raw);
     if (!size) return Error{std::string(size.error().detail)};
-    if (*size != raw.size()) return Error{"a header may not be empty"};
+    if (*size != raw.size()) return Error{"a header must not be empty"};
     return std::move(parser.head());
 }
 

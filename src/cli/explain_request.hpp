@@ -8,10 +8,10 @@
 
 namespace oncegate::cli {
 
-/// A request as the command line gives it: `url` is absolute (http or https) or a path with an optional query,
-/// `headers` are `Name: value` lines. An absolute URL's authority becomes the Host field unless a header gives one.
+/// Builds a request from command-line arguments. `url` is an http or https URL, or a path with an optional query.
+/// `headers` are `Name: value` lines. The URL's authority becomes the Host header unless `headers` contains one.
 /// Fails if the proxy would reject the request.
-Result<http::RequestHead, Error> explained_request(const std::string& method, const std::string& url,
-                                                   const std::vector<std::string>& headers);
+Result<http::RequestHead, Error> make_explain_request(const std::string& method, const std::string& url,
+                                                      const std::vector<std::string>& headers);
 
 }  // namespace oncegate::cli

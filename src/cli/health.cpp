@@ -16,13 +16,13 @@ constexpr std::chrono::seconds health_timeout{3};
 
 Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {
     if (!options.config_file.empty()) {
-        if (const auto bind = config::admin_bind_of(options.config_file, config::process_environment()))
+        if (const auto bind = config::read_admin_bind(options.config_file, config::process_environment()))
             return local_endpoint(*bind);
-        return Error{options.config_file + " does not say where the admin listener is"};
+        return Error{"cannot read the admin listener address from " + options.config_file};
     }
     if (const auto server = config::parse_server(options.admin); server && options.admin.starts_with("http://"))
         return *server;
-    return Error{fmt::format("http://HOST:PORT is expected, not '{}'", options.admin)};
+    return Error{fmt::format("invalid --admin URL '{}': expected http://HOST:PORT", options.admin)};
 }
 
 }  // namespace
@@ -39,7 +39,7 @@ int run_health(const HealthOptions& options) {
         fmt::print(reply.status == 200 ? stdout : stderr, "{}\n", reply.body);
         return reply.status == 200 ? exit_ok : exit_bad_input;
     } catch (const AdminUnreachable& error) {
-        fmt::print(stderr, "oncegate: no answer from {} (-c FILE or --admin URL says where the admin listener is)\n",
+        fmt::print(stderr, "oncegate: no response from {}; set the admin address with -c FILE or --admin URL\n",
                    error.what());
         return exit_bad_input;
     }

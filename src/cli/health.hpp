@@ -1,6 +1,5 @@
 #pragma once
-// `oncegate health`: asks a running program how it is, for the health checks of containers that have neither shell nor
-// curl.
+// `oncegate health`: checks a running instance. It is intended for container images that have no shell or curl.
 
 #include <cstdint>
 #include <string>
@@ -10,12 +9,12 @@ namespace oncegate::cli {
 struct HealthOptions {
     enum class Subject : std::uint8_t { readiness, liveness };
 
-    std::string config_file;  ///< says where the admin listener is; empty: `admin` does
+    std::string config_file;  ///< if set, the admin address is read from this file instead of `admin`
     std::string admin = "http://127.0.0.1:9901";
     Subject subject = Subject::readiness;
 };
 
-/// Returns 0 when the answer is yes and 1 for everything else, never 2: health checks know no third answer.
-int run_health(const HealthOptions& question);
+/// Returns 0 if the instance is healthy and 1 otherwise. Container health checks support no other exit code.
+int run_health(const HealthOptions& options);
 
 }  // namespace oncegate::cli

@@ -36,39 +36,39 @@ namespace json = boost::json;
 namespace {
 
 struct KeysOptions {
-    std::string admin_url;  ///< empty: as config_file says, or the default
+    std::string admin_url;  ///< if empty, the address comes from config_file or the default
     std::string token_file;
     std::string config_file;
     bool json = false;  ///< print JSON instead of text
 
-    // Which records: one by its id, or by route, scope and key; for a list and an erasure some of these alone.
+    // Record selection. One record is identified by ID, or by route, scope and key. Bulk commands use a subset.
     std::string id;
     std::string route;
     std::vector<std::string> scope;  ///< "header:Authorization=Bearer ..."
-    std::vector<std::string> key;    ///< several: the parts of a compound key
+    std::vector<std::string> key;    ///< multiple values form a compound key
     std::string state;
-    bool all = false;              ///< that --route leaves
+    bool all = false;              ///< select all records, limited to --route if that is set
     bool allow_duplicate = false;  ///< redeliver requests that may have been executed
     std::string cursor;
     std::size_t limit = 100;
 
-    // Of a change.
+    // Audit information for changes.
     std::string reason;
     std::string actor;
 
-    // Of a resolution.
+    // The response for `keys resolve`.
     int status = 0;
     std::vector<std::string> headers;  ///< "Name: value"
     std::string body;
     std::string body_file;
 };
 
-/// Invalid arguments, or a request that the admin API rejects. The exit code is 1.
+/// Thrown for invalid arguments or a request that the admin API rejects. The command then exits with code 1.
 using BadInput = std::invalid_argument;
 
 std::string read_file(const std::string& path) {
     std::ifstream file(path, std::ios::binary);
-    if (!file) throw BadInput(fmt::format("the file {} cannot be read", path));
+    if (!file) throw BadInput(fmt::format("cannot read file '{}'", path));
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
@@ -84,10 +84,13 @@ std::string string_at(const json::object& object, std::string_view name) {
 json::object parse_response(const AdminReply& reply) {
     boost::system::error_code error;
     auto value = json::parse(reply.body, error);
-    if (error || !value.is_object()) throw AdminUnreachable("its answer is not understood: is it an admin listener?");
+    if (error || !value.is_object())
+        throw AdminUnreachable("the response is not a JSON object; the server may not be an admin listener");
     if (reply.status < 300) return std::move(value.get_object());
     auto detail = string_at(value.get_object(), "detail");
-    if (detail.empty()) detail = fmt::format("status {}", reply.status);
+    if (detail.empty())
+        detail = fmt::format("the server returned status {}; check that the address is that of the admin listener",
+                             reply.status);
     if (reply.status >= 500) throw AdminUnreachable(detail);
     throw BadInput(detail);
 }
@@ -105,7 +108,7 @@ AdminClient make_client(const KeysOptions& options) {
         const auto url = (bare ? "http://" : "") + options.admin_url;
         const auto parsed = config::parse_server(url);
         if (!parsed) throw BadInput("--admin: " + parsed.error().message);
-        if (!url.starts_with("http://")) throw BadInput("--admin: the admin listener speaks plain http");
+        if (!url.starts_with("http://")) throw BadInput("--admin: the admin listener only supports http:// URLs");
         server = *parsed;
     }
     if (!options.token_file.empty()) {
@@ -116,11 +119,12 @@ AdminClient make_client(const KeysOptions& options) {
 }
 
 json::object scope_body(const KeysOptions& options) {
-    if (options.route.empty()) throw BadInput("--route is needed: whose key it is");
+    if (options.route.empty()) throw BadInput("--route is required");
     json::object values;
     for (const auto& part : options.scope) {
         const auto equals = part.find('=');
-        if (equals == std::string::npos) throw BadInput("--scope is written PART=VALUE, 'header:Authorization=...'");
+        if (equals == std::string::npos)
+            throw BadInput("--scope must be PART=VALUE, such as 'header:Authorization=...'");
         values[part.substr(0, equals)] = part.substr(equals + 1);
     }
     return {{"route", options.route}, {"scope", std::move(values)}};
@@ -129,7 +133,7 @@ json::object scope_body(const KeysOptions& options) {
 /// Returns the API path of the selected record. Looks up its ID if the options give a key.
 std::string record_path(const AdminClient& admin, const KeysOptions& options) {
     if (options.key.empty() == options.id.empty())
-        throw BadInput("say which record: by its ID, or by --route, --scope and --key");
+        throw BadInput("specify either a record ID or --route, --scope and --key");
     if (options.key.empty()) return "/v1/records/" + url_encode(options.id);
     auto body = scope_body(options);
     json::array parts(options.key.begin(), options.key.end());
@@ -150,7 +154,7 @@ json::object supplied_response(const KeysOptions& options) {
     json::array headers;
     for (const std::string_view line : options.headers) {
         const auto colon = line.find(':');
-        if (colon == std::string_view::npos) throw BadInput("--header is written 'Name: value'");
+        if (colon == std::string_view::npos) throw BadInput("--header must have the form 'Name: value'");
         headers.push_back(json::array{line.substr(0, colon), base::trim_ows(line.substr(colon + 1))});
     }
     const auto body = options.body_file.empty() ? options.body : read_file(options.body_file);
@@ -184,7 +188,8 @@ void list_records(const AdminClient& admin, KeysOptions query) {
     if (query.limit == 0) throw BadInput("--limit must be at least 1");
     if (query.json) return print_json(fetch_page(admin, query, query.limit));
     std::cout << format_table(fetch_records(admin, query, query.limit));
-    if (!query.cursor.empty()) std::cerr << "There may be more: --limit, or --cursor '" << query.cursor << "'\n";
+    if (!query.cursor.empty())
+        std::cerr << "There may be more records. Increase --limit or continue with --cursor '" << query.cursor << "'\n";
 }
 
 void show_record(const AdminClient& admin, const KeysOptions& options) {
@@ -199,18 +204,19 @@ void update_record(const AdminClient& admin, const KeysOptions& options, const c
     const auto result = parse_response(reply);
     const auto route = string_at(result, "route");  // empty if the record was unreadable
     if (!route.empty()) fmt::print("{} ", route);
-    fmt::print("{} was {}, is {} now\n", string_at(result, "id"), string_at(result, "was"), string_at(result, "now"));
+    fmt::print("{}: {} -> {}\n", string_at(result, "id"), string_at(result, "was"), string_at(result, "now"));
 }
 
-/// With --all, sends one request per record, so that each gets an audit line.
+/// Redelivers the selected records. With --all, makes one API call per record, so that each gets an audit line.
 void redeliver_records(const AdminClient& admin, const KeysOptions& options) {
     if (!options.all) return update_record(admin, options, "/redeliver");
-    if (!options.id.empty() || !options.key.empty()) throw BadInput("--all and a single record exclude each other");
+    if (!options.id.empty() || !options.key.empty())
+        throw BadInput("--all cannot be combined with a record ID or --key");
     std::size_t due = 0;
     std::size_t superseded = 0;
     std::size_t skipped = 0;
     auto query = options;
-    // A redelivered dead letter becomes in_flight, so the reverse order would process it twice.
+    // Handle in_flight first. A redelivered dead letter becomes in_flight and would otherwise be processed twice.
     for (const char* state : {"in_flight", "undelivered"}) {
         query.state = state;
         for (const auto& record : fetch_records(admin, query, std::numeric_limits<std::size_t>::max())) {
@@ -228,16 +234,17 @@ void redeliver_records(const AdminClient& admin, const KeysOptions& options) {
     }
     const json::object counts{{"due", due}, {"superseded", superseded}, {"maybe_executed", skipped}};
     if (options.json) return fmt::print("{}\n", json::serialize(counts));
-    std::cout << due << " requests are due now\n";
+    std::cout << due << (due == 1 ? " request" : " requests") << " queued for redelivery\n";
     if (skipped == 0) return;
-    std::cout << skipped << " were left, for they may have been executed. Ask the service; what was not done is "
-              << "sent again with --allow-duplicate\n";
+    std::cout << skipped << (skipped == 1 ? " request skipped because it" : " requests skipped because they")
+              << " may have been executed; verify with the upstream "
+              << "that they were not, then use --allow-duplicate\n";
 }
 
 void erase_records(const AdminClient& admin, const KeysOptions& options) {
     if (options.scope.empty() && !options.all)
-        throw BadInput("--scope is needed: whose records; or --all: every record of the route");
-    if (!options.scope.empty() && options.all) throw BadInput("--all and --scope exclude each other");
+        throw BadInput("specify --scope, or --all to erase every record of the route");
+    if (!options.scope.empty() && options.all) throw BadInput("--all and --scope are mutually exclusive");
     auto body = change_body(options, scope_body(options));
     body["all"] = options.all;
     if (options.all) body.erase("scope");
@@ -253,12 +260,12 @@ void erase_records(const AdminClient& admin, const KeysOptions& options) {
             in_flight += result.at("in_flight").to_number<std::int64_t>();
             body["cursor"] = result.at("next");
         }
-        rescan = requests > 1 && erased > before;  // a scan that spans requests can miss records that move
+        rescan = requests > 1 && erased > before;  // a scan can miss records that are updated concurrently
     }
     const json::object counts{{"erased", erased}, {"in_flight", in_flight}};
     if (options.json) return fmt::print("{}\n", json::serialize(counts));
-    std::cout << erased << " records erased\n";
-    if (in_flight > 0) std::cout << in_flight << " are in flight: erase again when they have ended\n";
+    std::cout << erased << (erased == 1 ? " record erased\n" : " records erased\n");
+    if (in_flight > 0) std::cout << in_flight << " in-flight records skipped; run erase again after they finish\n";
 }
 
 void release_record(const AdminClient& admin, const KeysOptions& options) { update_record(admin, options, "/release"); }
@@ -274,9 +281,9 @@ int run_command(const Command& command, const KeysOptions& options) {
         command(make_client(options), options);
         return exit_ok;
     } catch (const AdminUnreachable& failure) {
-        const bool by_default = options.admin_url.empty() && options.config_file.empty();
-        std::cerr << "oncegate: the admin listener: " << failure.what()
-                  << (by_default ? "; say where it is with -c FILE or --admin URL" : "") << '\n';
+        const bool uses_default_address = options.admin_url.empty() && options.config_file.empty();
+        std::cerr << "oncegate: admin API request failed: " << failure.what()
+                  << (uses_default_address ? "; set the admin address with -c FILE or --admin URL" : "") << '\n';
         return exit_runtime_error;
     } catch (const std::exception& failure) {
         std::cerr << "oncegate: " << failure.what() << '\n';
@@ -293,33 +300,33 @@ std::string user_name() {
 }
 
 void add_common_options(CLI::App& command, KeysOptions& options) {
-    command.add_option("--admin", options.admin_url, "the admin listener; else http://127.0.0.1:9901")
+    command.add_option("--admin", options.admin_url, "URL of the admin listener (default: http://127.0.0.1:9901)")
         ->type_name("URL");
-    command.add_option("--token-file", options.token_file, "a file with the admin token")->type_name("FILE");
-    command.add_option("-c,--config", options.config_file, "the program's configuration, which says both")
+    command.add_option("--token-file", options.token_file, "Read the admin token from this file")->type_name("FILE");
+    command.add_option("-c,--config", options.config_file, "Read the admin address and token from this configuration")
         ->type_name("FILE");
-    command.add_flag("--json", options.json, "the answer as the admin API gives it");
+    command.add_flag("--json", options.json, "Print the result as JSON");
 }
 
 void add_scope_options(CLI::App& command, KeysOptions& options) {
-    command.add_option("--route", options.route, "the route whose key it is")->type_name("NAME");
-    command.add_option("--scope", options.scope, "'header:Authorization=Bearer ...'; may be repeated")
+    command.add_option("--route", options.route, "Route name")->type_name("NAME");
+    command.add_option("--scope", options.scope, "Scope value, such as 'header:Authorization=Bearer ...' (repeatable)")
         ->type_name("PART=VALUE")
         ->allow_extra_args(false);
 }
 
 void add_record_options(CLI::App& command, KeysOptions& options) {
     command.add_option("ID", options.id,
-                       "the record's id, or its key_hash in a log; or say --route, --scope and --key");
+                       "Record ID, or key_hash from a log; alternatively, use --route, --scope and --key");
     add_scope_options(command, options);
-    command.add_option("--key", options.key, "the key as it was sent; repeated: the parts of a compound key")
+    command.add_option("--key", options.key, "Idempotency key; repeat for each part of a compound key")
         ->type_name("KEY")
         ->allow_extra_args(false);
 }
 
 void add_audit_options(CLI::App& command, KeysOptions& options) {
-    command.add_option("--reason", options.reason, "why; it is written into the program's log")->required();
-    command.add_option("--actor", options.actor, "who, for the log")->capture_default_str();
+    command.add_option("--reason", options.reason, "Reason for the change, for the audit log")->required();
+    command.add_option("--actor", options.actor, "Operator name, for the audit log")->capture_default_str();
 }
 
 }  // namespace
@@ -328,7 +335,7 @@ void add_keys_command(CLI::App& program, int& exit_code) {
     const auto parsed = std::make_shared<KeysOptions>();  // owned by the callbacks
     auto& options = *parsed;
     options.actor = user_name();
-    auto* keys = program.add_subcommand("keys", "look into and mend records, through the admin API");
+    auto* keys = program.add_subcommand("keys", "Inspect and manage records through the admin API");
     keys->require_subcommand(1);
     const auto add = [&](const Command& run, const char* name, const char* help) -> CLI::App& {
         auto& command = *keys->add_subcommand(name, help);
@@ -336,37 +343,39 @@ void add_keys_command(CLI::App& program, int& exit_code) {
         return *command.callback([run, parsed, &exit_code] { exit_code = run_command(run, *parsed); });
     };
 
-    auto& list = add(list_records, "list", "records, roughly the youngest first");
+    auto& list = add(list_records, "list", "List records, approximately newest first");
     list.add_option("--state", options.state,
-                    "in_flight, unknown, undelivered, completed, not_replayable or tombstone");
-    list.add_option("--route", options.route, "of one route")->type_name("NAME");
-    list.add_option("--limit", options.limit, "at most so many")->capture_default_str();
-    list.add_option("--cursor", options.cursor, "go on behind a page: its `next`");
+                    "Filter by state: in_flight, unknown, undelivered, completed, not_replayable or tombstone");
+    list.add_option("--route", options.route, "Filter by route")->type_name("NAME");
+    list.add_option("--limit", options.limit, "Maximum number of records")->capture_default_str();
+    list.add_option("--cursor", options.cursor, "Continue from the cursor returned with the previous page");
 
-    auto& show = add(show_record, "show", "one record with its response");
+    auto& show = add(show_record, "show", "Show a record and its response");
 
     auto& release = add(release_record, "release",
-                        "take a record away: a retry is executed. Only when nothing can still be at work on it");
+                        "Delete a record so that a retry is executed; the original request must have ended");
     release.add_option("--state", options.state,
-                       "only while the record is in this state; needed for what was executed");
+                       "Release only in this state; required unless the record is unknown or undelivered");
 
-    auto& resolve = add(resolve_record, "resolve", "give a record of unknown outcome its response, for every retry");
-    resolve.add_option("--status", options.status, "the response's status")->required();
-    resolve.add_option("--header", options.headers, "a header line, 'Name: value'; may be repeated")
+    auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome");
+    resolve.add_option("--status", options.status, "Response status code")->required();
+    resolve.add_option("--header", options.headers, "Response header as 'Name: value' (repeatable)")
         ->type_name("LINE")
         ->allow_extra_args(false);
-    auto* body = resolve.add_option("--body", options.body, "the response's body")->type_name("TEXT");
-    resolve.add_option("--body-file", options.body_file, "a file that holds it")->type_name("FILE")->excludes(body);
+    auto* body = resolve.add_option("--body", options.body, "Response body")->type_name("TEXT");
+    resolve.add_option("--body-file", options.body_file, "Read the response body from this file")
+        ->type_name("FILE")
+        ->excludes(body);
 
-    auto& redeliver = add(redeliver_records, "redeliver", "have the request that is kept beside a record sent again");
+    auto& redeliver = add(redeliver_records, "redeliver", "Resend a stored request to the upstream");
     redeliver.add_flag("--all", options.all,
-                       "every one that was given up or waits for its next try; with --route those of one route");
+                       "Resend all dead letters and pending retries; use --route to limit this to one route");
     redeliver.add_flag("--allow-duplicate", options.allow_duplicate,
-                       "also what may have been executed and is never repeated by itself: ask the service first");
+                       "Also resend requests that may have been executed; check the upstream first");
 
-    auto& erase = add(erase_records, "erase", "take away all records of one scope, or of a route");
+    auto& erase = add(erase_records, "erase", "Delete all records of a scope or route");
     add_scope_options(erase, options);
-    erase.add_flag("--all", options.all, "instead of --scope: every record of the route, whoever's it is");
+    erase.add_flag("--all", options.all, "Erase the route's records in every scope (instead of --scope)");
 
     for (auto* command : {&show, &release, &resolve, &redeliver}) add_record_options(*command, options);
     for (auto* command : {&release, &resolve, &redeliver, &erase}) add_audit_options(*command, options);

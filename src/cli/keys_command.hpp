@@ -1,7 +1,7 @@
 #pragma once
-// `oncegate keys`: what an operator does with records, through the admin listener of a running program.
+// `oncegate keys`: inspects and changes records through the admin API of a running instance.
 
-namespace CLI {  // NOLINT(readability-identifier-naming): the library's own name
+namespace CLI {  // NOLINT(readability-identifier-naming): defined by CLI11
 class App;
 }
 

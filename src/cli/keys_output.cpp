@@ -16,9 +16,9 @@ namespace json = boost::json;
 
 namespace {
 
-constexpr std::size_t body_shown_max = 16U << 10;
+constexpr std::size_t max_displayed_body = 16U << 10;
 
-/// Control characters but line ends and tabs: C0, DEL, and C1 as UTF-8 has them.
+/// Replaces C0 and C1 control characters and DEL with '?', except for newlines and tabs.
 std::string sanitize(std::string_view text) {
     std::string out;
     for (std::size_t i = 0; i < text.size(); ++i) {
@@ -41,7 +41,7 @@ std::string text_at(const json::object& record, std::string_view name) {
     return record.contains(name) ? display_text(record.at(name)) : "";
 }
 
-/// "2026-01-31T12:00:00.250Z" to the second, as people read it.
+/// Converts "2026-01-31T12:00:00.250Z" to "2026-01-31 12:00:00".
 std::string display_time(std::string text) {
     if (const auto fraction = text.find('.'); fraction != std::string::npos) text.resize(fraction);
     std::replace(text.begin(), text.end(), 'T', ' ');
@@ -63,8 +63,8 @@ void append_response(std::string& out, const json::object& record) {
     const auto encoded = text_at(record, "body");
     if (encoded.empty()) return;
     const auto body = base::decode_base64(encoded);
-    if (body.has_error() || body->size() > body_shown_max || !base::is_utf8(*body)) {
-        out.append("\n(the body is no short text: --json has it as base64)\n");
+    if (body.has_error() || body->size() > max_displayed_body || !base::is_utf8(*body)) {
+        out.append("\n(the body is binary or too large to display; use --json to get it as base64)\n");
     } else {
         out += fmt::format("\n{}\n", sanitize(*body));
     }
@@ -75,7 +75,7 @@ void append_response(std::string& out, const json::object& record) {
 std::string format_table(const json::array& records) {
     constexpr std::size_t columns = 6;
     using Row = std::array<std::string, columns>;
-    std::vector<Row> rows{{"STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "ANSWER", "ID"}};
+    std::vector<Row> rows{{"STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "ID"}};
     for (const auto& value : records) {
         const auto& record = value.as_object();
         rows.push_back({text_at(record, "state"), text_at(record, "attempt"),

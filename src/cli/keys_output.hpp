@@ -1,6 +1,6 @@
 #pragma once
-// Records for people on a terminal. What others wrote (routes, headers, bodies) is shown without control characters:
-// some of them make terminals do things.
+// Formats records for a terminal. Control characters in routes, headers and bodies are replaced to prevent escape
+// sequence injection.
 
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
@@ -8,10 +8,10 @@
 
 namespace oncegate::cli {
 
-/// A line a record, below a line of headings.
+/// Formats a table with a heading row and one row per record.
 std::string format_table(const boost::json::array& records);
 
-/// One record with all that is known of it, its response last.
+/// Formats the details of one record, followed by its response.
 std::string format_record(const boost::json::object& record);
 
 }  // namespace oncegate::cli

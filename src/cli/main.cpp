@@ -1,4 +1,4 @@
-// The program: one command a run. What each does lies in its own file.
+// The entry point of the oncegate executable.
 
 #include "cli/command_line.hpp"
 

@@ -14,7 +14,7 @@ namespace oncegate::cli {
 
 namespace {
 
-/// Every connection is a descriptor: take as many as the system grants.
+/// Raises the open file limit to the hard limit, because each connection needs a file descriptor.
 void raise_descriptor_limit() {
     rlimit limit{};
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
@@ -22,7 +22,7 @@ void raise_descriptor_limit() {
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-/// Keys, answers and secrets lie in memory: a crash leaves no core dump, whatever the system's settings are.
+/// Disables core dumps regardless of system settings, because memory contains keys, responses and secrets.
 void disable_core_dumps() { prctl(PR_SET_DUMPABLE, 0); }
 
 }  // namespace
@@ -32,16 +32,16 @@ int run_serve(const std::string& config_file) {
     auto config = load_or_report(config_file);
     if (!config) return exit_bad_input;
     raise_descriptor_limit();
-    std::signal(SIGPIPE, SIG_IGN);  // a client that is gone is an error code of the write
+    std::signal(SIGPIPE, SIG_IGN);  // report a closed connection as a write error
     try {
         server::Server server(config_file, std::move(*config));
         server.run();
         return exit_ok;
-    } catch (const server::UnusableFile& file) {
-        std::cerr << config_file << ": " << file.what() << '\n';
+    } catch (const server::UnusableFile& error) {
+        std::cerr << config_file << ": " << error.what() << '\n';
         return exit_bad_input;
-    } catch (const std::exception& failure) {
-        std::cerr << "oncegate: " << failure.what() << '\n';
+    } catch (const std::exception& error) {
+        std::cerr << "oncegate: " << error.what() << '\n';
         return exit_runtime_error;
     }
 }

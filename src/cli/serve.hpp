@@ -1,11 +1,11 @@
 #pragma once
-// `oncegate serve`: loads the configuration, opens the store, and runs the server until it is told to stop.
+// `oncegate serve`: loads the configuration, opens the store and runs the server until SIGTERM or SIGINT.
 
 #include <string>
 
 namespace oncegate::cli {
 
-/// Returns the exit code: 0 after a drain, 1 for a bad configuration, 2 when it could not run.
+/// Returns the exit code: 0 after a graceful shutdown, 1 for an invalid configuration, 2 for a runtime error.
 int run_serve(const std::string& config_file);
 
 }  // namespace oncegate::cli

@@ -21,13 +21,13 @@ struct BodyPart {
 struct StreamError {
     enum class Kind : std::uint8_t {
         closed,     ///< The peer closed the connection before the first byte of the message.
-        truncated,  ///< The peer closed the connection within the message.
+        truncated,  ///< The peer closed the connection before the end of the message.
         timeout,
         malformed,
     };
     Kind kind = Kind::closed;
-    std::string_view detail = {};  ///< A static sentence. It never contains input.
-    int status = 400;              ///< The response status if the message is a request.
+    std::string_view detail = {};  ///< A constant error message. It never contains received data.
+    int status = 400;              ///< The status to respond with if the error occurred in a request.
 };
 
 inline StreamError malformed(std::string_view detail, int status = 400) {

@@ -8,15 +8,16 @@ Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const ht
                                                   std::string_view body, FetchLimits limits) {
     using Clock = std::chrono::steady_clock;
     stream.start_request(head, body.size());
-    const BodyPart whole{body, true};
-    co_await stream.write(whole, limits.write_idle);  // The server may respond even if this fails.
+    const BodyPart request_body{body, true};
+    co_await stream.write(request_body, limits.write_idle);  // The server may respond even if this fails.
     const auto deadline = Clock::now() + limits.response;
 
     BufferedResponse response;
     while (response.head.status < 200) {
         auto received = co_await stream.read_head(limits.response);
         if (!received) co_return received.error();
-        if (received->status == 101) co_return malformed("The server switched protocols without a request to do so.");
+        if (received->status == 101)
+            co_return malformed("The server switched protocols although no upgrade was requested.");
         response.head = std::move(*received);
     }
     for (;;) {

@@ -1,5 +1,5 @@
 #pragma once
-// Requests whose body and response both fit in memory.
+// Sends a request with an in-memory body and buffers the whole response.
 
 #include <string>
 
@@ -15,7 +15,7 @@ struct BufferedResponse {
 
 struct FetchLimits {
     Timeout write_idle{};
-    Timeout response{};  ///< From the last byte of the request to the last byte of the response.
+    Timeout response{};  ///< The time allowed from the end of the request to the end of the response.
     std::size_t body_bytes = 0;
 };
 

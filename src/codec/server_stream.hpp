@@ -17,11 +17,11 @@ class ServerStream : public Stream {
     virtual const http::RequestHead& request() const = 0;
     virtual PeerInfo peer() const = 0;
 
-    /// Sends a 1xx response other than 101, unless the client cannot receive it or already has a 100 Continue.
+    /// Sends a 1xx response other than 101. Does nothing for an HTTP/1.0 client or for a duplicate 100 Continue.
     virtual Task<void> send_informational(http::ResponseHead head, Timeout idle) = 0;
-    /// Sets the head of the final or 101 response; the next write() sends it. A Content-Length field in `head` supplies
-    /// only the position and spelling, and `length` supplies the value. If the response cannot have a body, the stream
-    /// discards the data of all writes.
+    /// Sets the head of the final or 101 response; the next write() sends it. A Content-Length field in `head` keeps
+    /// its position and the case of its name, but its value is replaced by `length`. If the response cannot have a
+    /// body, the stream discards the data of all writes.
     virtual void start_response(http::ResponseHead head, BodyLength length) = 0;
     /// Returns the number of bytes sent for this request, including heads.
     virtual std::uint64_t bytes_sent() const = 0;
@@ -36,11 +36,12 @@ class ServerStream : public Stream {
 
 struct ServerLimits {
     std::size_t head_bytes = 32U << 10;
-    Timeout head{10'000};        ///< For the first request to start, and for each head after its first byte.
-    Timeout keep_alive{60'000};  ///< Between requests.
-    Timeout body_idle{10'000};   ///< While discarding a body that the handler did not read.
+    Timeout head{10'000};        ///< The time allowed for the first request to start, and for reading each head.
+    Timeout keep_alive{60'000};  ///< The idle timeout between requests.
+    Timeout body_idle{10'000};   ///< The idle timeout for discarding a body that the handler did not read.
 };
 
+/// Produces the responses to the requests that a server connection receives.
 class RequestHandler {
  public:
     virtual ~RequestHandler() = default;

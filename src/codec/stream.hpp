@@ -23,8 +23,8 @@ class Stream {
     /// its body is empty.
     virtual BodyLength declared_length() const = 0;
     /// Returns all available body data, waiting at most `idle` each time for more to arrive. If the length is known,
-    /// the call waits for `min_bytes` or for the rest of the body. The data is valid until the next read. Errors are
-    /// final.
+    /// the call waits for `min_bytes` or for the rest of the body. The data is valid until the next read. After an
+    /// error, all later reads fail.
     virtual Task<ReadResult> read(Timeout idle, std::size_t min_bytes) = 0;
     /// Like read(), but returns nullopt instead of waiting.
     virtual std::optional<ReadResult> try_read(std::size_t min_bytes) = 0;
@@ -40,7 +40,7 @@ class Stream {
 
     /// Makes the operations in progress and all later reads fail.
     virtual void cancel() = 0;
-    /// Returns the byte stream that follows a 101 response (RFC 9110, section 7.8). The stream keeps ownership.
+    /// Returns the connection for raw I/O after a 101 response (RFC 9110, section 7.8). The caller does not own it.
     virtual net::BufferedStream& upgraded() = 0;
 };
 

@@ -22,21 +22,21 @@ bool is_ipv6(std::string_view text) {
 
 bool is_dns_name(std::string_view text) {
     if (text.empty() || text.size() > 253) return false;
-    std::size_t label = 0;
+    std::size_t label_length = 0;
     for (const char c : text) {
         if (c == '.') {
-            if (label == 0) return false;
-            label = 0;
+            if (label_length == 0) return false;
+            label_length = 0;
             continue;
         }
         const bool allowed = base::is_alpha(c) || base::is_digit(c) || c == '-' || c == '_';
-        if (!allowed || ++label > 63) return false;
+        if (!allowed || ++label_length > 63) return false;
     }
-    return label > 0;
+    return label_length > 0;
 }
 
 struct HostAndPort {
-    std::string_view host;  ///< without brackets
+    std::string_view host;  ///< IPv6 addresses have no brackets.
     std::optional<std::uint16_t> port;
 };
 
@@ -56,17 +56,19 @@ std::optional<HostAndPort> split_host(std::string_view text) {
     return HostAndPort{host, static_cast<std::uint16_t>(*port)};
 }
 
-/// A path to a unix socket, which must fit into the system's address of one.
+/// Parses `unix:/PATH`. The path must fit in `sockaddr_un`.
 Result<base::Endpoint, Error> parse_unix_server(std::string_view url) {
     const auto path = url.substr(std::string_view("unix:").size());
     if (!path.starts_with('/') || path.ends_with('/')) {
-        return Error{fmt::format("'{}' is not unix:/PATH, the absolute path of a socket", url)};
+        return Error{fmt::format(
+            "'{}' is not a valid unix socket address; use unix:/PATH with the absolute path of the socket", url)};
     }
     if (path.find(":/") != std::string_view::npos) {
-        return Error{fmt::format("'{}' holds ':/'; a socket's path stands alone, and requests keep theirs", url)};
+        return Error{
+            fmt::format("'{}' must not contain ':/'; a request path cannot be appended to the socket path", url)};
     }
     if (path.size() >= sizeof(sockaddr_un::sun_path)) {
-        return Error{fmt::format("the path is longer than the {} bytes that a unix socket may have",
+        return Error{fmt::format("the unix socket path exceeds the maximum length of {} bytes",
                                  sizeof(sockaddr_un::sun_path) - 1)};
     }
     return base::Endpoint{"", 80, "localhost", base::Endpoint::Scheme::http, std::string(path)};
@@ -81,11 +83,11 @@ Result<BindAddress, Error> parse_bind(std::string_view text) {
         if (address || parts->host.empty() || parts->host == "*")
             return BindAddress{address.value_or(""), *parts->port};
         if (is_dns_name(parts->host))
-            return invalid(" names a host; a bind needs an IP address, such as 127.0.0.1:8080");
+            return invalid(" contains a host name; use an IP address, such as 127.0.0.1:8080");
     }
-    if (text.starts_with("unix:")) return invalid(": listeners on sockets are not supported yet; write ADDRESS:PORT");
-    if (has_invalid_port(text)) return invalid(": the port must be from 0 to 65535");
-    return invalid(" is not ADDRESS:PORT, such as 0.0.0.0:8080 or \"[::1]:8080\"");
+    if (text.starts_with("unix:")) return invalid(": listening on a unix socket is not supported; use ADDRESS:PORT");
+    if (has_invalid_port(text)) return invalid(" has an invalid port; use a port between 0 and 65535");
+    return invalid(" is not a valid address; use ADDRESS:PORT, such as 0.0.0.0:8080 or \"[::1]:8080\"");
 }
 
 bool binds_overlap(std::string_view a, std::string_view b) {
@@ -108,19 +110,20 @@ bool has_invalid_port(std::string_view address) {
 Result<base::Endpoint, Error> parse_server(std::string_view url) {
     if (url.starts_with("unix:")) return parse_unix_server(url);
     const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", url, reason)}; };
-    if (!has_http_scheme(url)) return invalid(" must begin with http://, https:// or unix:");
+    if (!has_http_scheme(url)) return invalid(" must start with http://, https:// or unix:");
     auto authority = url.substr(url.find("//") + 2);
     if (authority.ends_with('/')) authority.remove_suffix(1);
-    if (authority.starts_with("unix:")) return invalid(" is a socket's; write unix:/PATH");
+    if (authority.starts_with("unix:")) return invalid(" is not a valid unix socket address; use unix:/PATH");
     if (authority.find_first_of(" \t") != std::string_view::npos) {
-        return invalid(" holds more than a URL; weights and other parameters are not supported yet");
+        return invalid(" must not contain whitespace; server parameters such as weights are not supported");
     }
     if (authority.find_first_of("/?#@") != std::string_view::npos) {
-        return invalid(" holds more than a host and a port; requests keep the path they came with");
+        return invalid(
+            " must not contain a path, query, fragment or credentials; specify only the scheme, host and port");
     }
-    if (has_invalid_port(authority)) return invalid(": the port must be from 1 to 65535");
+    if (has_invalid_port(authority)) return invalid(" has an invalid port; use a port between 1 and 65535");
     const auto parts = split_host(authority);
-    if (!parts || !is_host(parts->host)) return invalid(" does not name a host, or a host and a port");
+    if (!parts || !is_host(parts->host)) return invalid(" has an invalid host or port");
     const bool https = url.starts_with("https:");
     return base::Endpoint{std::string(parts->host), parts->port.value_or(https ? 443 : 80), std::string(authority),
                           https ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http, ""};
@@ -129,13 +132,14 @@ Result<base::Endpoint, Error> parse_server(std::string_view url) {
 Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
     const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}' {}", url, reason)}; };
     if (!has_http_scheme(url)) return invalid("is not an http:// or https:// URL");
-    if (url.find('#') != std::string_view::npos) return invalid("has a fragment, which is never sent");
+    if (url.find('#') != std::string_view::npos) return invalid("must not contain a fragment");
     const auto origin = url.substr(0, url.find_first_of("/?", url.find("//") + 2));
-    if (origin.find('@') != std::string_view::npos) return invalid("holds credentials, which are not sent");
+    if (origin.find('@') != std::string_view::npos) return invalid("must not contain credentials");
     const auto server = parse_server(origin);
     if (!server) return server.error();
     const auto target = url.substr(origin.size());
-    if (!is_request_target(target)) return invalid("holds what a request target cannot, such as a space");
+    if (!is_request_target(target))
+        return invalid("contains a space, control or non-ASCII character; percent-encode it");
     return ServiceUrl{*server, fmt::format("{}{}", target.starts_with('/') ? "" : "/", target)};
 }
 
@@ -174,11 +178,12 @@ Result<void, Error> check_identity_header(std::string_view name) {
     const auto known = http::known_field(name);
     using http::FieldTrait;
     if (known.is(FieldTrait::hop_by_hop | FieldTrait::framing))
-        return Error{"is of one connection and says nothing of the request"};
-    if (known.is(FieldTrait::proxy_only)) return Error{"is only for the proxy to send"};
-    if (known.id == http::FieldId::idempotency_outcome) return Error{"is a field of responses"};
+        return Error{"cannot identify a request because it is a hop-by-hop or message framing header"};
+    if (known.is(FieldTrait::proxy_only)) return Error{"is reserved for use by the proxy"};
+    if (known.id == http::FieldId::idempotency_outcome) return Error{"is a response header; use a request header"};
     if (base::iequals(name, "Forwarded") || base::iequals(name, "X-Forwarded-For"))
-        return Error{"is whatever a client writes there; client_ip in a scope believes server.trusted_proxies alone"};
+        return Error{
+            "can be spoofed by clients; to scope keys by client address, use client_ip and server.trusted_proxies"};
     return {};
 }
 

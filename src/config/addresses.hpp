@@ -1,6 +1,6 @@
 #pragma once
-// The shapes of addresses, URLs and pointers that configuration values may have. Checks text only: nothing is resolved
-// or opened.
+// Parses and validates the addresses, URLs and JSON pointers in configuration values. The checks are purely syntactic:
+// they do not resolve host names or open sockets.
 
 #include <cstdint>
 #include <string>
@@ -24,12 +24,12 @@ struct BindAddress {
 /// Parses `127.0.0.1:9901`, `[::1]:9901`, `*:8080` or `:8080`.
 Result<BindAddress, Error> parse_bind(std::string_view text);
 
-/// Whether the system cannot bind both: the same port, and addresses that are equal or of which one is a wildcard over
-/// the other. `*` and an empty host are every address of both families, `0.0.0.0` and `[::]` those of their own. Never
-/// for port 0 or a malformed address.
+/// Returns true if two bind addresses conflict: they have the same port, and the IP addresses are equal or one is a
+/// wildcard that covers the other. `*` and an empty host cover IPv4 and IPv6; `0.0.0.0` and `[::]` cover only their own
+/// family. Returns false for port 0 or a malformed address.
 bool binds_overlap(std::string_view a, std::string_view b);
 
-/// Whether what is wrong with an address is the number of its port: not from 1 to 65535.
+/// Returns true if the address ends in a numeric port that is 0, exceeds 65535 or has a leading zero.
 bool has_invalid_port(std::string_view address);
 
 /// Parses `http[s]://HOST[:PORT][/]` or `unix:/PATH`.
@@ -43,16 +43,16 @@ struct ServiceUrl {
 /// Parses `http[s]://HOST[:PORT][/PATH][?QUERY]`.
 Result<ServiceUrl, Error> parse_service_url(std::string_view url);
 
-/// A DNS name or an IP address, IPv6 without brackets.
+/// Returns true for a DNS name or an IP address. An IPv6 address must not be in brackets.
 bool is_host(std::string_view text);
 
-/// A host as above, IPv6 in brackets, with or without a port.
+/// Returns true for `HOST[:PORT]`. An IPv6 address must be in brackets.
 bool is_host_with_port(std::string_view text);
 
-/// `api.example.com`, `*.example.com` or an IP address, without a port.
+/// Returns true for a DNS name, a wildcard such as `*.example.com`, or an IP address. A port is not allowed.
 bool is_host_pattern(std::string_view text);
 
-/// Visible ASCII without `#`: what may stand in a request line.
+/// Returns true if the text is safe to send in a request line: visible ASCII characters other than `#`.
 bool is_request_target(std::string_view text);
 
 bool has_http_scheme(std::string_view url);

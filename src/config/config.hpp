@@ -1,6 +1,6 @@
 #pragma once
-// The loaded configuration: plain values, every reference resolved, every default in place. Reference of the keys:
-// config/README.md.
+// The loaded configuration, with references resolved and defaults applied. The settings are documented in
+// deploy/docs/reference/configuration.md.
 
 #include <algorithm>
 #include <chrono>
@@ -19,7 +19,7 @@ namespace oncegate::config {
 
 using std::chrono::milliseconds;
 
-/// Paths of two PEM files that belong together. The certificate file may hold the chain, leaf first.
+/// Paths of a PEM certificate and its private key. The certificate file may contain a chain, leaf first.
 struct CertificateFiles {
     std::string certificate;
     std::string private_key;
@@ -27,21 +27,20 @@ struct CertificateFiles {
     friend bool operator==(const CertificateFiles&, const CertificateFiles&) = default;
 };
 
-/// TLS of one listener. The client rules hold for the whole listener, whatever name the client asks for: a
-/// certificate that is asked for under one name must not be skipped under another.
+/// TLS settings of a listener. Client authentication applies to the whole listener, so that a client cannot bypass it
+/// by sending a different server name (SNI).
 struct ListenerTls {
-    std::vector<CertificateFiles>
-        certificates;       ///< several: chosen by the name the client asks for; the first is default
-    std::string client_ca;  ///< path of PEM; empty: none
+    std::vector<CertificateFiles> certificates;  ///< Selected by SNI. The first is the default.
+    std::string client_ca;                       ///< Path of a PEM file, or empty.
     base::ClientAuth client_auth = base::ClientAuth::none;
 
     friend bool operator==(const ListenerTls&, const ListenerTls&) = default;
 };
 
 struct Listener {
-    std::string bind;  ///< "0.0.0.0:8080"
+    std::string bind;  ///< For example, "0.0.0.0:8080".
     std::optional<ListenerTls> tls;
-    bool proxy_protocol = false;  ///< each connection begins with a PROXY header, v1 or v2
+    bool proxy_protocol = false;  ///< Requires a PROXY protocol header (v1 or v2) on each connection.
 
     friend bool operator==(const Listener&, const Listener&) = default;
 };
@@ -69,8 +68,8 @@ struct Timeouts {
 
 struct Server {
     std::vector<Listener> listeners;
-    std::size_t threads = 0;                  ///< 0: one per core
-    std::vector<base::Cidr> trusted_proxies;  ///< whose X-Forwarded-* and Forwarded is believed
+    std::size_t threads = 0;                  ///< 0 means one thread per core.
+    std::vector<base::Cidr> trusted_proxies;  ///< Peers whose X-Forwarded-* and Forwarded headers are trusted.
     Limits limits;
     Timeouts timeouts;
 
@@ -79,7 +78,7 @@ struct Server {
 
 struct Admin {
     std::string bind = "127.0.0.1:9901";
-    std::string token;  ///< content of token_file; empty: none
+    std::string token;  ///< Contents of `token_file`. Empty if no token is required.
 
     friend bool operator==(const Admin&, const Admin&) = default;
 };
@@ -87,13 +86,13 @@ struct Admin {
 struct Store {
     std::string url = "sqlite:oncegate.db";
     std::string schema = "oncegate";
-    std::size_t connections = 0;  ///< per process; 0: chosen by the program
+    std::size_t connections = 0;  ///< Connections per process. 0 selects the number automatically.
     milliseconds timeout{2'000};
     bool required = false;
-    bool migrate = true;              ///< auto | never
-    std::string encryption_key_file;  ///< empty: records are stored in the clear
+    bool migrate = true;              ///< True for `migrate: auto`, false for `migrate: never`.
+    std::string encryption_key_file;  ///< If empty, records are not encrypted.
     struct Cache {
-        std::size_t bytes = 64U << 20;  ///< 0: nothing is remembered
+        std::size_t bytes = 64U << 20;  ///< 0 disables the cache.
         milliseconds max_age{2'000};
         friend bool operator==(const Cache&, const Cache&) = default;
     };
@@ -102,21 +101,21 @@ struct Store {
     friend bool operator==(const Store&, const Store&) = default;
 };
 
-/// Active checks: GET `path` on every server, every `interval`. 2xx and 3xx are well.
+/// Active health checks: sends GET `path` to each server every `interval`. A 2xx or 3xx response is a success.
 struct Health {
     std::string path;
     milliseconds interval{5'000};
-    unsigned unhealthy_after = 3;  ///< failures in a row
-    unsigned healthy_after = 2;    ///< successes in a row
+    unsigned unhealthy_after = 3;  ///< Number of consecutive failures.
+    unsigned healthy_after = 2;    ///< Number of consecutive successes.
 
     friend bool operator==(const Health&, const Health&) = default;
 };
 
-/// How https servers are verified and what they are shown.
+/// TLS settings for connections to an upstream's https:// servers.
 struct UpstreamTls {
-    std::string ca;           ///< path of PEM; empty: the system's
-    std::string server_name;  ///< empty: the host of the server's URL
-    std::string certificate;  ///< client certificate and key, both or neither
+    std::string ca;           ///< Path of a PEM file. If empty, the system trust store is used.
+    std::string server_name;  ///< If empty, the host in the server's URL is used.
+    std::string certificate;  ///< Path of the client certificate. Must be set together with `private_key`.
     std::string private_key;
     bool verify = true;
 
@@ -138,57 +137,56 @@ struct Upstream {
     std::optional<Health> health;
     base::Ejection ejection;
     UpstreamTls tls;
-    bool implicit = false;  ///< not written as an upstream, but as the URL of an `authorize`
+    bool implicit = false;  ///< True if the loader created this upstream from an `authorize` URL.
 
     bool has_https() const { return std::ranges::any_of(servers, &base::Endpoint::is_https); }
     friend bool operator==(const Upstream&, const Upstream&) = default;
 };
 
-/// Where a policy value came from, for `explain` and the policy page.
+/// An effective policy value and its origin, as shown by `explain` and the policy page.
 struct PolicyValue {
-    std::string key;    ///< "in_flight.wait"
-    std::string value;  ///< as YAML would write it
-    std::string
-        origin;  ///< "default", "preset ietf", "policy money", "route create-payment" (with ":LINE" for written ones)
+    std::string key;     ///< For example, "in_flight.wait".
+    std::string value;   ///< Formatted as YAML.
+    std::string origin;  ///< "default", "preset NAME", "policy NAME:LINE" or "route NAME:LINE".
 };
 
-/// What the upstream reads in Host.
+/// Selects the Host header that is sent to the upstream.
 struct HostRule {
     enum class Kind : std::uint8_t { preserve, upstream, name };
     Kind kind = Kind::preserve;
-    std::string name;  ///< for Kind::name, "api.internal" or with a port
+    std::string name;  ///< `HOST[:PORT]`. Used only with Kind::name.
 
     friend bool operator==(const HostRule&, const HostRule&) = default;
 };
 
-/// Asks another service whether a request may pass, before anything else is done with it.
+/// External authorization: a service must approve each request before the proxy processes it.
 struct Authorize {
-    std::size_t upstream = 0;          ///< index into Config::upstreams: the URL's server alone
-    std::string target;                ///< path and query of the URL
-    bool all_headers = true;           ///< the request's own end-to-end fields are all sent on
-    std::vector<std::string> headers;  ///< else these alone
-    std::vector<std::string> forward;  ///< fields of its answer that go to the upstream
+    std::size_t upstream = 0;          ///< Index into Config::upstreams. That upstream has exactly one server.
+    std::string target;                ///< Path and query of the service URL.
+    bool all_headers = true;           ///< Sends all end-to-end request headers to the service.
+    std::vector<std::string> headers;  ///< Request headers to send if `all_headers` is false.
+    std::vector<std::string> forward;  ///< Headers to copy from the service's response to the upstream request.
     milliseconds timeout{5'000};
 
     friend bool operator==(const Authorize&, const Authorize&) = default;
 };
 
-/// Verifies the token that `scope: jwt:CLAIM` reads.
+/// Verification settings for the token that supplies the `jwt:CLAIM` parts of a scope.
 struct Jwt {
-    std::vector<std::string> keys;        ///< paths of PEM or JWKS files, read anew when they change
-    std::vector<std::string> issuer;      ///< accepted `iss`; empty: any
-    std::vector<std::string> audience;    ///< one of `aud` must be among these; empty: any
-    std::vector<std::string> algorithms;  ///< accepted `alg`; empty: those that the keys are for
+    std::vector<std::string> keys;        ///< Paths of PEM or JWKS files, which are reloaded when they change.
+    std::vector<std::string> issuer;      ///< Accepted `iss` values. Empty accepts any issuer.
+    std::vector<std::string> audience;    ///< Accepted `aud` values; one match suffices. Empty accepts any audience.
+    std::vector<std::string> algorithms;  ///< Accepted `alg` values. Empty accepts all that the keys support.
     std::string header = "Authorization";
 
     friend bool operator==(const Jwt&, const Jwt&) = default;
 };
 
-/// Answers to scripts of other origins (Fetch standard).
+/// Cross-origin resource sharing (CORS) settings, as defined by the Fetch standard.
 struct Cors {
-    std::vector<std::string> allow_origins;   ///< "https://shop.example", or "*"
-    std::vector<std::string> allow_headers;   ///< beside the key's own
-    std::vector<std::string> expose_headers;  ///< beside the proxy's own
+    std::vector<std::string> allow_origins;   ///< Origins such as "https://shop.example", or "*".
+    std::vector<std::string> allow_headers;   ///< Allowed in addition to the idempotency key headers.
+    std::vector<std::string> expose_headers;  ///< Exposed in addition to the headers that the proxy adds.
     bool allow_credentials = false;
     milliseconds max_age{600'000};
 
@@ -198,18 +196,18 @@ struct Cors {
 struct Route {
     std::string name;
     http::RouteMatch match;
-    std::size_t upstream = 0;  ///< index into Config::upstreams
+    std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
-    http::HeaderEdits request_headers;   ///< after fingerprint, before forwarding
-    http::HeaderEdits response_headers;  ///< on what the upstream answered, first delivery and replay alike
-    bool upgrade = false;                ///< passes Upgrade on and tunnels after a 101; only without a policy in force
-    unsigned retries = 0;                ///< further tries of a safe request without content that got no answer
+    http::HeaderEdits request_headers;   ///< Applied after the fingerprint is computed.
+    http::HeaderEdits response_headers;  ///< Applied to upstream responses, including replays.
+    bool upgrade = false;                ///< Allows protocol upgrades. Cannot be combined with an active policy.
+    unsigned retries = 0;                ///< Maximum retries of a safe, bodyless request that receives no response.
     std::optional<Authorize> authorize;
-    std::optional<Jwt> jwt;  ///< with a scope that reads claims
+    std::optional<Jwt> jwt;  ///< Present if the scope uses JWT claims.
     std::optional<Cors> cors;
-    std::optional<core::Policy> policy;  ///< none: a plain proxy route
-    /// The methods that the policy holds for: those of the match without the safe ones, else POST and PATCH. Empty
-    /// without a policy and with `mode: off`: everything is then plainly proxied.
+    std::optional<core::Policy> policy;  ///< Absent on a pass-through route.
+    /// The methods that the policy applies to: the unsafe methods in `match`, or POST and PATCH if `match` lists no
+    /// methods. Empty if there is no policy or its mode is `off`, in which case all requests are passed through.
     std::vector<std::string> enforced_methods;
     std::vector<PolicyValue> policy_values;
 };
@@ -221,19 +219,21 @@ struct Log {
     Level level = Level::info;
     Format format = Format::json;
     Keys keys = Keys::hash;
-    bool access = true;    ///< whether the access log is written
-    std::string hash_key;  ///< content of hash_key_file: instances that share it give one key one name; empty: random
-    std::string file;      ///< of the access log; empty: standard output
-    milliseconds slow{0};  ///< a request that takes as long is named in the program's log; 0: none is
+    bool access = true;  ///< Enables the access log.
+    /// Contents of `hash_key_file`. Instances that share this secret log the same hash for an idempotency key. If
+    /// empty, the secret saved in the store is used.
+    std::string hash_key;
+    std::string file;      ///< Path of the access log. Empty means standard output.
+    milliseconds slow{0};  ///< Threshold for reporting a slow request in the error log. 0 disables the reports.
 
     friend bool operator==(const Log&, const Log&) = default;
 };
 
-/// Spans of requests for a collector (OTLP over HTTP).
+/// Settings for exporting request spans to a collector over OTLP/HTTP.
 struct Tracing {
     base::Endpoint server;
-    std::string target;  ///< "/v1/traces"
-    double sample = 1;   ///< share of the requests that bring no decision of their own, 0 to 1
+    std::string target;  ///< For example, "/v1/traces".
+    double sample = 1;   ///< Sampling ratio, from 0 to 1, for requests that arrive without a sampling decision.
 
     friend bool operator==(const Tracing&, const Tracing&) = default;
 };

@@ -54,7 +54,7 @@ std::string authorize_text(const Upstream& upstream, const Authorize& authorize)
     auto url = yaml_text(server_text(upstream.servers.front()) + authorize.target);
     if (!upstream.implicit) url += fmt::format(" (upstream {})", upstream.name);
     const Rows rows{{"url", url},
-                    {"headers", authorize.all_headers ? "all of the request" : yaml_text(authorize.headers)},
+                    {"headers", authorize.all_headers ? "all request headers" : yaml_text(authorize.headers)},
                     {"forward", list_or(authorize.forward, "none")},
                     {"timeout", duration_text(authorize.timeout)}};
     return table("authorize:", rows, 10);
@@ -64,7 +64,7 @@ std::string jwt_text(const Jwt& jwt) {
     return table("jwt:", {{"keys", yaml_text(jwt.keys)},
                           {"issuer", list_or(jwt.issuer, "any")},
                           {"audience", list_or(jwt.audience, "any")},
-                          {"algorithms", list_or(jwt.algorithms, "those that the keys are for")},
+                          {"algorithms", list_or(jwt.algorithms, "any that the keys support")},
                           {"header", jwt.header}});
 }
 
@@ -91,16 +91,15 @@ std::string health_text(const Upstream& upstream) {
 }
 
 std::string ejection_text(const base::Ejection& ejection) {
-    if (ejection.failures == 0) return "never";
+    if (ejection.failures == 0) return "disabled";
     return fmt::format("{{ failures: {}, time: {} }}", ejection.failures, duration_text(ejection.time));
 }
 
 std::string tls_text(const UpstreamTls& tls) {
-    std::string out = tls.verify
-                          ? "verified against " + (tls.ca.empty() ? "the system's authorities" : yaml_text(tls.ca))
-                          : "not verified";
-    if (!tls.server_name.empty()) out += ", as " + tls.server_name;
-    if (!tls.certificate.empty()) out += ", with the client certificate " + yaml_text(tls.certificate);
+    std::string out = tls.verify ? "verified against " + (tls.ca.empty() ? "the system trust store" : yaml_text(tls.ca))
+                                 : "not verified";
+    if (!tls.server_name.empty()) out += ", server name " + tls.server_name;
+    if (!tls.certificate.empty()) out += ", client certificate " + yaml_text(tls.certificate);
     return out;
 }
 
@@ -144,11 +143,11 @@ std::string policy_text(const Route& route) {
     return table("policy:", rows);
 }
 
-/// What a request without a key gets; on a day to come it may be something else.
-std::string keyless_text(const core::KeyRule& rule, const std::string& rejection) {
+/// Describes how a request without a key is handled, which depends on the date if `key.required` is a date.
+std::string missing_key_text(const core::KeyRule& rule, const std::string& rejection) {
     if (rule.required == core::KeyRule::Required::yes) return rejection;
-    if (rule.required == core::KeyRule::Required::no) return "none; forwarded without protection";
-    return fmt::format("none; forwarded without protection before {} (UTC), and from then on {}",
+    if (rule.required == core::KeyRule::Required::no) return "none; forwarded without idempotency protection";
+    return fmt::format("none; forwarded without idempotency protection before {} (UTC), then {}",
                        date_text(rule.required_from), rejection);
 }
 
@@ -161,10 +160,11 @@ std::string key_text(const core::Policy& policy, const http::RequestHead& head) 
     }
     const auto& error = key.error();
     if (error.kind == core::KeyError::Kind::invalid)
-        return fmt::format("key: refused (400 key-invalid): {}\n", error.detail);
-    std::string text =
-        core::reads_content(policy.key) ? "key: not in the head; the body is looked into too; without one: " : "key: ";
-    return fmt::format("{}{}\n", text, keyless_text(policy.key, "refused (400 key-missing): " + error.detail));
+        return fmt::format("key: rejected (400 key-invalid): {}\n", error.detail);
+    std::string text = core::reads_body(policy.key)
+                           ? "key: may be in the request body, which explain does not read; otherwise "
+                           : "key: ";
+    return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
 }
 
 std::string scope_text(const Route& route, const http::RequestHead& head) {
@@ -173,14 +173,15 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
     boost::json::object claims;
     http::Fields auth_headers;
     for (const auto& part : route.policy->scope) {
-        if (part.kind == Kind::jwt) claims[part.name] = "the token's claim (the token is not verified here)";
-        if (part.kind == Kind::auth) auth_headers.set(part.name, "the authorisation service's word");
+        if (part.kind == Kind::jwt) claims[part.name] = "the value of the claim (explain does not verify the token)";
+        if (part.kind == Kind::auth) auth_headers.set(part.name, "the value returned by the authorization service");
     }
     const auto* token = route.jwt && head.fields.contains(route.jwt->header) ? &claims : nullptr;
     const auto scope = core::read_scope(route.policy->scope, {route.name, head, "the client's address",
                                                               "the client's certificate", token, &auth_headers});
     if (!scope)
-        return fmt::format("scope: refused (400 principal-missing): the request lacks {}\n", scope.error().message);
+        return fmt::format("scope: rejected (400 principal-missing): the request is missing {}\n",
+                           scope.error().message);
     Rows rows;
     for (const auto& [part, value] : *scope) {
         const auto kind = route.policy->scope[rows.size()].kind;
@@ -191,23 +192,22 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
     return table("scope:", rows);
 }
 
-/// What of the content is left out of a part: the pointers that lead into it.
-std::string without_text(const core::FingerprintRule& rule, const std::string& pointer) {
-    std::vector<std::string> inside;
+/// Lists the `fingerprint.ignore` pointers that are nested under `pointer`. Returns an empty string if there are none.
+std::string ignored_text(const core::FingerprintRule& rule, const std::string& pointer) {
+    std::vector<std::string> nested;
     for (const auto& ignored : rule.ignore) {
-        if (ignored.starts_with(pointer + "/")) inside.push_back(ignored);
+        if (ignored.starts_with(pointer + "/")) nested.push_back(ignored);
     }
-    return inside.empty() ? std::string() : " without " + yaml_text(inside);
+    return nested.empty() ? std::string() : " excluding " + yaml_text(nested);
 }
 
-/// How the content takes part; there is none here to show.
+/// Describes how the body is fingerprinted. `explain` has no request body, so it cannot show a value.
 std::string body_text(const core::FingerprintRule& rule) {
     switch (rule.body) {
-        case core::BodyComparison::bytes: return "the content's bytes";
+        case core::BodyComparison::bytes: return "the raw body";
         case core::BodyComparison::json:
-            return fmt::format("the content's JSON value{}, or its bytes when it is not JSON", without_text(rule, ""));
-        case core::BodyComparison::form:
-            return "the content's form fields in their order, or its bytes when it is no form";
+            return fmt::format("the body as JSON{}, or the raw body if it is not valid JSON", ignored_text(rule, ""));
+        case core::BodyComparison::form: return "the form fields in order, or the raw body if it is not a valid form";
     }
     return {};
 }
@@ -223,22 +223,23 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
         case Kind::header: {
             const auto value = head.fields.combined(part.name);
             if (!value) return "absent";
-            const bool of_form = rule.body == core::BodyComparison::form && base::iequals(part.name, "Content-Type");
-            return yaml_text(of_form ? http::without_boundary(*value) : *value);
+            const bool is_form_content_type =
+                rule.body == core::BodyComparison::form && base::iequals(part.name, "Content-Type");
+            return yaml_text(is_form_content_type ? http::without_boundary(*value) : *value);
         }
         case Kind::body: return body_text(rule);
         case Kind::json:
-            return fmt::format("the value at {} of the content{}, or its absence; all bytes when it is not JSON",
-                               part.name, without_text(rule, part.name));
+            return fmt::format("the value at {}{} (may be absent), or the raw body if it is not valid JSON", part.name,
+                               ignored_text(rule, part.name));
     }
     return {};
 }
 
 std::string fingerprint_text(const core::FingerprintRule& rule, const http::RequestHead& head) {
-    if (rule.off) return "fingerprint: off; the key alone decides\n";
+    if (rule.off) return "fingerprint: off; requests with the same key are not compared\n";
     Rows rows;
     for (const auto& part : rule.include) rows.emplace_back(part_name(part), input_text(part, rule, head));
-    return table(fmt::format("fingerprint (recipe '{}'):", core::fingerprint_spec(rule)), rows);
+    return table(fmt::format("fingerprint (spec '{}'):", core::fingerprint_spec(rule)), rows);
 }
 
 }  // namespace
@@ -249,29 +250,32 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     std::vector<http::RouteMatch> matches;
     for (const auto& route : config.routes) matches.push_back(route.match);
     const http::RouteTable table(std::move(matches));
-    if (const auto meant = http::find_miscased_method(head.method, table.methods()); !meant.empty()) {
-        return fmt::format("{}refused (400 bad-request): methods are case-sensitive; send {}\n", out, meant);
+    if (const auto intended = http::find_miscased_method(head.method, table.methods()); !intended.empty()) {
+        return fmt::format("{}rejected (400 bad-request): methods are case-sensitive; use {}\n", out, intended);
     }
     if (const auto preflight = preflight_route(table, config, head)) {
-        return fmt::format("{}{}preflight: answered by the proxy itself, as the cors block of this route says\n", out,
+        return fmt::format("{}{}preflight: handled by the proxy using this route's cors settings\n", out,
                            route_text(config, *preflight));
     }
     const auto found = table.find(head);
     if (!found) {
         if (found.error() == http::RouteTable::Miss::none) return out + "route: none (404 no-route)\n";
-        return out + "route: refused (400 bad-request): an encoded separator in the path would select another route\n";
+        return out +
+               "route: rejected (400 bad-request): the path contains an encoded separator that makes the route "
+               "ambiguous\n";
     }
     const Route& route = config.routes[*found];
     out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]);
     if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);
     if (route.jwt) out += jwt_text(*route.jwt);
-    if (!route.policy) return out + "policy: none; the request is proxied without protection\n";
+    if (!route.policy) return out + "policy: none; the request is forwarded without idempotency protection\n";
     out += policy_text(route);
-    if (route.policy->mode == core::Mode::off) return out + "mode is off: the request is proxied without protection\n";
+    if (route.policy->mode == core::Mode::off)
+        return out + "mode is off: the request is forwarded without idempotency protection\n";
     if (std::ranges::count(route.enforced_methods, head.method) == 0) {
-        out += fmt::format("not enforced for {}: this policy holds for {}", head.method,
+        out += fmt::format("not enforced for {}: this policy applies to {}", head.method,
                            fmt::join(route.enforced_methods, ", "));
-        return out + "; the request is proxied without protection, whatever key it carries\n";
+        return out + "; the request is forwarded without idempotency protection, even if it has a key\n";
     }
     return out + key_text(*route.policy, head) + scope_text(route, head) +
            fingerprint_text(route.policy->fingerprint, head);

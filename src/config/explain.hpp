@@ -1,6 +1,5 @@
 #pragma once
-// What `oncegate explain` prints: the route a request takes, the policy in force with the origin of every value, and
-// what the request brings for key, scope and fingerprint. Pure; printing and exit codes are the command's.
+// Builds the output of `oncegate explain`. This module does no I/O.
 
 #include <string>
 #include <vector>
@@ -11,7 +10,8 @@
 
 namespace oncegate::config {
 
-/// Several lines, each ended by a newline.
+/// Describes how a request would be handled: the matching route, the effective policy with the origin of each value,
+/// and the key, scope and fingerprint inputs. Every line of the result ends with a newline.
 std::string explain(const Config& config, const http::RequestHead& head);
 
 }  // namespace oncegate::config

@@ -12,7 +12,7 @@ namespace oncegate::config {
 
 namespace {
 
-/// Safe in a flow list too: no brackets, commas, quotes, `: ` or leading indicator.
+/// Returns true if the text needs no quotes in YAML, even inside a flow collection.
 bool is_plain(std::string_view text) {
     if (text.empty() || !(base::is_alpha(text.front()) || base::is_digit(text.front()) || text.front() == '/'))
         return false;
@@ -57,7 +57,7 @@ std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from) {
     return fmt::format("{{any: [{}]}}", comma_separated(from, format_compound_key));
 }
 
-std::string part_name(const core::ScopePart& part) { return core::name_of(part) + (part.optional ? "?" : ""); }
+std::string part_name(const core::ScopePart& part) { return core::scope_part_name(part) + (part.optional ? "?" : ""); }
 
 std::string part_name(const core::FingerprintPart& part) {
     constexpr std::array<std::string_view, 6> kinds{"method", "path", "query", "header:", "body", "json:"};

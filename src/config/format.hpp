@@ -18,7 +18,7 @@ std::string yaml_text(std::string_view text);
 std::string yaml_text(std::integral auto value) { return fmt::format("{}", value); }
 std::string yaml_text(const core::StatusSet& statuses);
 
-/// "header:Idempotency-Key", "{any: [header:a, {all: [header:b, header:c]}]}".
+/// Formats `key.from`, such as `header:Idempotency-Key` or `{any: [header:a, {all: [header:b, header:c]}]}`.
 std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from);
 std::string yaml_text(const core::KeyLocation& location);
 

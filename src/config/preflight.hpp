@@ -1,6 +1,5 @@
 #pragma once
-// Which requests are preflights that a route's `cors` block answers (Fetch standard): one rule for whoever serves
-// and for whoever explains.
+// Routes CORS preflight requests (Fetch standard). The server and `explain` share this logic.
 
 #include <optional>
 
@@ -9,8 +8,9 @@
 
 namespace oncegate::config {
 
-/// The route whose `cors` block answers this preflight: the one that the announced request would take. Nothing for
-/// what is no preflight and for routes without a block: that is an ordinary request.
+/// Returns the index of the route that handles a preflight, matched by the method in Access-Control-Request-Method.
+/// Returns nullopt if `head` is not a preflight, no route matches, or the route has no `cors` block. The caller then
+/// treats it as an ordinary request.
 std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
                                            const http::RequestHead& head);
 

@@ -16,7 +16,7 @@ namespace {
 struct Unit {
     std::string_view name;
     std::uint64_t factor;
-    std::uint64_t shown_from = 1;  ///< fewer of it are shown in a smaller unit
+    std::uint64_t min_count = 1;  ///< Values below this count are formatted with a smaller unit.
 };
 
 constexpr std::array<Unit, 5> duration_units{
@@ -35,18 +35,19 @@ std::optional<std::uint64_t> to_number(std::string_view digits) {
     return number;
 }
 
-/// number x factor, or nothing when it exceeds `max`.
-std::optional<std::uint64_t> with_unit(std::string_view text, std::span<const Unit> units, std::uint64_t max) {
+/// Parses an integer and a unit, and converts it to the base unit. Returns nullopt if it is malformed or exceeds `max`.
+std::optional<std::uint64_t> parse_with_unit(std::string_view text, std::span<const Unit> units, std::uint64_t max) {
     const auto digits = static_cast<std::size_t>(std::ranges::find_if_not(text, base::is_digit) - text.begin());
-    const auto unit = std::ranges::find_if(units, [&](const Unit& known) { return known.name == text.substr(digits); });
+    const auto unit =
+        std::ranges::find_if(units, [&](const Unit& candidate) { return candidate.name == text.substr(digits); });
     const auto number = to_number(text.substr(0, digits));
     if (unit == units.end() || !number || *number > max / unit->factor) return std::nullopt;
     return *number * unit->factor;
 }
 
-std::string in_largest_unit(std::uint64_t value, std::span<const Unit> units) {
+std::string format_with_unit(std::uint64_t value, std::span<const Unit> units) {
     for (const auto& unit : units) {
-        if (value % unit.factor == 0 && value / unit.factor >= unit.shown_from)
+        if (value % unit.factor == 0 && value / unit.factor >= unit.min_count)
             return std::to_string(value / unit.factor) + std::string(unit.name);
     }
     return std::to_string(value);
@@ -55,37 +56,38 @@ std::string in_largest_unit(std::uint64_t value, std::span<const Unit> units) {
 }  // namespace
 
 Result<milliseconds, Error> parse_duration(std::string_view text) {
-    if (const auto ms = with_unit(text, duration_units, max_duration_ms))
+    if (const auto ms = parse_with_unit(text, duration_units, max_duration_ms))
         return milliseconds(static_cast<std::int64_t>(*ms));
     if (all_digits(text)) {
-        return Error{fmt::format("{} has no unit; write {}s for seconds (units: ms, s, m, h, d)", text, text)};
+        return Error{fmt::format("{} has no unit; use {}s for seconds (units: ms, s, m, h, d)", text, text)};
     }
-    return Error{
-        fmt::format("'{}' is not a duration; write a whole number and a unit: 200ms, 30s, 5m, 24h, 15d", text)};
+    return Error{fmt::format(
+        "'{}' is not a valid duration; use an integer and a unit, such as 200ms, 30s, 5m, 24h or 15d", text)};
 }
 
 std::string duration_text(milliseconds duration) {
     if (duration.count() == 0) return "0s";
-    return in_largest_unit(static_cast<std::uint64_t>(duration.count()), duration_units);
+    return format_with_unit(static_cast<std::uint64_t>(duration.count()), duration_units);
 }
 
 Result<std::uint64_t, Error> parse_size(std::string_view text) {
     if (text == "0") return std::uint64_t{0};
-    if (const auto bytes = with_unit(text, size_units, 1ULL << 50)) return *bytes;
+    if (const auto bytes = parse_with_unit(text, size_units, 1ULL << 50)) return *bytes;
     if (all_digits(text)) {
-        return Error{fmt::format("{} has no unit; write {}B for bytes (units: B, KiB, MiB, GiB, TiB)", text, text)};
+        return Error{fmt::format("{} has no unit; use {}B for bytes (units: B, KiB, MiB, GiB, TiB)", text, text)};
     }
-    return Error{fmt::format("'{}' is not a size; write a whole number and a unit: 512B, 64KiB, 10MiB, 2GiB", text)};
+    return Error{
+        fmt::format("'{}' is not a valid size; use an integer and a unit, such as 512B, 64KiB, 10MiB or 2GiB", text)};
 }
 
-std::string size_text(std::uint64_t bytes) { return bytes == 0 ? "0" : in_largest_unit(bytes, size_units); }
+std::string size_text(std::uint64_t bytes) { return bytes == 0 ? "0" : format_with_unit(bytes, size_units); }
 
 Result<std::uint64_t, Error> parse_integer(std::string_view text) {
     if (all_digits(text) && text.size() > 1 && text.front() == '0') {
-        return Error{fmt::format("'{}' has a leading zero; write the number without it", text)};
+        return Error{fmt::format("'{}' must not have a leading zero", text)};
     }
     const auto number = to_number(text);
-    if (!number) return Error{fmt::format("'{}' is not a whole number", text)};
+    if (!number) return Error{fmt::format("'{}' is not a valid integer", text)};
     return *number;
 }
 
@@ -103,26 +105,29 @@ Result<void, Error> add_statuses(core::StatusSet& set, std::string_view text) {
         first = last = to_number(text).value_or(0);
     }
     if (first >= 100 && first < 200 && last < 600) {
-        return Error{fmt::format("'{}' is not a final status; 1xx is always passed on and never recorded", text)};
+        return Error{fmt::format(
+            "'{}' is not a final status code; 1xx responses are always forwarded and never recorded", text)};
     }
     if (first < 200 || last > 599 || first > last) {
         return Error{
-            fmt::format("'{}' is not a status; write a number from 200 to 599, a range 500-599 or a class 5xx", text)};
+            fmt::format("'{}' is not a valid status code; use a code between 200 and 599, a range such as 500-599, or "
+                        "a class such as 5xx",
+                        text)};
     }
     set.add(static_cast<int>(first), static_cast<int>(last));
     return {};
 }
 
 Result<std::chrono::sys_seconds, Error> parse_date(std::string_view text) {
-    const bool shaped = text.size() == 10 && text[4] == '-' && text[7] == '-' && all_digits(text.substr(0, 4)) &&
-                        all_digits(text.substr(5, 2)) && all_digits(text.substr(8, 2));
-    if (shaped) {
+    const bool well_formed = text.size() == 10 && text[4] == '-' && text[7] == '-' && all_digits(text.substr(0, 4)) &&
+                             all_digits(text.substr(5, 2)) && all_digits(text.substr(8, 2));
+    if (well_formed) {
         const std::chrono::year_month_day date{std::chrono::year(static_cast<int>(*to_number(text.substr(0, 4)))),
                                                std::chrono::month(static_cast<unsigned>(*to_number(text.substr(5, 2)))),
                                                std::chrono::day(static_cast<unsigned>(*to_number(text.substr(8, 2))))};
         if (date.ok()) return std::chrono::sys_seconds(std::chrono::sys_days(date));
     }
-    return Error{fmt::format("'{}' is not a date; write 2027-01-31", text)};
+    return Error{fmt::format("'{}' is not a valid date; use YYYY-MM-DD", text)};
 }
 
 std::string date_text(std::chrono::sys_seconds date) {

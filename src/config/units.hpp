@@ -1,6 +1,5 @@
 #pragma once
-// The units that configuration values are written in, from text and back. Pure; nothing is guessed: a number without
-// its unit is refused.
+// Parses and formats durations, sizes, integers, status codes and dates. Durations and sizes have no default unit.
 
 #include <chrono>
 #include <cstdint>
@@ -15,23 +14,24 @@ namespace oncegate::config {
 
 using std::chrono::milliseconds;
 
-/// `200ms`, `30s`, `5m`, `24h`, `15d`. At most 100 years.
+/// Parses a duration of up to 100 years, such as `200ms`, `30s`, `5m`, `24h` or `15d`.
 Result<milliseconds, Error> parse_duration(std::string_view text);
 
-/// As people write it: "60s" rather than "1m", "24h" and "72h", "5d"; 0 is "0s". Always a whole number of one unit.
+/// Formats a duration as an integer with a single, conventional unit: "0s", "60s" (not "1m"), "72h" (not "3d"), "5d".
 std::string duration_text(milliseconds duration);
 
-/// Bytes: `0`, `512B`, `64KiB`, `10MiB`, `2GiB`, `1TiB`. Powers of 1000 (`KB`) are refused.
+/// Parses a size such as `0`, `512B`, `64KiB` or `1TiB` into bytes. Decimal units such as `KB` are rejected.
 Result<std::uint64_t, Error> parse_size(std::string_view text);
 std::string size_text(std::uint64_t bytes);
 
-/// A whole decimal number without sign, leading zero or separators.
+/// Parses a decimal integer. Signs, leading zeros and digit separators are rejected.
 Result<std::uint64_t, Error> parse_integer(std::string_view text);
 
-/// Adds `404`, `500-599` or `5xx` to `set`; fails if it is none of them, or not a final status (200 to 599).
+/// Adds a status code (`404`), range (`500-599`) or class (`5xx`) to `set`. Fails if the text is malformed or includes
+/// a code outside 200 to 599.
 Result<void, Error> add_statuses(core::StatusSet& set, std::string_view text);
 
-/// `2027-01-31`, midnight UTC.
+/// Parses `YYYY-MM-DD` and returns midnight UTC at the start of that day.
 Result<std::chrono::sys_seconds, Error> parse_date(std::string_view text);
 std::string date_text(std::chrono::sys_seconds date);
 

@@ -23,7 +23,7 @@ bool is_uri_host(std::string_view host) {
     return !host.empty() && urls::grammar::parse(host, name_rule);
 }
 
-/// Position of the colon before the port, or npos. In brackets a colon belongs to the address.
+/// Returns the offset of the colon before the port, or npos. Colons in a bracketed IPv6 address are skipped.
 std::size_t port_colon(std::string_view authority) {
     const auto bracket = authority.rfind(']');
     return authority.find(':', bracket == std::string_view::npos ? 0 : bracket);
@@ -39,7 +39,7 @@ bool is_host_and_port(std::string_view text, PortRule port) {
     return is_uri_host(text.substr(0, colon));
 }
 
-std::string_view host_of(std::string_view authority) {
+std::string_view extract_host(std::string_view authority) {
     auto host = authority.substr(0, port_colon(authority));
     if (host.size() > 1 && host.back() == '.') host.remove_suffix(1);
     return host;

@@ -1,6 +1,6 @@
 #pragma once
-// Comma-separated field values (RFC 9110 §5.6.1), for lists whose elements hold no quoted strings: Connection,
-// Transfer-Encoding.
+// Splits comma-separated field values (RFC 9110, section 5.6.1) such as Connection and Transfer-Encoding. Quoted
+// strings are not supported.
 
 #include <string_view>
 
@@ -8,8 +8,8 @@
 
 namespace oncegate::http {
 
-/// Calls `visit(std::string_view)` with each element, white space trimmed, empty elements included: whether those are
-/// tolerated is the caller's to say. An empty value has one empty element.
+/// Calls `visit(std::string_view)` for each trimmed element. Empty elements are included so that the caller can reject
+/// or skip them. An empty value has one empty element.
 template <class Visit>
 void for_each_element(std::string_view value, Visit visit) {
     for (;;) {

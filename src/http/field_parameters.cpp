@@ -8,7 +8,8 @@ namespace oncegate::http {
 
 namespace {
 
-/// Unlike take_quoted_string(), keeps a backslash before an ordinary character, as browsers send it in file names.
+/// Consumes a token or a quoted string. Unlike take_quoted_string(), it preserves a backslash before an ordinary
+/// character, because browsers do not escape backslashes in file names.
 std::optional<std::string> take_parameter_value(std::string_view& rest) {
     if (!base::consume(rest, '"')) {
         const auto token = base::take_while(rest, base::is_tchar);

@@ -1,6 +1,5 @@
 #pragma once
-// Parameters of a field value (RFC 9110 §5.6.6), as Content-Type and a form part's Content-Disposition carry them. What
-// a parameter means is left to the caller.
+// Parses the parameters of fields such as Content-Type and Content-Disposition (RFC 9110, section 5.6.6).
 
 #include <optional>
 #include <string>
@@ -11,23 +10,25 @@ namespace oncegate::http {
 
 struct FieldParameter {
     std::string name;       ///< in lower case
-    std::string value;      ///< without its quotes; a backslash that is there to keep a quote or a backslash is gone
-    std::size_t begin = 0;  ///< offset in the field value of the semicolon before it
-    std::size_t end = 0;    ///< and of what follows it
+    std::string value;      ///< unquoted and unescaped
+    std::size_t begin = 0;  ///< offset of the parameter's leading semicolon in the field value
+    std::size_t end = 0;    ///< offset of the first byte after the parameter
 };
 
 struct ParameterizedValue {
-    std::string value;  ///< what stands before the parameters, in lower case
+    std::string value;  ///< the text before the parameters, in lower case
     std::vector<FieldParameter> parameters;
 
-    const FieldParameter* find(std::string_view name) const;  ///< `name` in lower case
+    /// Returns the parameter called `name`, or null. `name` must be in lower case.
+    const FieldParameter* find(std::string_view name) const;
 };
 
-/// More of them are refused, since each is compared with all before it.
+/// The maximum number of parameters. It bounds the quadratic check for duplicates.
 inline constexpr std::size_t parameters_max = 32;
 
-/// Nothing when the value is malformed or names a parameter twice: two readers might then understand it in two ways. A
-/// backslash before anything but a quote or a backslash stands for itself, as browsers send it in file names.
+/// Parses a field value and its parameters. Returns nullopt if it is malformed or repeats a parameter, because parsers
+/// could then disagree on its meaning. A backslash escapes only a quote or a backslash. Elsewhere it is literal, as in
+/// the file names that browsers send.
 std::optional<ParameterizedValue> parse_parameters(std::string_view field_value);
 
 /// Removes a quoted-string from the start of `text` and returns its unescaped content (RFC 9110, section 5.6.4).

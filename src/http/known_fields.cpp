@@ -19,13 +19,13 @@ struct Row {
 /// Sorted by the length of the name.
 constexpr std::array rows{
     Row{"te", {FieldId::te, hop_by_hop}},
-    // RFC 9110 §7.6.3: a path that a message could hide from would not be found to be a circle.
-    Row{"via", {FieldId::via, for_everyone | head_only}},
+    // Loop detection would fail if a client could remove Via by listing it in Connection (RFC 9110, section 7.6.3).
+    Row{"via", {FieldId::via, end_to_end | head_only}},
     Row{"age", {FieldId::other, head_only}},
     Row{"date", {FieldId::date, head_only}},
-    Row{"host", {FieldId::host, for_everyone | head_only}},
+    Row{"host", {FieldId::host, end_to_end | head_only}},
     Row{"vary", {FieldId::other, head_only}},
-    // Reserved, so that the option of that name means nothing else (RFC 9110 §18.4).
+    // This name is reserved because it would conflict with the "close" connection option (RFC 9110, section 18.4).
     Row{"close", {FieldId::close, hop_by_hop}},
     Row{"range", {FieldId::range, head_only}},
     Row{"cookie", {FieldId::cookie, head_only}},
@@ -37,7 +37,7 @@ constexpr std::array rows{
     Row{"location", {FieldId::location, head_only}},
     Row{"if-match", {FieldId::other, head_only}},
     Row{"if-range", {FieldId::other, head_only}},
-    Row{"forwarded", {FieldId::forwarded, for_everyone | head_only}},
+    Row{"forwarded", {FieldId::forwarded, end_to_end | head_only}},
     Row{"connection", {FieldId::connection, hop_by_hop}},
     Row{"keep-alive", {FieldId::keep_alive, hop_by_hop}},
     Row{"set-cookie", {FieldId::set_cookie, head_only}},
@@ -45,22 +45,22 @@ constexpr std::array rows{
     Row{"max-forwards", {FieldId::max_forwards, head_only}},
     Row{"content-type", {FieldId::other, head_only}},
     Row{"authorization", {FieldId::authorization, head_only}},
-    // RFC 9110 §7.6.1 itself names it as one that Connection must not.
-    Row{"cache-control", {FieldId::cache_control, for_everyone | head_only}},
+    // RFC 9110, section 7.6.1 explicitly forbids Cache-Control as a connection option.
+    Row{"cache-control", {FieldId::cache_control, end_to_end | head_only}},
     Row{"content-range", {FieldId::other, head_only}},
     Row{"if-none-match", {FieldId::other, head_only}},
     Row{"content-length", {FieldId::content_length, framing}},
-    // Belongs to an upgrade to HTTP/2, which is never passed on.
+    // HTTP2-Settings is only used for h2c upgrades, which are never forwarded.
     Row{"http2-settings", {FieldId::http2_settings, hop_by_hop}},
-    Row{"idempotency-key", {FieldId::idempotency_key, for_everyone | head_only}},
-    Row{"x-forwarded-for", {FieldId::x_forwarded_for, for_everyone | head_only}},
+    Row{"idempotency-key", {FieldId::idempotency_key, end_to_end | head_only}},
+    Row{"x-forwarded-for", {FieldId::x_forwarded_for, end_to_end | head_only}},
     Row{"proxy-connection", {FieldId::proxy_connection, hop_by_hop}},
-    Row{"x-forwarded-host", {FieldId::x_forwarded_host, for_everyone | head_only}},
+    Row{"x-forwarded-host", {FieldId::x_forwarded_host, end_to_end | head_only}},
     Row{"content-encoding", {FieldId::other, head_only}},
     Row{"www-authenticate", {FieldId::other, head_only}},
     Row{"idempotency-token", {FieldId::idempotency_token, proxy_only}},
     Row{"transfer-encoding", {FieldId::transfer_encoding, hop_by_hop | framing}},
-    Row{"x-forwarded-proto", {FieldId::x_forwarded_proto, for_everyone | head_only}},
+    Row{"x-forwarded-proto", {FieldId::x_forwarded_proto, end_to_end | head_only}},
     Row{"if-modified-since", {FieldId::other, head_only}},
     Row{"proxy-authenticate", {FieldId::proxy_authenticate, hop_by_hop}},
     Row{"idempotency-attempt", {FieldId::idempotency_attempt, proxy_only}},
@@ -74,11 +74,11 @@ constexpr std::array rows{
 static_assert(std::is_sorted(rows.begin(), rows.end(),
                              [](const Row& a, const Row& b) { return a.name.size() < b.name.size(); }));
 
-constexpr std::size_t longest = rows.back().name.size();
+constexpr std::size_t max_name_length = rows.back().name.size();
 
-/// Where the names of each length begin; those of length n end where those of n + 1 begin.
+/// Builds an index by name length. The rows with names of length n are in the range [starts[n], starts[n + 1]).
 constexpr auto make_starts() {
-    std::array<std::uint8_t, longest + 2> starts{};
+    std::array<std::uint8_t, max_name_length + 2> starts{};
     std::uint8_t row = 0;
     for (std::size_t length = 0; length < starts.size(); ++length) {
         while (row < rows.size() && rows[row].name.size() < length) ++row;
@@ -88,16 +88,16 @@ constexpr auto make_starts() {
 }
 constexpr auto starts = make_starts();
 
-constexpr bool is_named(std::string_view name, std::string_view lower_case) {
+constexpr bool matches_name(std::string_view name, std::string_view lower_case) {
     return std::equal(name.begin(), name.end(), lower_case.begin(), [](char a, char b) { return base::lower(a) == b; });
 }
 
 }  // namespace
 
 KnownField known_field(std::string_view name) {
-    if (name.size() > longest) return {};
+    if (name.size() > max_name_length) return {};
     for (std::size_t row = starts[name.size()]; row < starts[name.size() + 1]; ++row) {
-        if (is_named(name, rows[row].name)) return rows[row].field;
+        if (matches_name(name, rows[row].name)) return rows[row].field;
     }
     return {};
 }

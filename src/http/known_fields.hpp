@@ -1,6 +1,5 @@
 #pragma once
-// The field names that mean something to an intermediary, found by one look-up (RFC 9110 §7.6.1). What is
-// done with them is the caller's to say.
+// Classifies the header fields that a proxy must handle specially (RFC 9110, section 7.6.1).
 
 #include <cstdint>
 #include <string_view>
@@ -46,11 +45,11 @@ enum class FieldId : std::uint8_t {
 
 enum class FieldTrait : std::uint8_t {
     none = 0,
-    hop_by_hop = 1,    ///< speaks of one connection; never passed on as it came
-    framing = 2,       ///< says where the content ends; made anew for each hop
-    proxy_only = 4,    ///< a request field that only this proxy may send
-    for_everyone = 8,  ///< stays although Connection names it
-    head_only = 16,    ///< acted on before the content is there: no place in a trailer (RFC 9110 §6.5.1)
+    hop_by_hop = 1,  ///< applies to one connection and is not forwarded
+    framing = 2,     ///< determines the body length and is regenerated for each hop
+    proxy_only = 4,  ///< a request field that only this proxy may send
+    end_to_end = 8,  ///< forwarded even if it is listed in Connection
+    head_only = 16,  ///< not allowed in trailers (RFC 9110, section 6.5.1)
 };
 
 constexpr FieldTrait operator|(FieldTrait a, FieldTrait b) {
@@ -61,13 +60,13 @@ struct KnownField {
     FieldId id = FieldId::other;
     FieldTrait traits = FieldTrait::none;
 
-    /// Whether it has one of `wanted`.
-    constexpr bool is(FieldTrait wanted) const {
-        return (static_cast<unsigned>(traits) & static_cast<unsigned>(wanted)) != 0;
+    /// Returns true if the field has any of the traits in `mask`.
+    constexpr bool is(FieldTrait mask) const {
+        return (static_cast<unsigned>(traits) & static_cast<unsigned>(mask)) != 0;
     }
 };
 
-/// Compared without case. FieldId::other, without traits, for every name that is not in the list above.
+/// Looks up a field name case-insensitively. Returns FieldId::other with no traits for an unknown name.
 KnownField known_field(std::string_view name);
 
 }  // namespace oncegate::http

@@ -5,11 +5,11 @@
 namespace oncegate::http {
 
 void Fields::add(std::string_view name, std::string_view value) {
-    const auto at = static_cast<std::uint32_t>(text_.size());
+    const auto offset = static_cast<std::uint32_t>(text_.size());
     text_.append(name).append(value);
     const auto name_bytes = static_cast<std::uint32_t>(name.size());
     name_bits_ |= name_bit(name);
-    lines_.push_back({at, name_bytes, static_cast<std::uint32_t>(value.size())});
+    lines_.push_back({offset, name_bytes, static_cast<std::uint32_t>(value.size())});
 }
 
 void Fields::set(std::string_view name, std::string_view value) {
@@ -32,9 +32,9 @@ std::optional<std::string_view> Fields::search(std::string_view name) const {
 
 std::size_t Fields::count(std::string_view name) const {
     if (!may_contain(name)) return 0;
-    std::size_t found = 0;
-    for (const auto& line : lines_) found += base::iequals(view(line).name, name) ? 1U : 0U;
-    return found;
+    std::size_t matches = 0;
+    for (const auto& line : lines_) matches += base::iequals(view(line).name, name) ? 1U : 0U;
+    return matches;
 }
 
 std::optional<std::string> Fields::combined(std::string_view name) const {

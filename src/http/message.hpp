@@ -1,6 +1,6 @@
 #pragma once
-// Message heads as they were received: field lines keep their order, their spelling and their repeats, because a
-// replay must equal the first delivery line by line. Nothing here is parsed or combined.
+// HTTP request and response heads. Header order, name case and duplicates are preserved, because a replay must match
+// the original response line by line. Field values are stored unparsed.
 
 #include <cstdint>
 #include <iterator>
@@ -13,16 +13,16 @@
 
 namespace oncegate::http {
 
-/// One field line, seen in place. Valid until the Fields it came from is changed.
+/// A view of one field line. Modifying the owning Fields object invalidates it.
 struct FieldView {
     std::string_view name;
-    std::string_view value;  ///< without surrounding white space; otherwise the bytes as received, obs-text included
+    std::string_view value;  ///< the received bytes, including obs-text, without surrounding white space
 
     friend bool operator==(const FieldView&, const FieldView&) = default;
 };
 
-/// An ordered list of field lines. Names are compared without case and stored as spelled.
-/// All text lies in one buffer: a head costs two allocations however many lines it has.
+/// An ordered list of field lines. Lookups are case-insensitive, but the original case is preserved. All names and
+/// values share one buffer, so the list uses two heap blocks regardless of its length.
 class Fields {
  public:
     class const_iterator {
@@ -61,22 +61,22 @@ class Fields {
         text_.reserve(bytes);
     }
 
-    /// Appends a line; an earlier line of the same name stays.
+    /// Appends a line without removing existing lines of the same name. The arguments must not point into this object.
     void add(std::string_view name, std::string_view value);
 
-    /// Removes every line called `name` and appends one.
+    /// Replaces all lines called `name` with a single line at the end. The arguments must not point into this object.
     void set(std::string_view name, std::string_view value);
 
-    /// Removes every line called `name`; how many there were.
+    /// Removes all lines called `name` and returns the number removed.
     std::size_t remove(std::string_view name);
 
-    /// Removes every line for which `unwanted(FieldView)` holds.
+    /// Removes all lines for which `predicate(FieldView)` is true and returns the number removed.
     template <class Predicate>
-    std::size_t remove_if(Predicate unwanted) {
-        return std::erase_if(lines_, [&](const Line& line) { return unwanted(view(line)); });
+    std::size_t remove_if(Predicate predicate) {
+        return std::erase_if(lines_, [&](const Line& line) { return predicate(view(line)); });
     }
 
-    /// The value of the first line called `name`.
+    /// Returns the value of the first line called `name`, or nullopt.
     std::optional<std::string_view> find(std::string_view name) const {
         return may_contain(name) ? search(name) : std::nullopt;
     }
@@ -84,11 +84,11 @@ class Fields {
     std::size_t count(std::string_view name) const;
     bool contains(std::string_view name) const { return find(name).has_value(); }
 
-    /// Every value of `name` in order, joined by ", " (RFC 9110 §5.3); nothing when there is no such line.
+    /// Returns all values of `name` joined by ", " (RFC 9110, section 5.3), or nullopt if the field is absent.
     std::optional<std::string> combined(std::string_view name) const;
 
     std::size_t size() const { return lines_.size(); }
-    /// What the lines take in memory beside the object itself.
+    /// Returns the heap memory in use, excluding the object itself.
     std::size_t memory_bytes() const { return text_.capacity() + lines_.capacity() * sizeof(Line); }
     /// Returns an upper bound for the total size of all names and values.
     std::size_t text_bytes() const { return text_.size(); }
@@ -97,11 +97,11 @@ class Fields {
     const_iterator begin() const { return const_iterator(this, 0); }
     const_iterator end() const { return const_iterator(this, lines_.size()); }
 
-    /// Same lines in the same order, byte for byte.
+    /// Compares the lines in order, byte for byte.
     friend bool operator==(const Fields& a, const Fields& b);
 
  private:
-    /// The value directly follows the name in `text_`.
+    /// The location of a field line in `text_`. The value directly follows the name.
     struct Line {
         std::uint32_t offset, name_bytes, value_bytes;
     };
@@ -118,7 +118,7 @@ class Fields {
 
     std::string text_;
     std::vector<Line> lines_;
-    std::uint64_t name_bits_ = 0;  ///< Most lookups are for absent names, which this filter answers without a search.
+    std::uint64_t name_bits_ = 0;  ///< A Bloom filter of the names, because most lookups are for absent fields.
 };
 
 enum class HttpVersion : std::uint8_t { http10, http11 };
@@ -140,7 +140,7 @@ struct ResponseHead {
 /// Returns a head with `status`, its standard reason phrase and `fields`.
 ResponseHead response_head(int status, Fields fields = {});
 
-/// What a client knows about a request that got no complete response.
+/// Indicates whether the server may have processed a request that received no complete response.
 enum class SendState : std::uint8_t {
     not_sent,  ///< The server cannot have received the request.
     refused,   ///< The protocol guarantees that the server did not process it (RFC 9113, section 8.7).

@@ -6,9 +6,9 @@
 namespace oncegate::http {
 
 std::chrono::seconds retry_after(const Fields& fields) {
-    constexpr std::chrono::seconds longest = std::chrono::hours(24);
+    constexpr std::chrono::seconds max_delay = std::chrono::hours(24);
     const auto seconds = base::parse_integer<std::uint32_t>(fields.find("Retry-After").value_or("")).value_or(0);
-    return std::min(std::chrono::seconds(seconds), longest);
+    return std::min(std::chrono::seconds(seconds), max_delay);
 }
 
 }  // namespace oncegate::http

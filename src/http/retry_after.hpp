@@ -1,5 +1,5 @@
 #pragma once
-// How long an answer asks its client to wait.
+// Parses the Retry-After response header.
 
 #include <chrono>
 
@@ -7,8 +7,8 @@
 
 namespace oncegate::http {
 
-/// Retry-After in seconds (RFC 9110 §10.2.3), a day at most. Zero when it does not say, or names a date: that is one of
-/// the other side's clock.
+/// Returns the Retry-After delay (RFC 9110, section 10.2.3), capped at 24 hours. Returns zero if the header is missing
+/// or invalid. Dates also yield zero, because they depend on the server's clock.
 std::chrono::seconds retry_after(const Fields& fields);
 
 }  // namespace oncegate::http

@@ -1,6 +1,6 @@
 #pragma once
-// Names one span of one trace, as W3C Trace Context writes it: hex digits, which is also how access log and collectors
-// want them.
+// A trace ID and span ID (W3C Trace Context). Both are stored in hexadecimal, the format that the traceparent header,
+// the access log and trace collectors use.
 
 #include <algorithm>
 #include <array>
@@ -9,12 +9,12 @@
 
 namespace oncegate::http {
 
-/// The digits that such names are written with.
+/// Returns true if `text` contains only lower-case hexadecimal digits.
 constexpr bool is_lower_hex(std::string_view text) {
     return std::ranges::all_of(text, [](char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); });
 }
 
-/// A default one names nothing; one may name a trace without a span.
+/// Identifies a span within a trace. Both IDs are empty by default, and the trace ID can be set without a span ID.
 class SpanContext {
  public:
     static constexpr std::size_t trace_digits = 32;
@@ -22,22 +22,22 @@ class SpanContext {
     static constexpr std::size_t all_digits = trace_digits + span_digits;
 
     SpanContext() = default;
-    /// Lower-case hex, `trace_digits` and `span_digits` of them; `span` may be empty.
+    /// The IDs must be lower-case hexadecimal of length `trace_digits` and `span_digits`. `span` may also be empty.
     SpanContext(std::string_view trace, std::string_view span) {
         trace.copy(digits_.data(), trace_digits);
         span.copy(digits_.data() + trace_digits, span_digits);
     }
 
-    /// Empty: none.
+    /// Returns the trace ID, or an empty view if it is not set.
     std::string_view trace() const { return part(0, trace_digits); }
     std::string_view span() const { return part(trace_digits, span_digits); }
 
-    /// The span of what a span does itself, number by number. Spans that have some end with 00.
+    /// Derives a child span by replacing the last byte of the span ID with `number`. Parent span IDs end in 00.
     SpanContext child(unsigned char number) const {
-        SpanContext made = *this;
-        made.digits_[all_digits - 2] = base::hex_digit(number / 16U);
-        made.digits_[all_digits - 1] = base::hex_digit(number);
-        return made;
+        SpanContext result = *this;
+        result.digits_[all_digits - 2] = base::hex_digit(number / 16U);
+        result.digits_[all_digits - 1] = base::hex_digit(number);
+        return result;
     }
 
     friend bool operator==(const SpanContext&, const SpanContext&) = default;

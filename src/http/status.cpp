@@ -1,5 +1,7 @@
 #include "http/status.hpp"
+
 #include <boost/beast/http/status.hpp>
+#include <ostream>  // The Beast header needs it but does not include it.
 
 namespace oncegate::http {
 

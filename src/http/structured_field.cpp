@@ -1,5 +1,5 @@
-// The parsing algorithms of RFC 9651 §4.2.3 to §4.2.10, step by step. Each function starts at the first byte of
-// its production and stops behind the last; a failure is kept once, as a position and a fixed reason.
+// Implements the parsing algorithms of RFC 9651, sections 4.2.3 to 4.2.10. Each function consumes one grammar
+// production. On failure, it records the position and a constant error message.
 
 #include "http/structured_field.hpp"
 
@@ -29,25 +29,25 @@ class Parser {
         if (!parameters(item.parameters)) return failure_;
         skip_spaces();
         if (!at_end()) {
-            fail("something follows the item");
+            fail("unexpected characters after the value");
             return failure_;
         }
         return item;
     }
 
  private:
-    bool at_end() const { return at_ == input_.size(); }
-    char peek() const { return at_end() ? '\0' : input_[at_]; }
-    bool take(char wanted) {
-        if (at_end() || input_[at_] != wanted) return false;
-        ++at_;
+    bool at_end() const { return offset_ == input_.size(); }
+    char peek() const { return at_end() ? '\0' : input_[offset_]; }
+    bool consume(char expected) {
+        if (at_end() || input_[offset_] != expected) return false;
+        ++offset_;
         return true;
     }
     void skip_spaces() {
-        while (take(' ')) {
+        while (consume(' ')) {
         }
     }
-    std::nullopt_t fail(const char* reason) { return fail_at(at_, reason); }
+    std::nullopt_t fail(const char* reason) { return fail_at(offset_, reason); }
     std::nullopt_t fail_at(std::size_t position, const char* reason) {
         failure_ = Failure{position, reason};
         return std::nullopt;
@@ -65,12 +65,12 @@ class Parser {
     std::optional<BareItem> display_string();  // §4.2.10
 
     std::string_view input_;
-    std::size_t at_ = 0;
+    std::size_t offset_ = 0;
     Failure failure_;
 };
 
 std::optional<BareItem> Parser::bare_item() {
-    if (at_end()) return fail("the value is empty where an item is expected");
+    if (at_end()) return fail("expected a value");
     const char first = peek();
     if (first == '-' || base::is_digit(first)) return number();
     if (first == '"') return string();
@@ -79,147 +79,148 @@ std::optional<BareItem> Parser::bare_item() {
     if (first == '?') return boolean();
     if (first == '@') return date();
     if (first == '%') return display_string();
-    return fail("no item begins with this character");
+    return fail("invalid character at the start of a value");
 }
 
 bool Parser::parameters(Parameters& out) {
-    std::map<std::string_view, std::size_t>
-        places;  // names lie in the input; a search in `out` would make long lists slow
-    while (take(';')) {
+    // This map from names to positions in `out` avoids a quadratic search for duplicates.
+    std::map<std::string_view, std::size_t> indexes;
+    while (consume(';')) {
         skip_spaces();
         const auto name = key();
         if (!name) return false;
         BareItem value = true;
-        if (take('=')) {
-            auto given = bare_item();
-            if (!given) return false;
-            value = std::move(*given);
+        if (consume('=')) {
+            auto item = bare_item();
+            if (!item) return false;
+            value = std::move(*item);
         }
-        const auto [place, is_new] = places.try_emplace(*name, out.size());
+        const auto [entry, is_new] = indexes.try_emplace(*name, out.size());
         if (is_new) {
             out.emplace_back(std::string(*name), std::move(value));
         } else {
-            out[place->second].second = std::move(value);
+            out[entry->second].second = std::move(value);
         }
     }
     return true;
 }
 
 std::optional<std::string_view> Parser::key() {
-    if (!is_lcalpha(peek()) && peek() != '*') return fail("a parameter name begins with a lower-case letter or '*'");
-    const auto start = at_;
+    if (!is_lcalpha(peek()) && peek() != '*')
+        return fail("a parameter name must start with a lower-case letter or '*'");
+    const auto start = offset_;
     while (!at_end()) {
         const char c = peek();
         if (!is_lcalpha(c) && !base::is_digit(c) && c != '_' && c != '-' && c != '.' && c != '*') break;
-        ++at_;
+        ++offset_;
     }
-    return input_.substr(start, at_ - start);
+    return input_.substr(start, offset_ - start);
 }
 
 std::optional<BareItem> Parser::number() {
-    const bool negative = take('-');
-    if (!base::is_digit(peek())) return fail("a number needs a digit");
-    std::int64_t value = 0;  // at most 15 digits: no overflow
+    const bool negative = consume('-');
+    if (!base::is_digit(peek())) return fail("expected a digit");
+    std::int64_t value = 0;  // The 15-digit limit prevents overflow.
     std::size_t digits = 0;
-    for (; base::is_digit(peek()); ++at_, ++digits) {
-        if (digits == 15) return fail("an integer has at most 15 digits");
+    for (; base::is_digit(peek()); ++offset_, ++digits) {
+        if (digits == 15) return fail("an integer must have at most 15 digits");
         value = value * 10 + (peek() - '0');
     }
     if (peek() != '.' || at_end()) return BareItem(negative ? -value : value);
-    if (digits > 12) return fail("a decimal has at most 12 digits before the point");
-    ++at_;
+    if (digits > 12) return fail("a decimal must have at most 12 digits before the point");
+    ++offset_;
     std::size_t fraction = 0;
-    for (; base::is_digit(peek()); ++at_, ++fraction) {
-        if (fraction == 3) return fail("a decimal has at most 3 digits after the point");
+    for (; base::is_digit(peek()); ++offset_, ++fraction) {
+        if (fraction == 3) return fail("a decimal must have at most 3 digits after the point");
         value = value * 10 + (peek() - '0');
     }
-    if (fraction == 0) return fail("a decimal needs a digit after the point");
+    if (fraction == 0) return fail("expected a digit after the decimal point");
     for (; fraction < 3; ++fraction) value *= 10;
     return BareItem(Decimal{negative ? -value : value});
 }
 
 std::optional<BareItem> Parser::string() {
-    ++at_;
+    ++offset_;
     std::string out;
-    if (const auto quote = input_.find('"', at_); quote != std::string_view::npos) out.reserve(quote - at_);
+    if (const auto quote = input_.find('"', offset_); quote != std::string_view::npos) out.reserve(quote - offset_);
     while (!at_end()) {
         const char c = peek();
         if (c == '\\') {
-            ++at_;
-            if (at_end()) return fail("the string ends inside an escape");
+            ++offset_;
+            if (at_end()) return fail("incomplete escape sequence");
             if (peek() != '"' && peek() != '\\') return fail("only a double quote and a backslash can be escaped");
             out += peek();
         } else if (c == '"') {
-            ++at_;
+            ++offset_;
             return BareItem(std::move(out));
-        } else if (c < 0x20 || c > 0x7E) {  // char may be signed or not: both leave 0x80-0xFF outside
-            return fail("a string holds printable ASCII only");
+        } else if (c < 0x20 || c > 0x7E) {  // This rejects 0x80-0xFF whether or not char is signed.
+            return fail("a string must contain only printable ASCII characters");
         } else {
             out += c;
         }
-        ++at_;
+        ++offset_;
     }
     return fail("the string has no closing double quote");
 }
 
 std::optional<BareItem> Parser::token() {
-    const auto start = at_;
-    ++at_;
-    while (!at_end() && (base::is_tchar(peek()) || peek() == ':' || peek() == '/')) ++at_;
-    return BareItem(Token{std::string(input_.substr(start, at_ - start))});
+    const auto start = offset_;
+    ++offset_;
+    while (!at_end() && (base::is_tchar(peek()) || peek() == ':' || peek() == '/')) ++offset_;
+    return BareItem(Token{std::string(input_.substr(start, offset_ - start))});
 }
 
 std::optional<BareItem> Parser::bytes() {
-    ++at_;
-    const auto end = input_.find(':', at_);
+    ++offset_;
+    const auto end = input_.find(':', offset_);
     if (end == std::string_view::npos) {
         return fail_at(input_.size(), "the byte sequence has no closing colon");
     }
-    auto data = base::decode_base64(input_.substr(at_, end - at_));
-    if (!data) return fail_at(at_ + data.error(), "the byte sequence is not base64");
-    at_ = end + 1;
+    auto data = base::decode_base64(input_.substr(offset_, end - offset_));
+    if (!data) return fail_at(offset_ + data.error(), "the byte sequence is not base64");
+    offset_ = end + 1;
     return BareItem(Bytes{std::move(*data)});
 }
 
 std::optional<BareItem> Parser::boolean() {
-    ++at_;
-    if (take('1')) return BareItem(true);
-    if (take('0')) return BareItem(false);
-    return fail("a boolean is ?0 or ?1");
+    ++offset_;
+    if (consume('1')) return BareItem(true);
+    if (consume('0')) return BareItem(false);
+    return fail("a boolean must be ?0 or ?1");
 }
 
 std::optional<BareItem> Parser::date() {
-    const auto start = at_++;
+    const auto start = offset_++;
     auto seconds = number();
     if (!seconds) return std::nullopt;
-    const auto* whole = std::get_if<std::int64_t>(&*seconds);
-    if (whole == nullptr) return fail_at(start, "a date is a whole number of seconds");
-    return BareItem(Date{*whole});
+    const auto* integer = std::get_if<std::int64_t>(&*seconds);
+    if (integer == nullptr) return fail_at(start, "a date must be a whole number of seconds");
+    return BareItem(Date{*integer});
 }
 
 std::optional<BareItem> Parser::display_string() {
-    ++at_;
-    if (!take('"')) return fail("a display string begins with %\"");
+    ++offset_;
+    if (!consume('"')) return fail("a display string must start with %\"");
     std::string out;
     while (!at_end()) {
         const char c = peek();
-        if (c < 0x20 || c > 0x7E) return fail("a display string holds printable ASCII only");
+        if (c < 0x20 || c > 0x7E) return fail("a display string must contain only printable ASCII characters");
         if (c == '"') {
             if (!base::is_utf8(out)) return fail("the display string is not UTF-8");
-            ++at_;
+            ++offset_;
             return BareItem(DisplayString{std::move(out)});
         }
         if (c != '%') {
             out += c;
-            ++at_;
+            ++offset_;
             continue;
         }
-        const auto digits = input_.substr(at_ + 1, 2);
+        const auto digits = input_.substr(offset_ + 1, 2);
         const int byte = base::hex_byte(digits);
         if (byte < 0 || digits != base::to_lower(digits))
-            return fail("a percent sign needs two lower-case hexadecimal digits");
+            return fail("'%' must be followed by two lower-case hexadecimal digits");
         out += static_cast<char>(byte);
-        at_ += 3;
+        offset_ += 3;
     }
     return fail("the display string has no closing double quote");
 }

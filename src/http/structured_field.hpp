@@ -1,6 +1,5 @@
 #pragma once
-// RFC 9651 Items: the parser of §4.2 for one bare item with its parameters. Strict: any deviation is a failure with its
-// position.
+// A strict parser for Structured Field Items (RFC 9651, section 4.2). An Item is a value with optional parameters.
 
 #include <cstdint>
 #include <string>
@@ -36,8 +35,8 @@ struct DisplayString {
 };
 
 using BareItem = std::variant<std::int64_t, Decimal, std::string, Token, Bytes, bool, Date, DisplayString>;
-using Parameters =
-    std::vector<std::pair<std::string, BareItem>>;  ///< a repeated key keeps its place and takes the last value
+/// Parameters in order. A repeated key has the position of its first occurrence and the value of its last.
+using Parameters = std::vector<std::pair<std::string, BareItem>>;
 
 struct Item {
     BareItem value;
@@ -46,10 +45,10 @@ struct Item {
 
 struct Failure {
     std::size_t position = 0;  ///< byte offset in the input where parsing stopped
-    std::string reason;        ///< never echoes input
+    std::string reason;        ///< error message, which never includes the input
 };
 
-/// Parses a whole field value as an Item: leading SP discarded, trailing SP discarded, anything else left is a failure.
+/// Parses a complete field value as an Item. Surrounding spaces are ignored; any other extra input is an error.
 Result<Item, Failure> parse_item(std::string_view input);
 
 }  // namespace oncegate::http::sf

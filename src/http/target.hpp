@@ -27,7 +27,7 @@ std::string_view effective_host(const RequestHead& head);
 
 struct TargetParts {
     std::string_view path;
-    std::string_view query;  ///< It includes the leading '?' and is empty if there is none.
+    std::string_view query;  ///< includes the leading '?'; empty if the target has no query
 };
 /// Splits a target without decoding it.
 TargetParts split_target(std::string_view target);

@@ -10,14 +10,14 @@ namespace oncegate::idempotency {
 
 inline constexpr std::size_t chunk_bytes = 256U << 10;
 
-/// The part of a body that the store does not have yet.
+/// The part of a response body that has not been stored yet.
 struct PendingBody {
     net::Spool bytes{0};
     std::uint64_t offset = 0;      ///< The position of the next chunk in `bytes`.
     std::uint32_t next_chunk = 0;  ///< The index of that chunk in the whole body.
 };
 
-/// Stores the remaining chunks. After an error, another call resumes where this one stopped.
+/// Stores the remaining chunks of `body`. After an error, another call resumes at the chunk that failed.
 Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, store::FencingToken token,
                                                            PendingBody& body);
 
@@ -30,14 +30,14 @@ class ChunkWriter {
     Task<void> add(std::string_view data);
     /// Stores the last chunk.
     Task<void> flush();
-    /// Stops storing. This also happens if the body exceeds `record.body_limit` or the claim is superseded.
+    /// Stops storing the body. Called automatically if the body exceeds `record.body_limit` or the claim is superseded.
     void discard();
 
     bool is_discarded() const { return discarded_; }
     std::uint64_t bytes() const { return bytes_; }
     /// Returns the number of chunks, including pending ones.
     std::uint32_t count() const { return static_cast<std::uint32_t>((bytes_ + chunk_bytes - 1) / chunk_bytes); }
-    /// Returns null unless the store failed.
+    /// Returns the data that could not be stored because of a store error, or null.
     std::unique_ptr<PendingBody> take_pending() { return std::move(pending_); }
 
  private:

@@ -7,7 +7,7 @@
 
 namespace oncegate::idempotency {
 
-/// The lease is renewed, and local duplicates follow `leader`, for as long as the object exists.
+/// While this object exists, the lease is renewed and the request remains the single-flight leader for its key.
 struct ActiveClaim {
     store::FencingToken token;
     SingleFlight::Leader leader;

@@ -1,6 +1,6 @@
 #pragma once
-// Requests that were equal to a recent one but for their key (`suspect_window`): what a client does that makes a new
-// key for each retry, and so loses its protection. It is told, never refused. Seen within one process.
+// Detects requests that differ from a recent request only in their key (`suspect_window`). This usually means that a
+// client generates a new key for each retry. Such requests are reported but never rejected. Detection is per process.
 
 #include <array>
 #include <chrono>
@@ -13,25 +13,25 @@
 
 namespace oncegate::idempotency {
 
-/// Thread-safe; one for the process. Bounded: the oldest are forgotten first.
+/// A bounded table of recent request digests, shared by all workers. Evicts the oldest entries when full. Thread-safe.
 class DuplicateDetector {
  public:
     using Clock = std::chrono::steady_clock;
 
-    /// Notes that `id` was first used for the request `what` (a digest over scope and fingerprint). Gives the record of
-    /// another key that was used for the same within `window` before.
-    std::optional<core::RecordId> detect(const base::Digest& what, const core::RecordId& id,
+    /// Registers the new record `id` under `digest`, a hash of the request's scope and fingerprint. Returns the ID of a
+    /// different record that was registered with the same digest within the last `window`, or nullopt.
+    std::optional<core::RecordId> detect(const base::Digest& digest, const core::RecordId& id,
                                          std::chrono::milliseconds window, Clock::time_point now = Clock::now());
 
  private:
-    struct Seen {
+    struct Entry {
         core::RecordId id{};
-        Clock::time_point at;
+        Clock::time_point time;
     };
     struct Shard {
         std::mutex mutex;
-        std::unordered_map<base::Digest, Seen, core::RecordIdHash> last;
-        std::deque<base::Digest> order;  ///< as they were first noted
+        std::unordered_map<base::Digest, Entry, core::RecordIdHash> entries;
+        std::deque<base::Digest> order;  ///< Insertion order, for eviction.
     };
 
     std::array<Shard, 16> shards_;

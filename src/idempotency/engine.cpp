@@ -17,7 +17,7 @@ store::Claim PendingClaim::operation(const core::Fingerprint& fingerprint) const
     claim.lease = policy.lease;
     claim.ttl = policy.ttl;
     claim.tombstone = policy.tombstone;
-    claim.refuse_tombstone = policy.after_ttl == core::AfterTtl::reject;
+    claim.reject_tombstone = policy.after_ttl == core::AfterTtl::reject;
     return claim;
 }
 

@@ -6,7 +6,7 @@
 
 namespace oncegate::idempotency {
 
-/// Thread-safe. All engines of a process share it.
+/// State shared by all workers. Thread-safe.
 struct SharedState {
     SingleFlight single_flight;
     DuplicateDetector duplicates;
@@ -19,7 +19,7 @@ struct QueuedRequest {
     ActiveClaim claim;
     std::shared_ptr<const store::StoredRequest> request;
     std::uint32_t attempts = 1;  ///< The number of background attempts, including this one.
-    /// What happens to the stored attempt count if the request is requeued without being sent.
+    /// How to update the stored attempt count if the request is requeued without being sent.
     store::Reschedule::RetryCount count_if_unsent = store::Reschedule::RetryCount::reset;
 };
 
@@ -30,7 +30,7 @@ class DeliveryQueue {
     virtual void enqueue(QueuedRequest message) = 0;
 };
 
-/// It belongs to one event loop.
+/// The store and the background services with which one worker handles keyed requests. Not thread-safe.
 struct Engine {
     Executor executor;
     store::Store& store;
@@ -41,8 +41,8 @@ struct Engine {
     DeliveryQueue* deliveries = nullptr;
 };
 
-/// Builds a claim with a new owner token. It must be created just before the store call, because the lease counts from
-/// that moment.
+/// A claim with a new owner token that the store has not granted yet. Construct it immediately before the store call,
+/// because the local lease deadline is measured from construction.
 class PendingClaim {
  public:
     PendingClaim(const config::Route& route, const core::RecordId& id);

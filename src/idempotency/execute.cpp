@@ -16,7 +16,7 @@ namespace {
 /// A body up to this size is stored in the record itself.
 constexpr std::uint64_t max_inline_body = 256U << 10;
 
-core::Storability storability_of(const core::Policy& policy, const http::Fields& fields) {
+core::Storability response_storability(const core::Policy& policy, const http::Fields& fields) {
     auto storability = core::Storability::replayable;
     if (!policy.record.respect_no_store) return storability;
     http::for_each_element(fields.combined("Cache-Control").value_or(""), [&](std::string_view directive) {
@@ -35,15 +35,15 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
         // Without its recovery point, the upstream would repeat the steps of the earlier attempt.
         const auto checkpoint = co_await get_checkpoint(request_, store_, token_);
         if (!checkpoint)
-            co_return co_await record_unsent("the store could not say how far an earlier attempt had come");
+            co_return co_await record_unsent("cannot read the previous attempt's checkpoint from the store");
         if (*checkpoint) head.fields.set("Idempotency-Recovery-Point", (*checkpoint)->name);
     }
 
     const auto connected = co_await upstream_.connect();
     if (!connected) co_return co_await record_failure(connected.error());
-    // The process may have been paused or cut off from the store, so this check directly precedes the first write.
+    // Check the lease immediately before the first write: the process may have been paused or lost access to the store.
     const bool owns_claim = co_await confirm_lease();
-    if (!owns_claim) co_return co_await record_unsent("a lease passed before its request could be sent");
+    if (!owns_claim) co_return co_await record_unsent("lease expired before forwarding");
     const auto response =
         co_await upstream_.send(std::move(head), std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
     if (!response) co_return co_await record_failure(response.error());
@@ -52,7 +52,7 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
 
 Task<bool> Execution::confirm_lease() {
     const auto& claim = recorder_.claim();
-    // An entity lock ends with the lease, so a newer message may have been delivered during any gap.
+    // An entity lock expires with the lease. Even a brief expiry may have let a newer message be delivered first.
     if (claim.sequence) co_return claim.lease.never_expired();
     if (claim.lease.is_valid()) co_return true;
     const store::Renew renewal{token_, policy_.lease};
@@ -64,12 +64,12 @@ Task<bool> Execution::confirm_lease() {
 
 Task<Reply> Execution::record_unsent(std::string_view cause) {
     co_await upstream_.finish();
-    request_.warn("route", fmt::format("{}; nothing was sent", cause));
+    request_.warn("route", fmt::format("{}; the request was not sent", cause));
     const core::UpstreamOutcome outcome = core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
     co_await recorder_.record(classify(outcome), outcome, nullptr);
-    co_return proxy::rejection(
-        core::ProblemKind::overloaded,
-        "The request could not be sent while its key was held for it. It was not sent: retry with the same key.");
+    co_return proxy::rejection(core::ProblemKind::overloaded,
+                               "The request was not forwarded because the state of its idempotency key could not be "
+                               "confirmed. Retry with the same key.");
 }
 
 Task<Reply> Execution::record_failure(core::Failure failure) {
@@ -88,7 +88,7 @@ Task<Reply> Execution::record_failure(core::Failure failure) {
 }
 
 Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
-    core::UpstreamResponse outcome{response.head.status, storability_of(policy_, response.head.fields), {}};
+    core::UpstreamResponse outcome{response.head.status, response_storability(policy_, response.head.fields), {}};
     if (response.body.size() > policy_.record.body_limit) outcome.storability = core::Storability::too_large;
     const bool replayable = outcome.storability == core::Storability::replayable;
     return record_buffered(replayable ? core::Disposition::complete : core::Disposition::complete_unreplayable, outcome,
@@ -97,7 +97,7 @@ Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
 
 Task<Reply> Execution::receive(const http::ResponseHead& received) {
     const auto outcome_field = received.fields.combined("Idempotency-Outcome").value_or("");
-    const core::UpstreamResponse outcome{received.status, storability_of(policy_, received.fields), outcome_field,
+    const core::UpstreamResponse outcome{received.status, response_storability(policy_, received.fields), outcome_field,
                                          http::retry_after(received.fields)};
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
@@ -159,10 +159,11 @@ Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamRes
             co_await client.write(withheld);
             withheld.clear();
         }
-        if (chunks.is_discarded() && client.disconnected()) break;  // The response might never end.
+        // Stop reading if the body is neither recorded nor relayed, because the response might never end.
+        if (chunks.is_discarded() && client.disconnected()) break;
         const auto part = co_await upstream_.read();
         if (!part) {
-            client.stream().reset();  // The client must not wait for the store to see the failure.
+            client.stream().reset();  // Abort the response now, because the store write may be slow.
             request_.info.outcome = proxy::outcome_of(proxy::problem_kind(part.error()));
             co_await record_failure(part.error());
             co_return StreamEnd();
@@ -187,19 +188,20 @@ Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamRes
     co_return StreamEnd{std::move(withheld)};
 }
 
-/// The committed response takes precedence over `received`, because every retry will get it.
+/// Returns the response that the upstream committed to the store. It overrides `received`, because retries replay it.
 Task<Reply> Execution::committed_reply(const core::StoredResponse* received) {
     auto committed = co_await recorder_.find_committed();
     if (!committed) {
         co_return proxy::rejection(core::ProblemKind::store_unavailable,
-                                   "The request was executed, and its answer is recorded. It cannot be read just now: "
-                                   "retry with the same key.");
+                                   "The request was executed, but its recorded response is temporarily unavailable. "
+                                   "Retry with the same key.");
     }
     if (received != nullptr) matches_committed(*received, committed.get());
     co_return Committed{std::move(committed)};
 }
 
-/// Compares status, length and in-memory bodies, and logs a mismatch. Fields differ because web servers add their own.
+/// Returns true if the received response matches the committed response, and logs a mismatch. Compares the status, the
+/// length and any in-memory bodies. Headers are not compared, because web servers add their own.
 bool Execution::matches_committed(const core::StoredResponse& received, const core::Record* committed) const {
     if (committed != nullptr) {
         const auto& stored = *committed->response;
@@ -209,11 +211,12 @@ bool Execution::matches_committed(const core::StoredResponse& received, const co
         if (received.status == stored.status && same_body) return true;
     }
     ++request_.metrics().response_mismatches;
-    const auto status = committed != nullptr ? fmt::format(", {}", committed->response->status) : "";
+    const auto status = committed != nullptr ? fmt::format(" (status {})", committed->response->status) : "";
     request_.warn(
         "route",
-        fmt::format("the upstream answered {} and had recorded another answer{}; the recorded one stands: key_hash {}",
-                    received.status, status, request_.info.key_hash));
+        fmt::format(
+            "upstream response (status {}) differs from the committed response{}, which takes precedence; key_hash {}",
+            received.status, status, request_.info.key_hash));
     return false;
 }
 
@@ -227,7 +230,7 @@ std::shared_ptr<core::StoredResponse> Execution::stored_head(const http::Respons
     return response;
 }
 
-/// Returns true if each part must reach the client as soon as it arrives.
+/// Returns true if each part of the response body must be sent to the client as soon as it arrives.
 bool Execution::is_streaming(const http::ResponseHead& head) const {
     constexpr std::string_view event_stream = "text/event-stream";
     return transparent_ ||

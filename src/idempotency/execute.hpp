@@ -2,8 +2,9 @@
 // Executes a claimed request and records its response.
 //
 // A small response is recorded before any of it is sent. A large one streams to the client while its chunks are stored,
-// and its last part is withheld until the record is complete. A client therefore never has a complete response that a
-// retry could not get, unless the store has failed.
+// and its last part is withheld until the record is complete. A response that the client has received in full is
+// therefore already recorded, unless the store failed. Event streams and shadow mode are exceptions: their data is sent
+// as soon as it arrives.
 
 #include "idempotency/recorder.hpp"
 #include "idempotency/reply.hpp"
@@ -11,7 +12,8 @@
 
 namespace oncegate::idempotency {
 
-/// Each public function ends the recorder's claim and returns what remains to be sent to the client.
+/// One attempt to execute a claimed request. Each public function records a result, which ends the claim, and returns
+/// the reply that the caller must send to the client.
 class Execution {
  public:
     Execution(store::Store& store, proxy::RequestContext& request, Recorder& recorder)

@@ -25,7 +25,7 @@ class Backoff {
     std::chrono::milliseconds delay_{100};
 };
 
-/// The sequence number goes first, so that a crash cannot leave a delivered message without it.
+/// Writes the sequence number before completing the record, so that a crash in between cannot lose the number.
 Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& store,
                                                                   const store::AdvanceSequence& sequence,
                                                                   const store::Complete& complete) {
@@ -48,8 +48,9 @@ Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, co
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
     ++route.stale_completions;
     process.log.warn_throttled(
-        "late answers", "an answer came after its key had moved on: the request may have been executed twice; record " +
-                            process.log_ids.of_record(id));
+        "late response",
+        "response received after its claim was superseded; the request may have been executed twice; record " +
+            process.log_ids.encode_record(id));
 }
 
 Task<void> Finalizer::retry_write(PendingWrite pending) {
@@ -60,7 +61,8 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
     const auto inline_bytes = complete != nullptr && complete->response ? complete->response->body.size() : 0;
     if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) ||
         !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
-        co_return process_.log.error("too many records wait for the store: one outcome is left to become unknown");
+        co_return process_.log.error(
+            "too many pending store writes: result discarded; the record's outcome will become unknown");
     }
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();
@@ -78,7 +80,7 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
 Task<void> Finalizer::retry_reschedule(store::Reschedule command) {
     async::Reservation slot(pending_);
     if (!slot.grow_to(1, max_pending_writes)) {
-        co_return process_.log.error("too many records wait for the store: one stored request was not rescheduled");
+        co_return process_.log.error("too many pending store writes: cannot reschedule a stored request");
     }
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();
@@ -91,7 +93,7 @@ Task<void> Finalizer::retry_release(core::RecordId id, core::OwnerToken owner) {
     async::Reservation slot(pending_);
     if (!slot.grow_to(1, max_pending_writes)) co_return;
     const store::Release first_attempt{{id, owner, 1, 0, true}};
-    const store::MarkUnknown takeover{{id, owner, 0}, "the store broke off while the key was being claimed"};
+    const store::MarkUnknown takeover{{id, owner, 0}, "store error while claiming the key"};
     // A stalled database may apply the claim after the release, so the release is repeated.
     constexpr std::array delay_seconds{0, 2, 10};
     Timer timer(co_await asio::this_coro::executor);

@@ -13,7 +13,7 @@ namespace oncegate::idempotency {
 /// The write that ends a claim.
 using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
 
-/// Applies `write`, after `claim.sequence` if the write is a completion. Both must stay valid until the task ends.
+/// Applies `write`. For a completion, writes `claim.sequence` first. The arguments must stay valid until the task ends.
 Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
                                                          const ActiveClaim& claim);
 
@@ -27,8 +27,8 @@ struct PendingWrite {
     std::unique_ptr<PendingBody> body;  ///< The chunks to store first, or null.
 };
 
-/// Retries for at most an hour. If too many writes are pending, it drops the new one; the lease then expires and the
-/// outcome becomes unknown. It belongs to one event loop.
+/// Retries failed store writes for up to an hour. If too many are pending, a new write is dropped; the record's lease
+/// then expires and its outcome becomes unknown. Not thread-safe: each worker has its own finalizer.
 class Finalizer {
  public:
     Finalizer(store::Store& store, async::TaskSet& tasks, proxy::ProcessContext& process, async::Event& draining)

@@ -23,9 +23,9 @@ using std::chrono::steady_clock;
 /// The bounds of the polling interval for a key that is in flight on another instance.
 constexpr milliseconds min_poll_interval{10};
 constexpr milliseconds max_poll_interval{40};
-/// An operator must resolve a held record, so quick retries are useless.
+/// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
 constexpr milliseconds held_retry_after{30'000};
-/// A key whose owner changes this often during one request is reported as in flight.
+/// Limits consecutive decisions without a wait. If the key's state changes more often, the client gets 409 (in-flight).
 constexpr int max_rounds = 100;
 
 /// The state of the key has changed, and the handler must decide again.
@@ -46,18 +46,21 @@ class Handler {
         if (auto read = co_await body_.read(); !read) co_return reject(std::move(read).error());
         if (is_async() && body_.size() > max_stored_request_bytes) {
             const auto detail =
-                fmt::format("This service takes at most {} at a time.", config::size_text(max_stored_request_bytes));
+                fmt::format("The request body exceeds the limit of {} for asynchronous delivery. Send a smaller body.",
+                            config::size_text(max_stored_request_bytes));
             co_return reject(proxy::rejection(ProblemKind::body_too_large, detail));
         }
         auto fingerprint = body_.fingerprint(policy_.fingerprint);
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);
-        request_.info.fingerprint = request_.process.log_ids.of_fingerprint(fingerprint_.digest);
+        request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
 
         for (int round = 0; round < max_rounds; ++round) {
             if (std::exchange(waited_, false)) {
+                // max_rounds only guards against a busy loop. A waiting request can see the key change owners any
+                // number of times, and wait_until_ already limits the total wait, so each wait restarts the count.
                 round = 0;
                 if (auto allowed = co_await reauthorize(); !allowed) co_return Reply(std::move(allowed).error());
             }
@@ -76,7 +79,8 @@ class Handler {
         co_return reject(ProblemKind::in_flight);
     }
 
-    /// Passes a finished record to the followers of this request. Without one, they query the store themselves.
+    /// Leaves the single-flight group. A leader passes a finished record to its followers; if there is no such record,
+    /// they query the store themselves.
     void leave_single_flight() {
         const bool finished = existing_ && (existing_->state == core::State::completed ||
                                             existing_->state == core::State::not_replayable);
@@ -92,7 +96,8 @@ class Handler {
     }
 
  private:
-    /// Only one request per key and process queries the store. The others follow it.
+    /// Claims the key, unless another request in this process is already handling it. In that case, this request
+    /// becomes a single-flight follower and does not query the store.
     Task<Result<void, Next>> claim_or_follow() {
         auto role = engine_.shared.single_flight.join(identity_.id, fingerprint_, engine_.executor);
         if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
@@ -115,7 +120,8 @@ class Handler {
         co_return Result<void, Next>();
     }
 
-    /// Claims the key, or takes over `existing_` if that is set. It sets `claim_`, or else replaces `existing_`.
+    /// Claims the key, or takes over `existing_` if it is set. Sets `claim_` if the store grants the claim, and
+    /// otherwise sets `existing_` to the current record.
     Task<Result<void, Next>> claim(http::SpanContext trace) {
         base::require(leader_.has_value(), "only the leader may claim a key");
         if (policy_.stores_requests() && !stored_request_) {
@@ -124,7 +130,7 @@ class Handler {
             stored_request_ = std::move(*stored);
         }
         const PendingClaim pending(request_.route, identity_.id);
-        // The store compares fingerprints as bytes, and an existing one may follow an earlier specification.
+        // The store compares fingerprints as bytes, and the existing record may use an older fingerprint spec.
         auto operation = pending.operation(existing_ ? existing_->fingerprint : fingerprint_);
         operation.trace = trace;
         operation.request = stored_request_;
@@ -145,7 +151,7 @@ class Handler {
     }
 
     Next claim_failed(const store::StoreError& error, const core::OwnerToken& owner) {
-        // A message that may have been stored must stay, because its duplicates are already being acknowledged.
+        // An asynchronous message is never released here, because a duplicate may already have been acknowledged.
         if (error.certainty == store::StoreError::Certainty::uncertain && !is_async())
             engine_.finalizer.abandon_claim(identity_.id, owner);
         const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
@@ -159,7 +165,7 @@ class Handler {
     Result<core::DecisionInput, proxy::Rejection> decision_input() {
         core::DecisionInput input;
         if (!existing_) return input;
-        // A policy change must not turn a retry into a different request, so the record's specification applies.
+        // Use the record's fingerprint spec, so that a retry still matches after a policy change.
         const auto& stored = existing_->fingerprint;
         if (comparable_fingerprint().spec != stored.spec) {
             if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
@@ -178,6 +184,9 @@ class Handler {
 
     Task<Next> on(core::Forward) {
         existing_.reset();
+        // Forward does not imply that this request owns the key. A takeover may have lost the race to another request,
+        // a follower may have woken up without a record, or the record may have just expired. Forwarding without a
+        // claim could execute the request twice, so the next round tries to claim the key again.
         if (!claim_) co_return DecideAgain();
         log_claim();
         if (is_async()) {
@@ -223,7 +232,7 @@ class Handler {
         co_return co_await execution.record_failure(failure);
     }
 
-    /// The probe runs under a claim, so that no other request probes or forwards at the same time.
+    /// Probes the upstream while holding a claim, so that no other request probes or forwards at the same time.
     Task<Next> on(core::Probe) {
         if (shadow_) co_return shadow(telemetry::Outcome::outcome_unknown);
         const auto unknown = existing_;
@@ -240,10 +249,11 @@ class Handler {
         const bool not_done = probe.result == core::ProbeResult::not_done;
         FinalWrite write = store::Release{recorder.claim().token};
         if (!not_done) {
-            // The record returns to the earlier attempt, which may still complete it.
-            const auto* reason = probe.result == core::ProbeResult::not_yet
-                                     ? "the upstream says that it was not done, and may still be at it"
-                                     : "the upstream did not say whether it was done";
+            // Restore the previous owner, whose attempt may still complete the record.
+            const auto* reason =
+                probe.result == core::ProbeResult::not_yet
+                    ? "outcome probe found no result, but the upstream may still be processing the request"
+                    : "outcome probe was inconclusive";
             write = store::MarkUnknown{recorder.claim().token, reason, store::fencing_token(*unknown)};
         }
         co_await recorder.finalize(std::move(write));
@@ -269,16 +279,16 @@ class Handler {
             if (!found) co_return reject(ProblemKind::store_unavailable);
             if (*found && (*found)->state == core::State::in_flight && remaining_wait() > milliseconds(0)) continue;
             // A free key and an unknown outcome both need a new claim.
-            const bool decisive = *found && (*found)->state != core::State::unknown;
-            existing_ = decisive ? std::make_shared<const core::Record>(std::move(**found)) : nullptr;
+            const bool can_decide = *found && (*found)->state != core::State::unknown;
+            existing_ = can_decide ? std::make_shared<const core::Record>(std::move(**found)) : nullptr;
             co_return DecideAgain();
         }
     }
 
-    /// Access may have been revoked, or the identity may have changed, while the request was waiting.
+    /// Repeats authorization after a wait, during which access may have been revoked or the identity may have changed.
     Task<Result<void, proxy::Rejection>> reauthorize() {
         auto authorized = co_await proxy::authorize(request_);
-        stored_request_.reset();  // It contains the earlier authorization fields.
+        stored_request_.reset();  // The stored request contains outdated authorization headers.
         if (!authorized || !request_.authorization ||
             core::auth_scope_matches(policy_.scope, identity_.scope, *request_.authorization))
             co_return authorized;
@@ -296,7 +306,10 @@ class Handler {
             problem.status = policy_.fingerprint.mismatch_status;
             const auto part = core::differing_part(existing_->fingerprint, comparable_fingerprint());
             if (!part.empty())
-                problem.detail = fmt::format("The key was used before for a request whose {} differs.", part);
+                problem.detail = fmt::format(
+                    "The idempotency key was already used for a request whose {} differs. Use a new key for a "
+                    "different request.",
+                    part);
         } else if (kind == ProblemKind::in_flight || kind == ProblemKind::outcome_unknown) {
             const bool held =
                 kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
@@ -305,7 +318,7 @@ class Handler {
         return reject(std::move(error));
     }
 
-    /// Shadow mode suppresses the policy's rejections, but not those of a malformed or oversized request.
+    /// Rejects the request. In shadow mode, a request that only violates the policy is forwarded instead.
     Next reject(proxy::Rejection error) {
         const auto outcome = proxy::outcome_of(error.problem.kind);
         if (shadow_ && outcome != telemetry::Outcome::rejected) return shadow(outcome);
@@ -319,13 +332,12 @@ class Handler {
     }
 
     void log_claim() {
-        const auto& route = request_.route.name;
         if (granted_.took_over) ++request_.metrics().takeovers;
         if (granted_.after_expiry) {
             ++request_.metrics().expired_key_retries;
-            request_.warn("expired keys of", fmt::format("route {}: a key was used again after its ttl, and its "
-                                                         "request is executed as a new one: key_hash {}",
-                                                         route, request_.info.key_hash));
+            request_.warn("expired key on route",
+                          fmt::format("key reused after its ttl; executing the request as a new request; key_hash {}",
+                                      request_.info.key_hash));
         }
         if (granted_.took_over || policy_.suspect_window.count() == 0) return;
         const auto content_id =
@@ -334,9 +346,9 @@ class Handler {
         if (!earlier) return;
         ++request_.metrics().suspected_duplicates;
         request_.warn(
-            "suspected duplicates of",
-            fmt::format("route {}: a request equal to a recent one came with another key: key_hash {}, before it {}",
-                        route, request_.info.key_hash, request_.process.log_ids.of_record(*earlier)));
+            "suspected duplicate on route",
+            fmt::format("request matches a recent request with a different key; key_hash {}; previous key_hash {}",
+                        request_.info.key_hash, request_.process.log_ids.encode_record(*earlier)));
         if (shadow_) request_.response_fields.add("Idempotency-Suspected", "true");
     }
 
@@ -349,12 +361,12 @@ class Handler {
     }
 
     Recorder take_claim() {
-        auto taken = std::move(*claim_);
+        auto active_claim = std::move(*claim_);
         claim_.reset();
-        return {engine_, request_, fingerprint_, std::move(taken)};
+        return {engine_, request_, fingerprint_, std::move(active_claim)};
     }
 
-    /// A drain ends all waits, so that clients retry on another instance.
+    /// Returns the remaining wait time. It is zero during a drain, so that clients retry on another instance.
     milliseconds remaining_wait() const {
         if (engine_.draining.is_set()) return milliseconds(0);
         return std::max(std::chrono::floor<milliseconds>(wait_until_ - steady_clock::now()), milliseconds(0));
@@ -370,12 +382,12 @@ class Handler {
     proxy::BufferedBody body_;
     RequestIdentity identity_;
     core::Fingerprint fingerprint_;
-    std::optional<core::Fingerprint> recomputed_;  ///< It follows the specification of `existing_`.
+    std::optional<core::Fingerprint> recomputed_;  ///< The fingerprint computed with the spec of `existing_`.
     std::shared_ptr<const store::StoredRequest> stored_request_;
     steady_clock::time_point wait_until_{};
     bool waited_ = false;
 
-    // What the current round knows about the key.
+    // The state of the key in the current round of run().
     std::optional<SingleFlight::Leader> leader_;
     std::optional<SingleFlight::Follower> follower_;
     std::shared_ptr<const core::Record> existing_;
@@ -386,7 +398,7 @@ class Handler {
 }  // namespace
 
 Task<void> handle(Engine& engine, proxy::RequestContext& request) {
-    request.info.outcome = telemetry::Outcome::rejected;  // It is logged if a drain aborts the request early.
+    request.info.outcome = telemetry::Outcome::rejected;  // The outcome to log if a drain aborts the request.
     Handler handler(engine, request);
     auto next = co_await handler.run();
     handler.leave_single_flight();  // Duplicates must not wait for a slow client.

@@ -1,5 +1,5 @@
 #pragma once
-// Handles a keyed request: identify it, claim its key, and then forward and record, or replay, wait or reject.
+// Handles keyed requests. Depending on the key's record, a request is forwarded, replayed, delayed or rejected.
 
 #include "idempotency/engine.hpp"
 #include "proxy/request_context.hpp"

@@ -10,20 +10,21 @@ namespace oncegate::idempotency {
 
 namespace {
 
-using Identified = Result<std::optional<RequestIdentity>, proxy::Rejection>;
+using IdentityResult = Result<std::optional<RequestIdentity>, proxy::Rejection>;
 
-Identified without_key(const proxy::RequestContext& request, const core::KeyError& error) {
+IdentityResult handle_key_error(const proxy::RequestContext& request, const core::KeyError& error) {
     if (error.kind != core::KeyError::Kind::missing)
         return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
     const auto& rule = request.route.policy->key;
-    switch (core::when_missing(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
-        case core::Keyless::refused: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-        case core::Keyless::forwarded: break;
-        case core::Keyless::deprecated:
+    switch (
+        core::missing_key_action(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
+        case core::MissingKeyAction::rejected: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
+        case core::MissingKeyAction::forwarded: break;
+        case core::MissingKeyAction::deprecated:
             request.warn(
                 "route",
                 fmt::format(
-                    "a request without an idempotency key was forwarded; from {} on it will be refused (key.required)",
+                    "forwarded a request without an idempotency key; key.required rejects such requests starting on {}",
                     config::date_text(rule.required_from)));
             break;
     }
@@ -31,8 +32,8 @@ Identified without_key(const proxy::RequestContext& request, const core::KeyErro
     return std::nullopt;
 }
 
-Identified with_scope(const proxy::RequestContext& request, std::string key,
-                      const std::optional<boost::json::object>& claims) {
+IdentityResult make_identity(const proxy::RequestContext& request, std::string key,
+                             const std::optional<boost::json::object>& claims) {
     core::ScopeSource source{request.route.name, request.head(), request.info.client};
     std::string subject;
     if (const auto* certificate = request.client.stream().peer().certificate) {
@@ -46,34 +47,36 @@ Identified with_scope(const proxy::RequestContext& request, std::string key,
         constexpr std::string_view prefix = "auth:";
         const auto missing = scope.error().message;
         if (missing.starts_with(prefix))
-            request.warn("route", "the answer of the authorisation service lacks " + missing.substr(prefix.size()));
-        return proxy::rejection(core::ProblemKind::principal_missing,
-                                fmt::format("The request lacks {}, which says whose key it is.", missing));
+            request.warn("route", "authorization response is missing the header " + missing.substr(prefix.size()));
+        return proxy::rejection(
+            core::ProblemKind::principal_missing,
+            fmt::format("The request is missing {}, which is required to identify the owner of the idempotency key.",
+                        missing));
     }
     const auto id = core::make_record_id(*scope, key);
-    request.info.key_hash = request.process.log_ids.of_record(id);
+    request.info.key_hash = request.process.log_ids.encode_record(id);
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
     return RequestIdentity{id, std::move(key), std::move(*scope)};
 }
 
 }  // namespace
 
-Task<Identified> identify(proxy::RequestContext& request, proxy::BufferedBody& body) {
+Task<IdentityResult> identify(proxy::RequestContext& request, proxy::BufferedBody& body) {
     const auto claims = proxy::verify_jwt(request);
     if (!claims) co_return claims.error();
 
     const auto& rule = request.route.policy->key;
     net::MappedBytes mapping;
-    Result<std::string_view, proxy::Rejection> content;
-    if (core::reads_content(rule)) {
+    Result<std::string_view, proxy::Rejection> body_bytes;
+    if (core::reads_body(rule)) {
         const auto read = co_await body.read();
         if (!read) co_return read.error();
-        content = body.bytes(mapping);
-        if (!content) co_return content.error();
+        body_bytes = body.bytes(mapping);
+        if (!body_bytes) co_return body_bytes.error();
     }
-    auto key = core::read_key(rule, request.head(), *content);
-    if (!key) co_return without_key(request, key.error());
-    co_return with_scope(request, std::move(*key), *claims);
+    auto key = core::read_key(rule, request.head(), *body_bytes);
+    if (!key) co_return handle_key_error(request, key.error());
+    co_return make_identity(request, std::move(*key), *claims);
 }
 
 }  // namespace oncegate::idempotency

@@ -1,5 +1,5 @@
 #pragma once
-// Identifies a keyed request: its key, the caller's scope, and the record that the two select.
+// Extracts the idempotency key and its scope from a request and derives the record ID from them.
 
 #include "core/record/record.hpp"
 #include "core/record/scope.hpp"
@@ -13,8 +13,8 @@ struct RequestIdentity {
     std::vector<core::ScopeValue> scope;
 };
 
-/// Returns the identity and adds it to the request's log fields. Returns nullopt if the request has no key and needs
-/// none. It reads `body` only if the key may be there.
+/// Returns the identity and adds it to the request's log fields. Returns nullopt if the key is optional and missing.
+/// Reads `body` only if `key.from` refers to the request body.
 Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(proxy::RequestContext& request,
                                                                         proxy::BufferedBody& body);
 

@@ -6,8 +6,8 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// After a failed renewal: soon enough to try several times before the lease passes.
-std::chrono::milliseconds retry_after(std::chrono::milliseconds lease) {
+/// Returns the delay after a failed renewal. It is short enough for several retries before the lease expires.
+std::chrono::milliseconds renewal_retry_delay(std::chrono::milliseconds lease) {
     return std::min(std::chrono::milliseconds(1000), lease / 10);
 }
 
@@ -17,70 +17,70 @@ LeaseRenewer::LeaseRenewer(const Executor& executor, store::Store& store, async:
     : store_(store), tasks_(tasks), wake_(executor, Clock::time_point::max()) {}
 
 void LeaseRenewer::Guard::drop() {
-    if (auto* renewer = std::exchange(renewer_, nullptr)) renewer->remove(number_);
+    if (auto* renewer = std::exchange(renewer_, nullptr)) renewer->remove(id_);
 }
 
 LeaseRenewer::Guard LeaseRenewer::keep(const store::FencingToken& token, std::chrono::milliseconds lease,
-                                       Clock::time_point claimed) {
-    const auto number = ++last_number_;
+                                       Clock::time_point claimed_at) {
+    const auto id = ++last_id_;
     Entry entry;
     entry.token = token;
     entry.lease = lease;
-    entry.since = claimed;
-    entries_.emplace(number, entry);
-    schedule(number, Clock::now() + lease / 3);
-    return Guard(this, number);
+    entry.started_at = claimed_at;
+    entries_.emplace(id, entry);
+    schedule(id, Clock::now() + lease / 3);
+    return Guard(this, id);
 }
 
-void LeaseRenewer::remove(std::uint64_t number) {
-    const auto at = entries_.find(number);
-    if (at == entries_.end()) return;
-    if (at->second.waiting) by_due_.erase(at->second.due);
-    entries_.erase(at);
+void LeaseRenewer::remove(std::uint64_t id) {
+    const auto found = entries_.find(id);
+    if (found == entries_.end()) return;
+    if (found->second.scheduled) by_due_.erase(found->second.due);
+    entries_.erase(found);
 }
 
-/// With a tenth of the lease to spare, for the way to the upstream's socket.
-bool LeaseRenewer::is_valid(std::uint64_t number) const {
-    const auto at = entries_.find(number);
-    if (at == entries_.end()) return false;
-    const auto& entry = at->second;
-    return Clock::now() < entry.since + entry.lease - entry.lease / 10;
+/// The last tenth of the lease is a safety margin for the delay between this check and the write to the upstream.
+bool LeaseRenewer::is_valid(std::uint64_t id) const {
+    const auto found = entries_.find(id);
+    if (found == entries_.end()) return false;
+    const auto& entry = found->second;
+    return Clock::now() < entry.started_at + entry.lease - entry.lease / 10;
 }
 
-void LeaseRenewer::schedule(std::uint64_t number, Clock::time_point due) {
-    auto& entry = entries_.at(number);
-    entry.due = by_due_.emplace(due, number);
-    entry.waiting = true;
+void LeaseRenewer::schedule(std::uint64_t id, Clock::time_point due) {
+    auto& entry = entries_.at(id);
+    entry.due = by_due_.emplace(due, id);
+    entry.scheduled = true;
     if (due < wake_.expiry()) wake_.cancel();
 }
 
 void LeaseRenewer::start_due() {
     const auto now = Clock::now();
     while (!by_due_.empty() && by_due_.begin()->first <= now) {
-        const auto number = by_due_.begin()->second;
+        const auto id = by_due_.begin()->second;
         by_due_.erase(by_due_.begin());
-        entries_.at(number).waiting = false;
-        tasks_.spawn(renew_one(number));
+        entries_.at(id).scheduled = false;
+        tasks_.spawn(renew_one(id));
     }
 }
 
-Task<void> LeaseRenewer::renew_one(std::uint64_t number) {
-    const auto before = entries_.find(number);
-    if (before == entries_.end()) co_return;
-    const store::Renew renewal{before->second.token, before->second.lease};
+Task<void> LeaseRenewer::renew_one(std::uint64_t id) {
+    const auto initial = entries_.find(id);
+    if (initial == entries_.end()) co_return;
+    const store::Renew renewal{initial->second.token, initial->second.lease};
     const auto requested_at = Clock::now();
     const auto renewed = co_await store_.renew(renewal);
 
-    const auto entry = entries_.find(number);
-    if (entry == entries_.end()) co_return;  // the attempt ended meanwhile
+    const auto entry = entries_.find(id);
+    if (entry == entries_.end()) co_return;  // The attempt ended during the renewal.
     if (renewed.has_error()) {
-        schedule(number, Clock::now() + retry_after(renewal.lease));
+        schedule(id, Clock::now() + renewal_retry_delay(renewal.lease));
     } else if (*renewed == store::WriteResult::applied) {
-        if (Clock::now() >= entry->second.since + renewal.lease) entry->second.lapsed = true;
-        entry->second.since = requested_at;
-        schedule(number, Clock::now() + renewal.lease / 3);
+        if (Clock::now() >= entry->second.started_at + renewal.lease) entry->second.may_have_expired = true;
+        entry->second.started_at = requested_at;
+        schedule(id, Clock::now() + renewal.lease / 3);
     } else {
-        remove(number);  // taken over or settled: there is nothing left to keep
+        remove(id);  // The record was taken over or finalized.
     }
 }
 
@@ -88,7 +88,7 @@ Task<void> LeaseRenewer::run() {
     for (;;) {
         start_due();
         wake_.expires_at(by_due_.empty() ? Clock::time_point::max() : by_due_.begin()->first);
-        // Woken early when something is due sooner; once cancelled, the next wait throws and ends the loop.
+        // schedule() interrupts the wait if a renewal is due sooner. Cancelling the task makes the next wait throw.
         co_await wake_.async_wait(as_result);
     }
 }

@@ -1,7 +1,6 @@
 #pragma once
-// Renews the leases of the attempts that run in this worker, at a third of each lease, for as long as their
-// guards live. One loop for all of them; a request shorter than a third of its lease costs nothing but an entry in a
-// map.
+// Renews the leases of a worker's active claims from a single loop. Each lease is renewed after a third of its
+// duration, so a request that finishes sooner causes no renewal.
 
 #include <chrono>
 #include <cstdint>
@@ -14,21 +13,21 @@
 
 namespace oncegate::idempotency {
 
-/// Not thread-safe. run() must have returned before it is destroyed; guards may not outlive it.
+/// Keeps the leases of active claims from expiring. It must outlive its guards and the run() task. Not thread-safe.
 class LeaseRenewer {
  public:
-    /// Renewals run as tasks of `tasks`, so that many due at once travel in one batch.
+    /// Each renewal runs as a separate task in `tasks`, so that the store can batch concurrent renewals.
     LeaseRenewer(const Executor& executor, store::Store& store, async::TaskSet& tasks);
 
-    /// Keeps one lease alive while it exists.
+    /// A lease is renewed for as long as its guard exists.
     class Guard {
      public:
         Guard() = default;
         Guard(Guard&& other) noexcept
-            : renewer_(std::exchange(other.renewer_, nullptr)), number_(std::exchange(other.number_, 0)) {}
+            : renewer_(std::exchange(other.renewer_, nullptr)), id_(std::exchange(other.id_, 0)) {}
         Guard& operator=(Guard&& other) noexcept {
             std::swap(renewer_, other.renewer_);
-            std::swap(number_, other.number_);
+            std::swap(id_, other.id_);
             return *this;
         }
         ~Guard() { drop(); }
@@ -36,28 +35,28 @@ class LeaseRenewer {
         /// Stops renewing.
         void drop();
 
-        /// Whether the lease certainly still stands, judged by this host's own clock from before the claim, or the last
-        /// renewal that came through, was handed to the store. An attempt asks before its first byte: a process that
-        /// was stopped, or cut off from the store, may find its key in other hands.
-        bool is_valid() const { return renewer_ != nullptr && renewer_->is_valid(number_); }
+        /// Returns true if the lease cannot have expired yet. The check uses the local clock and measures from when the
+        /// claim or the last successful renewal was submitted. Call it before sending a request: if this process was
+        /// paused or could not reach the store, another instance may have taken over the key.
+        bool is_valid() const { return renewer_ != nullptr && renewer_->is_valid(id_); }
 
-        /// Whether it has also stood at every moment since the claim: no renewal came too late. What others may take
-        /// while a record has no owner at work, such as the turn of its entity, is then still ours.
-        bool never_expired() const { return is_valid() && !renewer_->entries_.at(number_).lapsed; }
+        /// Returns true if the lease has been valid continuously since the claim. Only then is the attempt certain to
+        /// still hold its entity lock, which other messages can acquire while the lease is expired.
+        bool never_expired() const { return is_valid() && !renewer_->entries_.at(id_).may_have_expired; }
 
      private:
         friend class LeaseRenewer;
-        Guard(LeaseRenewer* renewer, std::uint64_t number) : renewer_(renewer), number_(number) {}
+        Guard(LeaseRenewer* renewer, std::uint64_t id) : renewer_(renewer), id_(id) {}
         LeaseRenewer* renewer_ = nullptr;
-        std::uint64_t number_ = 0;
+        std::uint64_t id_ = 0;
     };
 
     using Clock = std::chrono::steady_clock;
 
-    /// From now on `token` is renewed. `claimed`: when its claim was handed to the store.
-    Guard keep(const store::FencingToken& token, std::chrono::milliseconds lease, Clock::time_point claimed);
+    /// Starts renewing the lease of `token`. `claimed_at` is the time at which the claim was submitted to the store.
+    Guard keep(const store::FencingToken& token, std::chrono::milliseconds lease, Clock::time_point claimed_at);
 
-    /// The renewing loop; ends by cancellation.
+    /// Runs the renewal loop until the task is cancelled.
     Task<void> run();
 
     std::size_t size() const { return entries_.size(); }
@@ -66,22 +65,22 @@ class LeaseRenewer {
     struct Entry {
         store::FencingToken token;
         std::chrono::milliseconds lease;
-        Clock::time_point since;  ///< of the claim or of the last renewal that came through
-        std::multimap<Clock::time_point, std::uint64_t>::iterator due{};  ///< while `waiting`
-        bool waiting = false;
-        bool lapsed = false;  ///< it may have passed before a renewal came through
+        Clock::time_point started_at;  ///< When the claim or the last successful renewal was submitted.
+        std::multimap<Clock::time_point, std::uint64_t>::iterator due{};  ///< Valid only if `scheduled` is true.
+        bool scheduled = false;
+        bool may_have_expired = false;  ///< True if a renewal completed after the lease deadline.
     };
 
-    void schedule(std::uint64_t number, Clock::time_point due);
+    void schedule(std::uint64_t id, Clock::time_point due);
     void start_due();
-    Task<void> renew_one(std::uint64_t number);
-    void remove(std::uint64_t number);
-    bool is_valid(std::uint64_t number) const;
+    Task<void> renew_one(std::uint64_t id);
+    void remove(std::uint64_t id);
+    bool is_valid(std::uint64_t id) const;
 
     store::Store& store_;
     async::TaskSet& tasks_;
     Timer wake_;
-    std::uint64_t last_number_ = 0;
+    std::uint64_t last_id_ = 0;
     std::map<std::uint64_t, Entry> entries_;
     std::multimap<Clock::time_point, std::uint64_t> by_due_;
 };

@@ -7,11 +7,11 @@
 namespace oncegate::idempotency {
 
 struct ProbeResponse {
-    core::ProbeResult result = core::ProbeResult::unclear;
+    core::ProbeResult result = core::ProbeResult::inconclusive;
     codec::BufferedResponse response;
 };
 
-/// Sends the policy's probe for `key`, whose record is `age` old, and logs why a result is unclear.
+/// Sends the outcome probe for `key`. `age` is the age of its record. Logs the cause of an inconclusive result.
 Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
                                   std::chrono::milliseconds age);
 

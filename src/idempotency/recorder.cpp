@@ -12,11 +12,11 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
     if (disposition != Disposition::complete) result_.reason = core::reason_text(outcome);
     if (const auto* received = std::get_if<core::UpstreamResponse>(&outcome))
         result_.retry_after = received->retry_after;
-    if (core::may_have_begun(*request_.route.policy, outcome, disposition)) {
+    if (core::may_have_checkpoint(*request_.route.policy, outcome, disposition)) {
         const auto checkpoint = co_await get_checkpoint(request_, engine_.store, claim_.token);
         if (!checkpoint || *checkpoint) {
             disposition = Disposition::unknown;
-            result_.reason += ", and may have noted a checkpoint before";
+            result_.reason += "; a checkpoint may already have been saved";
         }
     }
     result_.disposition = disposition;
@@ -30,7 +30,7 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
         case Disposition::complete_unreplayable: {
             const bool no_store = std::get<core::UpstreamResponse>(outcome).storability == core::Storability::no_store;
             const auto* reason = no_store
-                                     ? "the response forbids storing (Cache-Control: no-store)"
+                                     ? "the response has Cache-Control: no-store"
                                      : "the response is larger than record.body_limit, or its body could not be stored";
             write = store::Complete{claim_.token, core::State::not_replayable, nullptr, reason};
             break;

@@ -11,7 +11,7 @@ struct AttemptResult {
     enum class Write : std::uint8_t {
         applied,
         deferred,    ///< The store failed, and the finalizer retries the write.
-        superseded,  ///< Another attempt or an operator has taken the record.
+        superseded,  ///< Another attempt or an operator has taken over the record.
         committed,   ///< The upstream has completed the record in its own transaction.
     };
     Write write = Write::applied;
@@ -20,7 +20,7 @@ struct AttemptResult {
     std::chrono::seconds retry_after{0};  ///< The upstream's Retry-After.
 };
 
-/// The caller ends the claim with one call of record() or finalize().
+/// Owns a claim and writes the result of its attempt. Call either record() or finalize() once to end the claim.
 class Recorder {
  public:
     /// All references must outlive the recorder.
@@ -30,11 +30,11 @@ class Recorder {
     ActiveClaim& claim() { return claim_; }
     const AttemptResult& result() const { return result_; }
 
-    /// Makes the write that `disposition` calls for. `pending` holds any chunks of `response` that are not yet stored.
+    /// Updates the record according to `disposition`. `pending` holds any chunks of `response` that are not yet stored.
     Task<void> record(core::Disposition disposition, core::UpstreamOutcome outcome,
                       std::shared_ptr<const core::StoredResponse> response,
                       std::unique_ptr<PendingBody> pending = nullptr);
-    /// Makes `write` and notifies local duplicates.
+    /// Applies `write` and notifies waiting duplicates in this process. On a store error, the finalizer retries it.
     Task<void> finalize(FinalWrite write, std::unique_ptr<PendingBody> pending = nullptr);
     /// Returns the record if the upstream has completed this attempt itself, which also ends the claim. Returns null if
     /// it has not or if the store fails.

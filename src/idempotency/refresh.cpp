@@ -36,7 +36,7 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     if (!response || response->head.status != 200) {
         const auto cause = response ? fmt::format("status {}", response->head.status) : response.error().message;
         request.process.log.warn_throttled("upstream " + request.upstream().name,
-                                           "a replay could not be refreshed: " + cause);
+                                           "cannot refresh a replay, using the recorded response: " + cause);
         co_return std::nullopt;
     }
     auto& head = response->head;

@@ -6,7 +6,7 @@
 
 namespace oncegate::idempotency {
 
-/// Fetches the recorded Location with the caller's credentials, and returns the result with the recorded status and
+/// Fetches the recorded Location with the client's credentials, and returns the result with the recorded status and
 /// Location. Returns nullopt unless the record is a 2xx with a Location on the same upstream and the GET returns 200.
 Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::RequestContext& request,
                                                                  const core::Record& record);

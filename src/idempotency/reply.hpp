@@ -1,5 +1,5 @@
 #pragma once
-// The results of handling a keyed request, and the one function that sends them to the client.
+// The possible results of handling a keyed request, and the function that sends them to the client.
 
 #include <variant>
 
@@ -10,8 +10,8 @@ namespace oncegate::idempotency {
 
 /// The response of this attempt.
 struct FirstResponse {
-    http::ResponseHead head;                             ///< It includes the fields that the record excludes.
-    std::shared_ptr<const core::StoredResponse> stored;  ///< It holds the body.
+    http::ResponseHead head;                             ///< Includes headers excluded from the record.
+    std::shared_ptr<const core::StoredResponse> stored;  ///< Owns the response body.
     telemetry::Outcome outcome = telemetry::Outcome::forwarded;
 };
 /// The end of a response whose head and earlier parts were streamed. Without `last_part`, the response is aborted.

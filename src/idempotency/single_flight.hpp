@@ -1,6 +1,6 @@
 #pragma once
-// The keys that this process is handling. A local duplicate needs no store query and is notified instead of polling.
-// This only saves work: the store's claim alone decides which request is forwarded.
+// Coalesces concurrent requests with the same key within a process. Duplicates are notified of the result instead of
+// polling the store. This is only an optimization: the claim in the store decides which request is forwarded.
 
 #include <array>
 #include <mutex>
@@ -13,7 +13,8 @@
 
 namespace oncegate::idempotency {
 
-/// Thread-safe. It must outlive its leaders and followers.
+/// Tracks the keys that this process is handling. The first request for a key is its leader, and concurrent duplicates
+/// are followers. The object must outlive all leaders and followers. Thread-safe.
 class SingleFlight {
     struct Waiter;
     struct Shard;
@@ -25,7 +26,7 @@ class SingleFlight {
         running,   ///< A request with this key is in flight, here or on another instance.
     };
 
-    /// The one request of this process that queries the store about a key.
+    /// The only request in this process that queries the store for a given key.
     class Leader {
      public:
         Leader(Shard& shard, const core::RecordId& id) : shard_(&shard), id_(id) {}
@@ -35,7 +36,7 @@ class SingleFlight {
         /// Enters the running phase and wakes the current followers.
         void mark_running();
         bool has_followers() const;
-        /// Frees the key and passes `record`, which is finished or null, to the followers. Later calls do nothing.
+        /// Ends leadership and passes the finished `record`, or null, to the followers. Later calls have no effect.
         void finish(const RecordPtr& record);
 
      private:
@@ -43,6 +44,7 @@ class SingleFlight {
         core::RecordId id_;
     };
 
+    /// A duplicate request that waits for the leader's result.
     class Follower {
      public:
         Follower(Shard& shard, const core::RecordId& id, std::shared_ptr<Waiter> waiter)
@@ -56,7 +58,8 @@ class SingleFlight {
         const core::Fingerprint& fingerprint() const { return waiter_->fingerprint; }
         /// Counts this follower as a waiting request. Returns false if `limit` others are already counted.
         bool reserve(std::size_t limit);
-        /// Waits for the end of the phase. Returns the finished record, or null if the caller must join again.
+        /// Waits until the leader changes phase or finishes. Returns the finished record, or null if the caller must
+        /// call join() again.
         Task<RecordPtr> wait(std::chrono::milliseconds timeout, async::Event* interrupt = nullptr);
 
      private:
@@ -72,13 +75,13 @@ class SingleFlight {
     std::size_t size() const;
 
  private:
-    /// It is shared with the notification, which another thread may post while the follower is being destroyed.
+    /// A follower's state. It is shared, because another thread may notify the follower while it is being destroyed.
     struct Waiter {
         Executor executor;
         Phase phase;
         core::Fingerprint fingerprint;
         async::OneShot<RecordPtr> result{executor};
-        bool reserved = false;  ///< The shard's mutex guards it.
+        bool reserved = false;  ///< Guarded by the shard's mutex.
     };
     struct Entry {
         Phase phase = Phase::claiming;

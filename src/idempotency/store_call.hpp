@@ -6,7 +6,8 @@
 
 namespace oncegate::idempotency {
 
-/// Awaits `call`, adds it to the request's store timings under the static name `operation`, and logs an error.
+/// Awaits `call`, adds its duration to the request's store timings, and logs any error. The name in `operation` is not
+/// copied and must have static storage duration.
 template <class T>
 Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::string_view operation,
                                   Task<store::StoreResult<T>> call) {

@@ -10,7 +10,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     const proxy::BufferedBody& body) {
     const auto& policy = *request.route.policy;
     if (body.size() > max_stored_request_bytes) {
-        request.warn("route", "a request is too large to be kept: only its client can send it again");
+        request.warn("route", "request body is too large to store for background retries; only the client can retry");
         return nullptr;
     }
     net::MappedBytes mapping;
@@ -28,9 +28,8 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {
-        // Other kinds of events use the same route, and senders disable endpoints that reject them.
-        request.warn("order of",
-                     "a message without a place in the order is delivered as it comes: " + key.error().message);
+        // Do not reject the message: other event types may share the route, and senders disable failing endpoints.
+        request.warn("message ordering on route", "delivering the message without ordering: " + key.error().message);
     }
     return stored;
 }

@@ -6,10 +6,10 @@
 
 namespace oncegate::idempotency {
 
-/// A larger body would delay the other operations in its database transaction.
+/// The maximum body size of a stored request. A larger body would delay other operations in the same transaction.
 inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
 
-/// Encodes the request to forward. Returns null if the body is too large; only the client can then retry it.
+/// Encodes the upstream request for storage. Returns null if the body is too large; only the client can then retry.
 Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(
     const proxy::RequestContext& request, http::RequestHead head, const RequestIdentity& identity,
     const proxy::BufferedBody& body);

@@ -8,25 +8,25 @@
 namespace oncegate::net {
 
 namespace {
-constexpr std::size_t smallest_buffer = 8U << 10;  // most heads fit
-constexpr std::size_t largest_piece = 64U << 10;   // what one read takes at most, unless more is held already
-constexpr std::size_t spares_max = 64;
+constexpr std::size_t min_buffer_bytes = 8U << 10;  // Large enough for most message heads.
+constexpr std::size_t max_read_bytes = 64U << 10;   // The buffer grows beyond this size only to hold unread data.
+constexpr std::size_t max_free_buffers = 64;
 
 using Buffer = std::unique_ptr<char[], BufferRecycler>;
 
-/// Buffers of the common size that no connection uses at present.
-std::vector<std::unique_ptr<char[]>>& spares() {
-    thread_local std::vector<std::unique_ptr<char[]>> kept;
-    return kept;
+/// Returns this thread's unused buffers. All of them have the minimum size.
+std::vector<std::unique_ptr<char[]>>& free_list() {
+    thread_local std::vector<std::unique_ptr<char[]>> buffers;
+    return buffers;
 }
 
-Buffer buffer_of(std::size_t capacity) {
-    auto& kept = spares();
-    if (capacity != smallest_buffer || kept.empty()) {
+Buffer allocate_buffer(std::size_t capacity) {
+    auto& buffers = free_list();
+    if (capacity != min_buffer_bytes || buffers.empty()) {
         return Buffer(std::make_unique_for_overwrite<char[]>(capacity).release(), BufferRecycler{capacity});
     }
-    Buffer buffer(kept.back().release(), BufferRecycler{capacity});
-    kept.pop_back();
+    Buffer buffer(buffers.back().release(), BufferRecycler{capacity});
+    buffers.pop_back();
     return buffer;
 }
 
@@ -34,7 +34,7 @@ Buffer buffer_of(std::size_t capacity) {
 
 void BufferRecycler::operator()(char* bytes) const {
     std::unique_ptr<char[]> buffer(bytes);
-    if (capacity == smallest_buffer && spares().size() < spares_max) spares().push_back(std::move(buffer));
+    if (capacity == min_buffer_bytes && free_list().size() < max_free_buffers) free_list().push_back(std::move(buffer));
 }
 
 void BufferedStream::consume(std::size_t bytes) { start_ += std::min(bytes, end_ - start_); }
@@ -43,24 +43,24 @@ void BufferedStream::trim() {
     if (start_ != end_ || !buffer_) return;
     buffer_.reset();
     capacity_ = start_ = end_ = 0;
-    filled_up_ = false;
+    last_read_full_ = false;
 }
 
-void BufferedStream::make_room(std::size_t limit) {
-    const std::size_t held = end_ - start_;
-    std::size_t wanted = std::max(capacity_, smallest_buffer);
-    if (held == wanted || (filled_up_ && wanted < largest_piece)) wanted *= 2;
-    wanted = std::max(std::min(wanted, limit), capacity_);
-    if (wanted > capacity_) {
-        auto larger = buffer_of(wanted);
-        if (held != 0) std::memcpy(larger.get(), buffer_.get() + start_, held);
+void BufferedStream::reserve(std::size_t limit) {
+    const std::size_t unread = end_ - start_;
+    std::size_t new_capacity = std::max(capacity_, min_buffer_bytes);
+    if (unread == new_capacity || (last_read_full_ && new_capacity < max_read_bytes)) new_capacity *= 2;
+    new_capacity = std::max(std::min(new_capacity, limit), capacity_);
+    if (new_capacity > capacity_) {
+        auto larger = allocate_buffer(new_capacity);
+        if (unread != 0) std::memcpy(larger.get(), buffer_.get() + start_, unread);
         buffer_ = std::move(larger);
-        capacity_ = wanted;
-    } else if (start_ != 0 && held != 0) {
-        std::memmove(buffer_.get(), buffer_.get() + start_, held);
+        capacity_ = new_capacity;
+    } else if (start_ != 0 && unread != 0) {
+        std::memmove(buffer_.get(), buffer_.get() + start_, unread);
     }
     start_ = 0;
-    end_ = held;
+    end_ = unread;
 }
 
 Task<error_code> BufferedStream::idle() {
@@ -68,39 +68,39 @@ Task<error_code> BufferedStream::idle() {
     return stream_->wait_readable();
 }
 
-asio::mutable_buffer BufferedStream::room_within(std::size_t limit) {
-    const std::size_t held = end_ - start_;
-    if (held >= limit) return {};
-    make_room(limit);
-    return {buffer_.get() + end_, std::min(capacity_ - end_, limit - held)};
+asio::mutable_buffer BufferedStream::prepare(std::size_t limit) {
+    const std::size_t unread = end_ - start_;
+    if (unread >= limit) return {};
+    reserve(limit);
+    return {buffer_.get() + end_, std::min(capacity_ - end_, limit - unread)};
 }
 
-void BufferedStream::note(const IoResult& read, std::size_t room_bytes) {
+void BufferedStream::commit(const IoResult& read, std::size_t requested_bytes) {
     end_ += read.bytes;
-    filled_up_ = read.bytes == room_bytes;
+    last_read_full_ = read.bytes == requested_bytes;
 }
 
 IoResult BufferedStream::try_fill(std::size_t limit) {
     IoResult result;
-    const auto room = room_within(limit);
-    if (room.size() == 0) {
+    const auto space = prepare(limit);
+    if (space.size() == 0) {
         result.error = asio::error::no_buffer_space;
         return result;
     }
-    result = stream_->try_read(room);
-    note(result, room.size());
+    result = stream_->try_read(space);
+    commit(result, space.size());
     return result;
 }
 
 Task<IoResult> BufferedStream::fill(std::size_t limit) {
     IoResult result;
-    const auto room = room_within(limit);
-    if (room.size() == 0) {
+    const auto space = prepare(limit);
+    if (space.size() == 0) {
         result.error = asio::error::no_buffer_space;
         co_return result;
     }
-    result = co_await stream_->read_some(room);
-    note(result, room.size());
+    result = co_await stream_->read_some(space);
+    commit(result, space.size());
     co_return result;
 }
 

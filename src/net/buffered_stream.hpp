@@ -1,6 +1,6 @@
 #pragma once
-// A stream with the bytes that were read ahead of need. Heads and bodies are read from it in turn, so pipelined
-// requests and bodies that arrived with their head lose nothing.
+// A stream with a read buffer. Data that arrives after a message head, such as the body or a pipelined request, stays
+// in the buffer for the next reader.
 
 #include <cstddef>
 #include <memory>
@@ -12,7 +12,7 @@
 
 namespace oncegate::net {
 
-/// How read buffers go: those of the common size are kept for the next connection of the thread.
+/// The deleter for read buffers. It returns buffers of the minimum size to a per-thread free list.
 struct BufferRecycler {
     std::size_t capacity = 0;
     void operator()(char* bytes) const;
@@ -20,48 +20,48 @@ struct BufferRecycler {
 
 class BufferedStream {
  public:
-    /// `count` is held for as long as the connection is.
-    explicit BufferedStream(std::unique_ptr<Stream> stream, async::CounterGuard count = {})
-        : stream_(std::move(stream)), count_(std::move(count)) {}
+    /// `guard` counts the connection as open until this object is destroyed.
+    explicit BufferedStream(std::unique_ptr<Stream> stream, async::CounterGuard guard = {})
+        : stream_(std::move(stream)), guard_(std::move(guard)) {}
 
     Stream& stream() { return *stream_; }
 
-    /// For a stream that is being layered on (TLS): taken out and put back with nothing buffered in between.
+    /// Detach and reattach the underlying stream, for example to wrap it in TLS. The buffer must be empty.
     std::unique_ptr<Stream> release_stream() { return std::move(stream_); }
     void adopt_stream(std::unique_ptr<Stream> stream) { stream_ = std::move(stream); }
 
-    /// Bytes received and not yet consumed. Valid until the next fill() or trim(); consuming does not move them.
+    /// Returns the received bytes that are not yet consumed. fill() and trim() invalidate the view; consume() does not.
     std::string_view buffered() const { return {buffer_.get() + start_, end_ - start_}; }
     void consume(std::size_t bytes);
 
     /// Returns the same bytes as buffered(), for decoding in place.
     std::span<char> mutable_buffered() { return {buffer_.get() + start_, end_ - start_}; }
 
-    /// Reads once and appends; at most `limit` bytes are held in all (no_buffer_space beyond).
+    /// Appends the result of one read, up to a total of `limit` bytes. Fails with no_buffer_space at the limit.
     Task<IoResult> fill(std::size_t limit);
 
-    /// The same with what can be had at once; would_block when that is nothing.
+    /// Like fill(), but fails with would_block instead of waiting.
     IoResult try_fill(std::size_t limit);
 
-    /// Gives the buffer back when it holds nothing, so that an idle connection stays small.
+    /// Frees the buffer if it is empty, which reduces the memory use of idle connections.
     void trim();
 
-    /// Waits without a buffer until there is something to read, or the end or a fault to be told of.
+    /// Frees the buffer if it is empty, then waits for data, end of input or an error.
     Task<error_code> idle();
 
  private:
-    void make_room(std::size_t limit);
-    /// Where the next read goes; empty when the limit is reached.
-    asio::mutable_buffer room_within(std::size_t limit);
-    void note(const IoResult& read, std::size_t room_bytes);
+    void reserve(std::size_t limit);
+    /// Returns the free space for the next read. It is empty if `limit` bytes are already buffered.
+    asio::mutable_buffer prepare(std::size_t limit);
+    void commit(const IoResult& read, std::size_t requested_bytes);
 
     std::unique_ptr<Stream> stream_;
-    async::CounterGuard count_;
+    async::CounterGuard guard_;
     std::unique_ptr<char[], BufferRecycler> buffer_;
     std::size_t capacity_ = 0;
     std::size_t start_ = 0;
     std::size_t end_ = 0;
-    bool filled_up_ = false;  ///< the last read took all the room there was: a larger buffer saves reads
+    bool last_read_full_ = false;  ///< The last read filled the buffer, so a larger one would save system calls.
 };
 
 }  // namespace oncegate::net

@@ -9,46 +9,46 @@ using clock = std::chrono::steady_clock;
 namespace {
 
 constexpr auto never = clock::time_point::max();
-constexpr auto long_ago = clock::time_point::min();
+constexpr auto distant_past = clock::time_point::min();
 
 }  // namespace
 
 struct Deadline::State {
-    State(Stream& owner, const Executor& executor, std::function<bool()> moving)
-        : stream(&owner), made_progress(std::move(moving)), timer(executor) {}
+    State(Stream& owner, const Executor& executor, std::function<bool()> progress_check)
+        : stream(&owner), made_progress(std::move(progress_check)), timer(executor) {}
 
-    Stream* stream;  ///< null once the stream is gone
+    Stream* stream;  ///< Null after the stream is destroyed.
     std::function<bool()> made_progress;
     Timer timer;
-    clock::time_point due = never;
-    milliseconds limit{0};                ///< that `due` was made of
-    clock::time_point armed_for = never;  ///< never: no wait that counts is under way
-    std::uint64_t generation = 0;         ///< number of the wait that counts; older ones are ignored
+    clock::time_point expires_at = never;
+    milliseconds timeout{0};              ///< The timeout from which `expires_at` was computed.
+    clock::time_point armed_for = never;  ///< The expiry of the timer, or `never` if it is not armed.
+    std::uint64_t generation = 0;         ///< Identifies the current timer wait. Older waits are ignored.
     std::uint64_t expirations = 0;
 
     static void arm(const std::shared_ptr<State>& self) {
-        self->armed_for = self->due;
-        self->timer.expires_at(self->due);
-        self->timer.async_wait([self, number = ++self->generation](error_code) {
-            if (self->stream != nullptr && number == self->generation) on_wake(self);
+        self->armed_for = self->expires_at;
+        self->timer.expires_at(self->expires_at);
+        self->timer.async_wait([self, wait_id = ++self->generation](error_code) {
+            if (self->stream != nullptr && wait_id == self->generation) on_timer(self);
         });
     }
 
-    static void set(const std::shared_ptr<State>& self, milliseconds limit) {
+    static void set(const std::shared_ptr<State>& self, milliseconds timeout) {
         const auto now = async::coarse_now();
-        self->limit = limit;
-        // A limit too large for the clock is none.
-        self->due = limit < std::chrono::duration_cast<milliseconds>(never - now) ? now + limit : never;
-        if (self->due < self->armed_for) arm(self);
+        self->timeout = timeout;
+        // A timeout that would overflow the clock disables the deadline.
+        self->expires_at = timeout < std::chrono::duration_cast<milliseconds>(never - now) ? now + timeout : never;
+        if (self->expires_at < self->armed_for) arm(self);
     }
 
-    static void on_wake(const std::shared_ptr<State>& self) {
+    static void on_timer(const std::shared_ptr<State>& self) {
         self->armed_for = never;
-        if (self->due == never) return;
-        if (clock::now() < self->due) return arm(self);
-        if (self->made_progress()) return set(self, self->limit);
+        if (self->expires_at == never) return;
+        if (clock::now() < self->expires_at) return arm(self);
+        if (self->made_progress()) return set(self, self->timeout);
         ++self->expirations;
-        self->due = long_ago;  // what begins from now on finds it passed, whatever the coarse clock says yet
+        self->expires_at = distant_past;  // New operations must time out even if the coarse clock still lags.
         self->stream->cancel();
     }
 };
@@ -61,15 +61,15 @@ Deadline::~Deadline() {
     state_->timer.cancel();
 }
 
-void Deadline::set(milliseconds limit) { State::set(state_, limit); }
+void Deadline::set(milliseconds timeout) { State::set(state_, timeout); }
 
 void Deadline::extend() {
-    if (state_->due != never) set(state_->limit);
+    if (state_->expires_at != never) set(state_->timeout);
 }
 
-void Deadline::clear() { state_->due = never; }
+void Deadline::clear() { state_->expires_at = never; }
 
-bool Deadline::passed() const { return state_->due != never && async::coarse_now() >= state_->due; }
+bool Deadline::expired() const { return state_->expires_at != never && async::coarse_now() >= state_->expires_at; }
 
 std::uint64_t Deadline::expirations() const { return state_->expirations; }
 

@@ -1,6 +1,6 @@
 #pragma once
-// The deadline of a stream. Moving it only stores a point in time: one timer is armed when none is, lets itself be
-// woken too early, and arms itself again for what is left. A read or write therefore never costs a timer.
+// The I/O deadline of a stream. Postponing the deadline only stores a new time point. If the timer then fires too
+// early, it is rearmed for the remaining time. Most reads and writes therefore need no timer operation.
 
 #include <chrono>
 #include <cstdint>
@@ -12,31 +12,31 @@
 
 namespace oncegate::net {
 
-/// Cancels what `stream` has under way once it passes. Same thread rules as the stream.
+/// Cancels the pending operations of a stream on expiry. It must be used on the stream's thread.
 class Deadline {
  public:
-    /// `made_progress` is asked when it has passed: whether a write that waits has made progress since it was last
-    /// asked or began to wait. The deadline is then extended instead, for both directions.
+    /// `made_progress` is called on expiry. It returns true if a blocked write has made progress since it blocked or
+    /// since the previous call. The deadline is then extended for both reads and writes.
     Deadline(Stream& stream, const Executor& executor, std::function<bool()> made_progress);
-    /// Safe while the timer's handler is queued: the handler then finds nothing to do.
+    /// It is safe to destroy the deadline while its timer handler is queued.
     ~Deadline();
     Deadline(const Deadline&) = delete;
     Deadline& operator=(const Deadline&) = delete;
 
-    void set(milliseconds limit);
-    /// Sets it anew by the limit that it was set with.
+    void set(milliseconds timeout);
+    /// Restarts the deadline with the most recent timeout. Does nothing if no deadline is set.
     void extend();
     void clear();
 
-    /// Whether it lies in the past; reads the clock.
-    bool passed() const;
+    /// Returns true if the deadline has expired according to the coarse clock.
+    bool expired() const;
 
-    /// How often operations were cancelled by it: tells a timeout from another cancellation.
+    /// Returns how often the deadline has fired. The stream uses this to distinguish timeouts from other cancellations.
     std::uint64_t expirations() const;
 
  private:
     struct State;
-    std::shared_ptr<State> state_;  ///< shared with the timer's handler, which may come after the stream is gone
+    std::shared_ptr<State> state_;  ///< Shared with the timer handler, which can outlive the stream.
 };
 
 }  // namespace oncegate::net

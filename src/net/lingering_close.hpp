@@ -1,21 +1,21 @@
 #pragma once
-// Closing a connection whose peer may still be sending (RFC 9112 §9.6): a plain close would answer the unread bytes
-// with a reset, which can destroy the response before the peer has read it.
+// Closes a connection whose peer may still be sending (RFC 9112, section 9.6). Closing a socket with unread input sends
+// a TCP reset, which can discard the response before the peer has read it.
 
 #include "async/task.hpp"
 #include "net/buffered_stream.hpp"
 
 namespace oncegate::net {
 
-/// For how long a peer is read that has had its last answer. Many clients read only when they have sent everything,
-/// however much that is: it is bounded by time alone.
-struct Lingering {
-    milliseconds quiet;  ///< between two reads
-    milliseconds whole;
+/// Limits how long input is discarded after the last response. There is no size limit, because many clients read the
+/// response only after they have sent the entire request.
+struct LingerTimeouts {
+    milliseconds idle;  ///< The maximum time between two reads.
+    milliseconds total;
 };
 
-/// Half-closes, discards input until the peer closes or a limit expires, and then closes. The caller may shorten
-/// `limits` in the meantime.
-Task<void> lingering_close(BufferedStream& connection, const Lingering& limits);
+/// Shuts down the sending side, discards input until the peer closes or a timeout expires, and then closes the
+/// connection. The caller may shorten `timeouts` while the task is running.
+Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& timeouts);
 
 }  // namespace oncegate::net

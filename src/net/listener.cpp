@@ -14,11 +14,11 @@ namespace {
 
 using asio::ip::tcp;
 
-constexpr int backlog = 4096;  // the system caps it at somaxconn
-constexpr milliseconds short_of_descriptors{100};
-constexpr milliseconds pause_while_full{10};
+constexpr int backlog = 4096;  // The kernel caps this at somaxconn.
+constexpr milliseconds accept_retry_delay{100};
+constexpr milliseconds capacity_poll_interval{10};
 
-/// SO_REUSEPORT as a settable socket option: Asio has no type for it.
+/// The SO_REUSEPORT socket option, which Asio does not provide.
 struct ReusePort {
     int on = 1;
     template <class Protocol>
@@ -39,11 +39,11 @@ struct ReusePort {
     }
 };
 
-bool is_any(const BindAddress& address) { return address.host.empty() || address.host == "*"; }
+bool is_wildcard(const BindAddress& address) { return address.host.empty() || address.host == "*"; }
 
-/// "Any" means IPv6 and IPv4 on one socket; IPv4 alone on a system without IPv6.
-tcp::endpoint endpoint_of(const BindAddress& address) {
-    if (!is_any(address)) return {asio::ip::make_address(address.host), address.port};
+/// Returns the endpoint to bind. The wildcard maps to a dual-stack socket, or to IPv4 if IPv6 is unavailable.
+tcp::endpoint bind_endpoint(const BindAddress& address) {
+    if (!is_wildcard(address)) return {asio::ip::make_address(address.host), address.port};
     const int probe = ::socket(AF_INET6, SOCK_STREAM, 0);
     if (probe < 0) return {tcp::v4(), address.port};
     ::close(probe);
@@ -53,11 +53,11 @@ tcp::endpoint endpoint_of(const BindAddress& address) {
 enum class Port : std::uint8_t { shared, exclusive };
 
 void open_and_bind(TcpAcceptor& acceptor, const BindAddress& address, Port port) {
-    const auto endpoint = endpoint_of(address);
+    const auto endpoint = bind_endpoint(address);
     acceptor.open(endpoint.protocol());
     acceptor.set_option(asio::socket_base::reuse_address(true));
     if (port == Port::shared) acceptor.set_option(ReusePort());
-    if (endpoint.protocol() == tcp::v6()) acceptor.set_option(asio::ip::v6_only(!is_any(address)));
+    if (endpoint.protocol() == tcp::v6()) acceptor.set_option(asio::ip::v6_only(!is_wildcard(address)));
     acceptor.bind(endpoint);
 }
 
@@ -75,59 +75,59 @@ std::optional<BindAddress> parse_bind(std::string_view text) {
     const std::string_view digits = text.substr(colon + 1);
 
     BindAddress address;
-    const auto [end, fault] = std::from_chars(digits.data(), digits.data() + digits.size(), address.port);
-    if (digits.empty() || fault != std::errc() || end != digits.data() + digits.size()) return std::nullopt;
+    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), address.port);
+    if (digits.empty() || error != std::errc() || end != digits.data() + digits.size()) return std::nullopt;
 
     const bool bracketed = host.size() >= 2 && host.front() == '[' && host.back() == ']';
     if (bracketed) host = host.substr(1, host.size() - 2);
     address.host = host;
-    if (!bracketed && is_any(address)) return address;
-    error_code invalid;
-    const auto parsed = asio::ip::make_address(address.host, invalid);
-    if (invalid || parsed.is_v6() != bracketed) return std::nullopt;
+    if (!bracketed && is_wildcard(address)) return address;
+    error_code address_error;
+    const auto parsed = asio::ip::make_address(address.host, address_error);
+    if (address_error || parsed.is_v6() != bracketed) return std::nullopt;
     return address;
 }
 
 error_code probe_bind(const BindAddress& address) {
-    asio::io_context nowhere;
-    TcpAcceptor probe(nowhere);
+    asio::io_context io;
+    TcpAcceptor probe(io);
     try {
         open_and_bind(probe, address, Port::exclusive);
         probe.listen();
-    } catch (const boost::system::system_error& fault) {
-        return fault.code();
+    } catch (const boost::system::system_error& error) {
+        return error.code();
     }
     return {};
 }
 
-Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_(executor) {
+Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_timer_(executor) {
     open_and_bind(acceptor_, address, Port::shared);
     acceptor_.listen(backlog);
 }
 
 std::uint16_t Listener::port() const { return acceptor_.local_endpoint().port(); }
 
-Task<void> Listener::pause(milliseconds time) {
-    pause_.expires_after(time);
-    co_await pause_.async_wait(as_result);
+Task<void> Listener::pause(milliseconds duration) {
+    pause_timer_.expires_after(duration);
+    co_await pause_timer_.async_wait(as_result);
 }
 
 Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full) {
     on_accept_ = &on_accept;
     while (acceptor_.is_open()) {
         if (is_full && is_full()) {
-            co_await pause(pause_while_full);
+            co_await pause(capacity_poll_interval);
             continue;
         }
         auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
             on_accept(make_socket_stream(std::move(socket)));
         } else if (is_transient(error)) {
-            co_await pause(short_of_descriptors);
+            co_await pause(accept_retry_delay);
         } else if (error == asio::error::operation_aborted) {
             co_return;
         }
-        // Anything else concerns the one connection that was being accepted.
+        // Other errors affect only the connection that was being accepted.
     }
 }
 
@@ -140,7 +140,7 @@ void Listener::close() {
     }
     on_accept_ = nullptr;
     acceptor_.close(error);
-    pause_.cancel();
+    pause_timer_.cancel();
 }
 
 }  // namespace oncegate::net

@@ -1,5 +1,5 @@
 #pragma once
-// A listening socket of one io_context, shared between threads by SO_REUSEPORT.
+// A listening TCP socket. Each worker thread has its own, and SO_REUSEPORT lets them share a port.
 
 #include <boost/asio/ip/tcp.hpp>
 #include <functional>
@@ -15,39 +15,39 @@
 namespace oncegate::net {
 
 struct BindAddress {
-    std::string host;  ///< IPv4 or IPv6 address; "*" or empty: any
+    std::string host;  ///< An IPv4 or IPv6 address. "*" or an empty string means all addresses.
     std::uint16_t port = 0;
 };
 
-/// "0.0.0.0:8080", "[::1]:8080", ":8080"; nothing when it is none of these.
+/// Parses an address such as "0.0.0.0:8080", "[::1]:8080" or ":8080". Returns nullopt if it is invalid.
 std::optional<BindAddress> parse_bind(std::string_view text);
 
-/// What binding `address` alone would say. SO_REUSEPORT shares a port even with another process of the same user
-/// without a word: ask this before the first listener of a process.
+/// Checks that `address` can be bound exclusively. Call this before creating the first listener, because SO_REUSEPORT
+/// would silently share the port with another process of the same user.
 error_code probe_bind(const BindAddress& address);
 
 class Listener {
  public:
-    /// Throws boost::system::system_error when the address cannot be bound.
-    /// Port 0 binds a free one: port() tells which, and further listeners bind that.
+    /// Binds `address` and listens. Throws boost::system::system_error on failure.
+    /// Port 0 selects a free port. Pass the result of port() to further listeners that should share it.
     Listener(Executor executor, const BindAddress& address);
 
     std::uint16_t port() const;
 
-    /// Accepts until close(); `on_accept` gets each stream. Short of descriptors it pauses and goes on, and likewise
-    /// while `is_full` (none: never) says so: whoever comes then waits in the system's queue.
+    /// Accepts connections and passes them to `on_accept` until close() is called. Accepting pauses while the process
+    /// is out of file descriptors or the optional `is_full` returns true. Clients then wait in the listen backlog.
     Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full = {});
 
-    /// Takes what is waiting to be accepted, gives it to run()'s callback, and accepts no more: nobody who got through
-    /// is closed without a word.
+    /// Closes the socket. Connections in the listen backlog are first passed to the callback of run(), so that their
+    /// clients get a response instead of a reset.
     void close();
 
  private:
-    Task<void> pause(milliseconds time);
+    Task<void> pause(milliseconds duration);
 
     TcpAcceptor acceptor_;
-    std::function<void(std::unique_ptr<Stream>)>* on_accept_ = nullptr;  ///< of run(), while it runs
-    Timer pause_;
+    std::function<void(std::unique_ptr<Stream>)>* on_accept_ = nullptr;  ///< The callback of the active run() call.
+    Timer pause_timer_;
 };
 
 }  // namespace oncegate::net

@@ -12,11 +12,11 @@ Task<error_code> read_proxy_header(Stream& stream) {
     std::string bytes;
     auto header = parse_proxy_header(bytes);
     while (header.status == ProxyHeader::Status::incomplete) {
-        const auto held = bytes.size();
-        bytes.resize(held + header.missing);
-        const asio::mutable_buffer room(bytes.data() + held, header.missing);
-        const IoResult read = co_await stream.read_some(room);
-        bytes.resize(held + read.bytes);
+        const auto size = bytes.size();
+        bytes.resize(size + header.missing);
+        const asio::mutable_buffer buffer(bytes.data() + size, header.missing);
+        const IoResult read = co_await stream.read_some(buffer);
+        bytes.resize(size + read.bytes);
         if (read.error) co_return read.error;
         header = parse_proxy_header(bytes);
     }
@@ -29,10 +29,10 @@ namespace {
 
 using Status = ProxyHeader::Status;
 
-constexpr std::string_view signature("\r\n\r\n\0\r\nQUIT\n", 12);  // of version 2
-constexpr std::string_view version_1 = "PROXY ";
-constexpr std::size_t fixed_part = 16;     // of version 2
-constexpr std::size_t longest_line = 107;  // of version 1, with its CRLF
+constexpr std::string_view v2_signature("\r\n\r\n\0\r\nQUIT\n", 12);
+constexpr std::string_view v1_prefix = "PROXY ";
+constexpr std::size_t v2_fixed_bytes = 16;
+constexpr std::size_t v1_max_bytes = 107;  // Includes the CRLF.
 
 ProxyHeader incomplete(std::size_t missing) { return {Status::incomplete, missing, std::nullopt}; }
 ProxyHeader complete(std::optional<std::string> client) { return {Status::complete, 0, std::move(client)}; }
@@ -53,7 +53,7 @@ std::string format_address(const in6_addr& address) {
     return inet_ntop(AF_INET6, &address, text.data(), text.size());
 }
 
-/// An address as inet_pton takes it (no leading zeros), in its usual spelling.
+/// Returns the canonical form of an address, or nullopt if inet_pton rejects it (for example, for leading zeros).
 template <class Address>
 std::optional<std::string> canonical_address(int family, std::string_view text) {
     const std::string terminated(text);
@@ -66,38 +66,38 @@ std::optional<std::string> canonical_address(int family, std::string_view text) 
 bool is_canonical_port(std::string_view text) {
     std::uint16_t port = 0;
     const bool leading_zero = text.size() > 1 && text.front() == '0';
-    const auto [end, fault] = std::from_chars(text.data(), text.data() + text.size(), port);
-    return fault == std::errc() && end == text.data() + text.size() && !leading_zero;
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
+    return error == std::errc() && end == text.data() + text.size() && !leading_zero;
 }
 
-/// The text up to the next `mark`, or all of it.
-std::string_view take_up_to(std::string_view& rest, char mark) {
-    const auto at = rest.find(mark);
-    const auto taken = rest.substr(0, at);
-    rest.remove_prefix(at == std::string_view::npos ? rest.size() : at + 1);
-    return taken;
+/// Consumes and returns the text before the next `delimiter`, or all of `rest` if there is no delimiter.
+std::string_view next_token(std::string_view& rest, char delimiter) {
+    const auto pos = rest.find(delimiter);
+    const auto token = rest.substr(0, pos);
+    rest.remove_prefix(pos == std::string_view::npos ? rest.size() : pos + 1);
+    return token;
 }
 
-/// `line` without "PROXY " and CRLF.
+/// Parses a version 1 line, excluding the "PROXY " prefix and the CRLF.
 ProxyHeader parse_line(std::string_view line) {
-    const auto protocol = take_up_to(line, ' ');
+    const auto protocol = next_token(line, ' ');
     if (protocol == "UNKNOWN") return complete(std::nullopt);
     if (protocol != "TCP4" && protocol != "TCP6") return malformed_header();
     const auto parse = protocol == "TCP4" ? canonical_address<in_addr> : canonical_address<in6_addr>;
     const int family = protocol == "TCP4" ? AF_INET : AF_INET6;
-    auto source = parse(family, take_up_to(line, ' '));
-    const auto destination = parse(family, take_up_to(line, ' '));
-    const bool ports = is_canonical_port(take_up_to(line, ' ')) && is_canonical_port(line);
-    if (!source || !destination || !ports) return malformed_header();
+    auto source = parse(family, next_token(line, ' '));
+    const auto destination = parse(family, next_token(line, ' '));
+    const bool ports_valid = is_canonical_port(next_token(line, ' ')) && is_canonical_port(line);
+    if (!source || !destination || !ports_valid) return malformed_header();
     return complete(std::move(source));
 }
 
-/// The fewest bytes that can end a line which does not end yet: "PROXY TCP4 1.1.1.1 1.1.1.1 1 1" has five spaces, and
-/// what follows a space has a byte.
-std::size_t fewest_missing(std::string_view line) {
-    const bool return_seen = line.back() == '\r';
-    std::size_t missing = return_seen ? 1 : 2;
-    if (return_seen || line.substr(version_1.size(), 3) != "TCP") return missing;
+/// Returns a lower bound for the bytes needed to complete a version 1 line. A TCP line such as
+/// "PROXY TCP4 1.1.1.1 1.1.1.1 1 1" has five spaces, each followed by at least one byte.
+std::size_t min_missing_bytes(std::string_view line) {
+    const bool ends_with_cr = line.back() == '\r';
+    std::size_t missing = ends_with_cr ? 1 : 2;
+    if (ends_with_cr || line.substr(v1_prefix.size(), 3) != "TCP") return missing;
     const auto spaces = static_cast<std::size_t>(std::count(line.begin(), line.end(), ' '));
     if (spaces < 5) missing += 2 * (5 - spaces);
     if (line.back() == ' ') ++missing;
@@ -108,16 +108,16 @@ ProxyHeader parse_version_1(std::string_view bytes) {
     const auto end = bytes.find('\n');
     if (end == std::string_view::npos) {
         const auto carriage_return = bytes.find('\r');
-        const std::size_t missing = fewest_missing(bytes);
-        const bool inside = carriage_return != std::string_view::npos && carriage_return + 1 != bytes.size();
-        return inside || bytes.size() + missing > longest_line ? malformed_header() : incomplete(missing);
+        const std::size_t missing = min_missing_bytes(bytes);
+        const bool has_bare_cr = carriage_return != std::string_view::npos && carriage_return + 1 != bytes.size();
+        return has_bare_cr || bytes.size() + missing > v1_max_bytes ? malformed_header() : incomplete(missing);
     }
-    if (end + 1 != bytes.size() || end + 1 > longest_line || bytes[end - 1] != '\r') return malformed_header();
-    return parse_line(bytes.substr(version_1.size(), end - 1 - version_1.size()));
+    if (end + 1 != bytes.size() || end + 1 > v1_max_bytes || bytes[end - 1] != '\r') return malformed_header();
+    return parse_line(bytes.substr(v1_prefix.size(), end - 1 - v1_prefix.size()));
 }
 
-/// Type, two bytes of length, value: they must fill what is left.
-bool are_extensions(std::string_view rest) {
+/// Returns true if `rest` consists only of complete extensions (one type byte, two length bytes and the value).
+bool is_valid_tlv_list(std::string_view rest) {
     while (!rest.empty()) {
         if (rest.size() < 3) return false;
         const std::size_t length =
@@ -129,51 +129,51 @@ bool are_extensions(std::string_view rest) {
 }
 
 template <class Address>
-std::string address_at_start(std::string_view block) {
+std::string source_address(std::string_view block) {
     Address address{};
     std::copy_n(block.begin(), sizeof(address), reinterpret_cast<char*>(&address));
     return format_address(address);
 }
 
-/// `block`: what follows the fixed part.
+/// Parses the address block that follows the fixed part of a version 2 header.
 ProxyHeader parse_addresses(unsigned family, unsigned transport, std::string_view block) {
     constexpr std::array<std::size_t, 4> sizes{0, 12, 36, 216};  // unspecified, IPv4, IPv6, unix
-    constexpr unsigned last_transport = 2;                       // unspecified, stream, datagram
-    if (family >= sizes.size() || transport > last_transport) return malformed_header();
+    constexpr unsigned max_transport = 2;                        // unspecified, stream, datagram
+    if (family >= sizes.size() || transport > max_transport) return malformed_header();
     if (family == 0 || transport == 0) return complete(std::nullopt);
-    if (block.size() < sizes[family] || !are_extensions(block.substr(sizes[family]))) return malformed_header();
+    if (block.size() < sizes[family] || !is_valid_tlv_list(block.substr(sizes[family]))) return malformed_header();
     if (transport != 1 || family == 3) return complete(std::nullopt);
-    return complete(family == 1 ? address_at_start<in_addr>(block) : address_at_start<in6_addr>(block));
+    return complete(family == 1 ? source_address<in_addr>(block) : source_address<in6_addr>(block));
 }
 
 ProxyHeader parse_version_2(std::string_view bytes) {
-    const auto at = [bytes](std::size_t index) -> unsigned { return static_cast<unsigned char>(bytes[index]); };
-    const std::size_t size = fixed_part + ((at(14) << 8U) | at(15));
-    const unsigned command = at(12) & 15U;
-    if (at(12) >> 4U != 2 || command > 1 || size > longest_proxy_header || bytes.size() > size)
+    const auto byte_at = [bytes](std::size_t index) -> unsigned { return static_cast<unsigned char>(bytes[index]); };
+    const std::size_t size = v2_fixed_bytes + ((byte_at(14) << 8U) | byte_at(15));
+    const unsigned command = byte_at(12) & 15U;
+    if (byte_at(12) >> 4U != 2 || command > 1 || size > max_proxy_header_bytes || bytes.size() > size)
         return malformed_header();
     if (bytes.size() < size) return incomplete(size - bytes.size());
-    if (command == 0) return complete(std::nullopt);  // LOCAL: whatever the rest says
-    return parse_addresses(at(13) >> 4U, at(13) & 15U, bytes.substr(fixed_part));
+    if (command == 0) return complete(std::nullopt);  // The LOCAL command ignores the address block.
+    return parse_addresses(byte_at(13) >> 4U, byte_at(13) & 15U, bytes.substr(v2_fixed_bytes));
 }
 
-bool begins(std::string_view bytes, std::string_view with) {
-    const auto size = std::min(bytes.size(), with.size());
-    return bytes.substr(0, size) == with.substr(0, size);
+bool matches_prefix(std::string_view bytes, std::string_view prefix) {
+    const auto size = std::min(bytes.size(), prefix.size());
+    return bytes.substr(0, size) == prefix.substr(0, size);
 }
 
 }  // namespace
 
 ProxyHeader parse_proxy_header(std::string_view bytes) {
-    // Both versions are longer than the signature: "PROXY UNKNOWN\r\n" is the shortest.
-    if (begins(bytes, signature)) {
-        if (bytes.size() < signature.size()) return incomplete(signature.size() - bytes.size());
-        return bytes.size() < fixed_part ? incomplete(fixed_part - bytes.size()) : parse_version_2(bytes);
+    // It is always safe to read the 12 signature bytes, because the shortest header, "PROXY UNKNOWN\r\n", has 15.
+    if (matches_prefix(bytes, v2_signature)) {
+        if (bytes.size() < v2_signature.size()) return incomplete(v2_signature.size() - bytes.size());
+        return bytes.size() < v2_fixed_bytes ? incomplete(v2_fixed_bytes - bytes.size()) : parse_version_2(bytes);
     }
-    if (!begins(bytes, version_1)) return malformed_header();
-    if (bytes.size() < signature.size()) {
-        const bool ended = bytes.find_first_of("\r\n") != std::string_view::npos;
-        return ended ? malformed_header() : incomplete(signature.size() - bytes.size());
+    if (!matches_prefix(bytes, v1_prefix)) return malformed_header();
+    if (bytes.size() < v2_signature.size()) {
+        const bool has_line_end = bytes.find_first_of("\r\n") != std::string_view::npos;
+        return has_line_end ? malformed_header() : incomplete(v2_signature.size() - bytes.size());
     }
     return parse_version_1(bytes);
 }

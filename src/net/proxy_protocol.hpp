@@ -1,6 +1,6 @@
 #pragma once
-// Reads the PROXY protocol header that a TCP balancer puts before everything else, TLS included, and makes the stream
-// say who the client is. What it looks like is core/proxy_protocol's to know.
+// The PROXY protocol, versions 1 and 2. A TCP load balancer uses it to pass the client address in a header that
+// precedes all other data, including the TLS handshake.
 
 #include <cstddef>
 #include <cstdint>
@@ -13,28 +13,29 @@
 
 namespace oncegate::net {
 
-/// Takes exactly the header off the stream, under its deadline; the stream's peer_address() is the client's afterwards
-/// (unchanged for LOCAL and UNKNOWN). invalid_argument when there is no valid header: the connection cannot be used.
+/// Reads the header, but no data after it, and sets the stream's peer_address() to the client address if there is one.
+/// The stream's deadline applies. Returns invalid_argument for a malformed header; the caller must then close the
+/// stream.
 Task<error_code> read_proxy_header(Stream& stream);
 
-/// What is known of a header from its first bytes.
+/// The result of parsing a complete or partial header.
 struct ProxyHeader {
     enum class Status : std::uint8_t { incomplete, complete, malformed };
     Status status = Status::malformed;
 
-    /// incomplete: at least so many bytes more belong to the header, so that reading them takes nothing of what
-    /// follows.
+    /// If the header is incomplete, the number of bytes that the caller can read without passing its end.
     std::size_t missing = 0;
 
-    /// complete: the client's address without port, IPv4 when it is IPv4-mapped; nothing when the balancer speaks for
-    /// itself or does not know (LOCAL, UNKNOWN, a unix socket, UDP).
+    /// If the header is complete, the client address without the port. IPv4-mapped addresses are converted to IPv4.
+    /// It is nullopt for LOCAL, UNKNOWN, unix socket and UDP headers.
     std::optional<std::string> client;
 };
 
-/// The longest header that is taken: version 2 with its extensions (they are skipped).
-constexpr std::size_t longest_proxy_header = 16 + 4096;
+/// The maximum header size, including version 2 extensions, which are ignored.
+constexpr std::size_t max_proxy_header_bytes = 16 + 4096;
 
-/// `bytes` is what was read so far, and never more than the header: read `missing` bytes and ask again.
+/// Parses the bytes read so far, which must not extend past the header. If the result is incomplete, the caller reads
+/// `missing` more bytes and calls this function again.
 ProxyHeader parse_proxy_header(std::string_view bytes);
 
 }  // namespace oncegate::net

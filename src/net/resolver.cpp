@@ -25,11 +25,11 @@ using clock = std::chrono::steady_clock;
 using ResolveResult = Result<Resolver::Addresses, error_code>;
 using Waiter = async::OneShot<error_code>;
 
-constexpr std::chrono::minutes max_stale_age{10};  // while look-ups fail
+constexpr std::chrono::minutes max_stale_age{10};  // How long a stale result is used while lookups fail.
 constexpr std::chrono::seconds unreachable_ttl{10};
 
-/// An IPv4 address in IPv6 clothes is the same peer as without.
-asio::ip::address plain(const asio::ip::address& address) {
+/// Converts an IPv4-mapped IPv6 address to IPv4, so that both forms compare equal.
+asio::ip::address unmap_v4(const asio::ip::address& address) {
     if (!address.is_v6() || !address.to_v6().is_v4_mapped()) return address;
     return asio::ip::make_address_v4(asio::ip::v4_mapped, address.to_v6());
 }
@@ -38,28 +38,28 @@ bool contains(const Resolver::Addresses& addresses, const asio::ip::address& add
     return std::find(addresses.begin(), addresses.end(), address) != addresses.end();
 }
 
-Resolver::Addresses unique(const Resolver::Addresses& answered) {
+Resolver::Addresses unique(const Resolver::Addresses& resolved) {
     Resolver::Addresses addresses;
-    for (const auto& address : answered) {
-        if (!contains(addresses, plain(address))) addresses.push_back(plain(address));
+    for (const auto& address : resolved) {
+        if (!contains(addresses, unmap_v4(address))) addresses.push_back(unmap_v4(address));
     }
     return addresses;
 }
 
-bool same_set(const Resolver::Addresses& one, const Resolver::Addresses& other) {
-    return one.size() == other.size() && std::all_of(one.begin(), one.end(), [&](const asio::ip::address& address) {
-               return contains(other, address);
+bool same_set(const Resolver::Addresses& left, const Resolver::Addresses& right) {
+    return left.size() == right.size() && std::all_of(left.begin(), left.end(), [&](const asio::ip::address& address) {
+               return contains(right, address);
            });
 }
 
-std::optional<asio::ip::address> literal(const std::string& host) {
-    error_code not_literal;
-    const auto address = asio::ip::make_address(host, not_literal);
-    return not_literal ? std::nullopt : std::optional(address);
+std::optional<asio::ip::address> parse_literal(const std::string& host) {
+    error_code error;
+    const auto address = asio::ip::make_address(host, error);
+    return error ? std::nullopt : std::optional(address);
 }
 
-error_code error_of(int answer) {
-    switch (answer) {
+error_code getaddrinfo_error(int status) {
+    switch (status) {
         case 0: return {};
         case EAI_AGAIN: return asio::error::host_not_found_try_again;
         case EAI_SYSTEM: return {errno, asio::error::get_system_category()};
@@ -67,49 +67,49 @@ error_code error_of(int answer) {
     }
 }
 
-/// Blocks.
-Resolver::Addresses addresses_of(const std::string& host, error_code& error) {
+/// Resolves `host` with getaddrinfo(), which blocks the calling thread.
+Resolver::Addresses resolve_blocking(const std::string& host, error_code& error) {
     addrinfo hints{};
     hints.ai_socktype = SOCK_STREAM;
     hints.ai_flags = AI_ADDRCONFIG;
-    addrinfo* found = nullptr;
-    error = error_of(::getaddrinfo(host.c_str(), nullptr, &hints, &found));
+    addrinfo* results = nullptr;
+    error = getaddrinfo_error(::getaddrinfo(host.c_str(), nullptr, &hints, &results));
     Resolver::Addresses addresses;
-    for (const addrinfo* entry = found; entry != nullptr; entry = entry->ai_next) {
+    for (const addrinfo* entry = results; entry != nullptr; entry = entry->ai_next) {
         tcp::endpoint endpoint;
         if (entry->ai_addrlen > endpoint.capacity()) continue;
         std::memcpy(endpoint.data(), entry->ai_addr, entry->ai_addrlen);
         endpoint.resize(entry->ai_addrlen);
         addresses.push_back(endpoint.address());
     }
-    if (found != nullptr) ::freeaddrinfo(found);
+    if (results != nullptr) ::freeaddrinfo(results);
     return addresses;
 }
 
-/// Whether somebody still listens to answers: the loop they go to may be gone before a slow look-up has ended.
+/// Prevents a slow lookup from posting its result to an event loop that has been destroyed.
 struct Liveness {
     std::mutex mutex;
     bool alive = true;
 };
 
-/// The system's resolver, each look-up on a thread of its own: one that hangs holds up no other, nor the end of the
-/// program. There is at most one for each name.
-class SystemLookUp {
+/// Runs each system lookup on a detached thread, so that a hung lookup delays neither other lookups nor process exit.
+/// Resolver starts at most one lookup per name at a time.
+class SystemLookup {
  public:
-    explicit SystemLookUp(Executor executor) : executor_(std::move(executor)) {}
-    ~SystemLookUp() {
+    explicit SystemLookup(Executor executor) : executor_(std::move(executor)) {}
+    ~SystemLookup() {
         const std::lock_guard lock(liveness_->mutex);
         liveness_->alive = false;
     }
-    SystemLookUp(const SystemLookUp&) = delete;
-    SystemLookUp& operator=(const SystemLookUp&) = delete;
+    SystemLookup(const SystemLookup&) = delete;
+    SystemLookup& operator=(const SystemLookup&) = delete;
 
-    void operator()(const std::string& host, Resolver::Callback answered) const {
-        auto query = [host, answered = std::move(answered), executor = executor_, liveness = liveness_]() mutable {
+    void operator()(const std::string& host, Resolver::Callback callback) const {
+        auto query = [host, callback = std::move(callback), executor = executor_, liveness = liveness_]() mutable {
             error_code error;
-            auto addresses = addresses_of(host, error);
-            auto notify = [answered = std::move(answered), error, addresses = std::move(addresses)]() mutable {
-                answered(error, std::move(addresses));
+            auto addresses = resolve_blocking(host, error);
+            auto notify = [callback = std::move(callback), error, addresses = std::move(addresses)]() mutable {
+                callback(error, std::move(addresses));
             };
             const std::lock_guard lock(liveness->mutex);
             if (liveness->alive) asio::post(executor, std::move(notify));
@@ -122,13 +122,13 @@ class SystemLookUp {
     std::shared_ptr<Liveness> liveness_ = std::make_shared<Liveness>();
 };
 
-Resolver::LookUp system_look_up(const Executor& executor) {
-    return [look_up = std::make_shared<SystemLookUp>(executor)](const std::string& host, Resolver::Callback answered) {
-        (*look_up)(host, std::move(answered));
+Resolver::Lookup make_system_lookup(const Executor& executor) {
+    return [lookup = std::make_shared<SystemLookup>(executor)](const std::string& host, Resolver::Callback callback) {
+        (*lookup)(host, std::move(callback));
     };
 }
 
-/// Takes the waiter off the list however its coroutine ends.
+/// Registers a waiter and removes it when the coroutine returns or is cancelled.
 class WaiterGuard {
  public:
     WaiterGuard(std::list<Waiter*>& list, Waiter& waiter) : list_(list), waiter_(&waiter) { list_.push_back(waiter_); }
@@ -149,15 +149,15 @@ struct Resolver::Name {
         clock::time_point until;
     };
 
-    /// The addresses, each time beginning with the next, those set aside last.
+    /// Returns the addresses in round-robin order, with those marked unreachable at the end.
     Addresses rotated(clock::time_point now) {
         Addresses ordered = cached.addresses_;
-        const auto first = static_cast<std::ptrdiff_t>(turn++ % ordered.size());
+        const auto first = static_cast<std::ptrdiff_t>(rotation++ % ordered.size());
         std::rotate(ordered.begin(), ordered.begin() + first, ordered.end());
-        std::erase_if(unreachable, [&](const Unreachable& one) { return one.until <= now; });
+        std::erase_if(unreachable, [&](const Unreachable& entry) { return entry.until <= now; });
         std::stable_partition(ordered.begin(), ordered.end(), [&](const asio::ip::address& address) {
             return std::none_of(unreachable.begin(), unreachable.end(),
-                                [&](const Unreachable& one) { return one.address == address; });
+                                [&](const Unreachable& entry) { return entry.address == address; });
         });
         return ordered;
     }
@@ -167,26 +167,28 @@ struct Resolver::Name {
     }
 
     CacheEntry cached;
-    bool pending = false;  ///< a look-up is under way
-    std::size_t turn = 0;
+    bool pending = false;  ///< A lookup is in progress.
+    std::size_t rotation = 0;
     std::vector<Unreachable> unreachable;
     std::list<Waiter*> waiters;
 };
 
-/// The map's nodes stay where they are: names are never removed.
+/// The cache and its settings. Entries are never removed from `names`, so references to them stay valid.
 struct Resolver::State {
-    State(const Executor& on, milliseconds keep_for, LookUp with)
-        : executor(on), keep(keep_for), look_up(with ? std::move(with) : system_look_up(on)) {}
+    State(const Executor& io_executor, milliseconds cache_ttl, Lookup custom_lookup)
+        : executor(io_executor),
+          ttl(cache_ttl),
+          lookup(custom_lookup ? std::move(custom_lookup) : make_system_lookup(io_executor)) {}
 
     static void query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
         name.pending = true;
         name.cached.queried_at_ = clock::now();
-        self->look_up(host, [self, &name](error_code error, const Addresses& addresses) {
-            on_answer(name, error, unique(addresses));
+        self->lookup(host, [self, &name](error_code error, const Addresses& addresses) {
+            on_resolved(name, error, unique(addresses));
         });
     }
 
-    static void on_answer(Name& name, error_code error, Addresses addresses) {
+    static void on_resolved(Name& name, error_code error, Addresses addresses) {
         name.pending = false;
         if (!error && addresses.empty()) error = asio::error::host_not_found;
         if (!error) {
@@ -198,51 +200,51 @@ struct Resolver::State {
     }
 
     Executor executor;
-    milliseconds keep;
-    LookUp look_up;
+    milliseconds ttl;
+    Lookup lookup;
     std::unordered_map<std::string, Name> names;
 };
 
-Resolver::Resolver(Executor executor, milliseconds keep, LookUp look_up)
-    : state_(std::make_shared<State>(executor, keep, std::move(look_up))) {}
+Resolver::Resolver(Executor executor, milliseconds ttl, Lookup lookup)
+    : state_(std::make_shared<State>(executor, ttl, std::move(lookup))) {}
 
 Resolver::~Resolver() {
-    // Look-ups under way hold the state: letting go of the function ends them, or leaves them to nobody.
-    state_->look_up = nullptr;
+    // Pending lookups keep the state alive. Destroying the lookup function discards their results.
+    state_->lookup = nullptr;
 }
 
 bool Resolver::CacheEntry::has_address(const std::string& address) const {
-    const auto parsed = literal(address);
-    return parsed && contains(addresses_, plain(*parsed));
+    const auto parsed = parse_literal(address);
+    return parsed && contains(addresses_, unmap_v4(*parsed));
 }
 
-Task<ResolveResult> Resolver::resolve(std::string host, milliseconds limit) {
-    if (const auto address = literal(host)) co_return ResolveResult(Addresses{*address});
+Task<ResolveResult> Resolver::resolve(std::string host, milliseconds max_wait) {
+    if (const auto address = parse_literal(host)) co_return ResolveResult(Addresses{*address});
 
     const auto state = state_;
     Name& name = state->names[host];
     const auto now = clock::now();
     const bool usable = name.usable(now);
-    if (usable && now < name.cached.resolved_at_ + state->keep) co_return ResolveResult(name.rotated(now));
+    if (usable && now < name.cached.resolved_at_ + state->ttl) co_return ResolveResult(name.rotated(now));
     if (!name.pending) State::query(state, host, name);
     Waiter waiter(state->executor);
     const WaiterGuard guard(name.waiters, waiter);
-    const milliseconds timeout = usable ? limit / 2 : limit;
-    const auto failed = co_await waiter.get_within(timeout);
-    if (usable || (failed && !*failed)) co_return ResolveResult(name.rotated(now));
-    co_return ResolveResult(failed ? *failed : error_code(asio::error::timed_out));
+    const milliseconds timeout = usable ? max_wait / 2 : max_wait;
+    const auto result = co_await waiter.get_within(timeout);
+    if (usable || (result && !*result)) co_return ResolveResult(name.rotated(now));
+    co_return ResolveResult(result ? *result : error_code(asio::error::timed_out));
 }
 
 void Resolver::mark_unreachable(const std::string& host, const asio::ip::address& address) {
-    const auto found = state_->names.find(host);
-    if (found == state_->names.end()) return;
-    auto& unreachable = found->second.unreachable;
-    std::erase_if(unreachable, [&](const Name::Unreachable& one) { return one.address == address; });
+    const auto entry_it = state_->names.find(host);
+    if (entry_it == state_->names.end()) return;
+    auto& unreachable = entry_it->second.unreachable;
+    std::erase_if(unreachable, [&](const Name::Unreachable& entry) { return entry.address == address; });
     unreachable.push_back({address, clock::now() + unreachable_ttl});
 }
 
 const Resolver::CacheEntry* Resolver::cache_entry(const std::string& host) {
-    if (literal(host)) return nullptr;
+    if (parse_literal(host)) return nullptr;
     return &state_->names[host].cached;
 }
 

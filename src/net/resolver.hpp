@@ -1,7 +1,7 @@
 #pragma once
-// Names to addresses without blocking the loop. Literal addresses need no look-up; answers are kept for a few seconds,
-// and look-ups of one name under way at the same time are one. Not a cache of failures: those are asked again.
-// Made for the names of a configuration: what was asked once is remembered for as long as the resolver lives.
+// Asynchronous DNS resolution. Results are cached for a few seconds, but failures are not cached. Concurrent requests
+// for a name share one lookup, and IP literals need no lookup. Cache entries are never evicted, so the resolver is
+// suitable only for a bounded set of names, such as those in the configuration.
 
 #include <boost/asio/ip/address.hpp>
 #include <chrono>
@@ -17,23 +17,23 @@
 
 namespace oncegate::net {
 
-/// Not thread-safe: every call on the executor's thread.
+/// Resolves host names and caches the results. Use it only on the executor's thread.
 class Resolver {
  public:
     using clock = std::chrono::steady_clock;
     using Addresses = std::vector<asio::ip::address>;
     using Callback = std::function<void(error_code, Addresses)>;
-    /// Asks for the addresses of a name; the answer comes on the executor, not before the call has returned.
-    using LookUp = std::function<void(const std::string& host, Callback answered)>;
+    /// A function that starts a lookup. It must invoke `callback` later on the executor, never synchronously.
+    using Lookup = std::function<void(const std::string& host, Callback callback)>;
 
-    /// What is known of one name. Stays where it is for as long as the resolver lives.
+    /// The cached result for one name. Pointers to it are valid for the lifetime of the resolver.
     class CacheEntry {
      public:
-        /// Changes whenever an answer has other addresses than the one before; 0: no answer yet.
+        /// Returns a number that increases whenever the set of addresses changes. It is 0 before the first result.
         std::uint64_t version() const { return version_; }
-        /// When the last look-up began, whatever came of it; the clock's beginning: never.
+        /// Returns the start time of the last lookup, successful or not, or the clock's epoch if there was none.
         clock::time_point queried_at() const { return queried_at_; }
-        /// Whether the last answer has this address, written as text.
+        /// Returns true if the last successful lookup returned `address`.
         bool has_address(const std::string& address) const;
 
      private:
@@ -44,31 +44,31 @@ class Resolver {
         Addresses addresses_;
     };
 
-    /// An empty `look_up` asks the system, each time on a thread of its own.
-    explicit Resolver(Executor executor, milliseconds keep = milliseconds(5'000), LookUp look_up = {});
+    /// Results are cached for `ttl`. If `lookup` is empty, the system resolver is used on a separate thread.
+    explicit Resolver(Executor executor, milliseconds ttl = milliseconds(5'000), Lookup lookup = {});
     ~Resolver();
     Resolver(const Resolver&) = delete;
     Resolver& operator=(const Resolver&) = delete;
 
-    /// At least one address, in the system's order of preference but beginning with another one each time, so that the
-    /// addresses of a name share its load; those that were set aside come last. timed_out after `limit`: the look-up
-    /// goes on and may serve the next. A look-up that fails, or takes more than half of `limit`, changes nothing while
-    /// the last answer is younger than ten minutes.
-    Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds limit);
+    /// Returns at least one address. Each call rotates the list to spread the load, and addresses that are marked
+    /// unreachable come last. After `max_wait` the call fails with timed_out, but the lookup continues and its result
+    /// is cached. If a lookup fails or takes more than half of `max_wait`, a stale result that is less than ten minutes
+    /// old is returned instead.
+    Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds max_wait);
 
-    /// Nothing could be reached at `address`: the others come first for the next seconds.
+    /// Moves `address` to the end of the results for ten seconds. Call this after a failed connection attempt.
     void mark_unreachable(const std::string& host, const asio::ip::address& address);
 
-    /// Null for a literal address, which never changes.
+    /// Returns the cache entry for `host`, or null if `host` is an IP literal.
     const CacheEntry* cache_entry(const std::string& host);
 
-    /// Looks `host` up in the background unless that is under way. A failure changes nothing.
+    /// Starts a background lookup unless one is in progress. If the lookup fails, the cached addresses are retained.
     void refresh(const std::string& host);
 
  private:
     struct Name;
     struct State;
-    std::shared_ptr<State> state_;  ///< shared with look-ups under way
+    std::shared_ptr<State> state_;  ///< Shared with pending lookups.
 };
 
 }  // namespace oncegate::net

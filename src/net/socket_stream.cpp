@@ -1,5 +1,5 @@
-// Stream over a TCP or unix socket. One system call a message where the system allows it: writes are tried at once and
-// only wait when the socket is full, reads wait at once unless the last one showed that more is there.
+// A Stream over a TCP or unix socket, designed to need one system call per message. A write is attempted first and
+// waits only if the send buffer is full. A read goes through the event loop unless more data is probably available.
 
 #include <linux/sockios.h>
 #include <sys/ioctl.h>
@@ -22,18 +22,18 @@ namespace {
 
 using asio::ip::tcp;
 
-/// Reads in a row that may be answered without giving other coroutines a turn.
+/// The maximum number of consecutive reads before the stream yields to other coroutines.
 constexpr int socket_operations_per_yield = 16;
 
 error_code last_socket_error() { return {errno, asio::error::get_system_category()}; }
 
-/// The peer, when it is one with an IP address.
-std::optional<asio::ip::address> address_of_peer(const Socket& socket) {
-    error_code unknown;
-    const auto peer = socket.remote_endpoint(unknown);
+/// Returns the peer's IP address, or nullopt for a unix socket or a disconnected socket.
+std::optional<asio::ip::address> remote_address(const Socket& socket) {
+    error_code error;
+    const auto peer = socket.remote_endpoint(error);
     const int family = peer.data()->sa_family;
     tcp::endpoint endpoint;
-    if (unknown || (family != AF_INET && family != AF_INET6) || peer.size() > endpoint.capacity()) return std::nullopt;
+    if (error || (family != AF_INET && family != AF_INET6) || peer.size() > endpoint.capacity()) return std::nullopt;
     std::memcpy(endpoint.data(), peer.data(), peer.size());
     endpoint.resize(peer.size());
     const auto address = endpoint.address();
@@ -42,28 +42,28 @@ std::optional<asio::ip::address> address_of_peer(const Socket& socket) {
     return address;
 }
 
-/// What is left of a gather write.
-class Remaining {
+/// Tracks the unsent part of a gather write.
+class WriteCursor {
  public:
-    explicit Remaining(std::span<const asio::const_buffer> pieces) : pieces_(pieces) {}
+    explicit WriteCursor(std::span<const asio::const_buffer> buffers) : buffers_(buffers) {}
 
-    /// Fills the vector from the present position; how many entries are used.
-    std::size_t describe(std::array<iovec, 16>& into) const {
-        std::size_t used = 0;
+    /// Fills `iov` with the unsent buffers and returns the number of entries used.
+    std::size_t fill_iovecs(std::array<iovec, 16>& iov) const {
+        std::size_t count = 0;
         std::size_t skip = offset_;
-        for (std::size_t at = index_; at < pieces_.size() && used < into.size(); ++at) {
-            const auto rest = pieces_[at] + skip;
+        for (std::size_t i = index_; i < buffers_.size() && count < iov.size(); ++i) {
+            const auto rest = buffers_[i] + skip;
             skip = 0;
             if (rest.size() == 0) continue;
-            into[used++] = {const_cast<void*>(rest.data()),
-                            rest.size()};  // iovec serves reads too: its pointer is not const
+            // iovec has a non-const pointer because it is also used for reads.
+            iov[count++] = {const_cast<void*>(rest.data()), rest.size()};
         }
-        return used;
+        return count;
     }
 
     void advance(std::size_t bytes) {
-        while (index_ < pieces_.size() && bytes >= pieces_[index_].size() - offset_) {
-            bytes -= pieces_[index_].size() - offset_;
+        while (index_ < buffers_.size() && bytes >= buffers_[index_].size() - offset_) {
+            bytes -= buffers_[index_].size() - offset_;
             offset_ = 0;
             ++index_;
         }
@@ -71,7 +71,7 @@ class Remaining {
     }
 
  private:
-    std::span<const asio::const_buffer> pieces_;
+    std::span<const asio::const_buffer> buffers_;
     std::size_t index_ = 0;
     std::size_t offset_ = 0;
 };
@@ -79,71 +79,72 @@ class Remaining {
 class SocketStream final : public Stream {
  public:
     explicit SocketStream(Socket socket)
-        : socket_(std::move(socket)), deadline_(*this, socket_.get_executor(), [this] { return still_moving(); }) {
-        const auto peer = address_of_peer(socket_);
+        : socket_(std::move(socket)),
+          deadline_(*this, socket_.get_executor(), [this] { return write_made_progress(); }) {
+        const auto peer = remote_address(socket_);
         if (!peer) return;
         peer_address_ = peer->to_string();
-        error_code ignored;  // a socket that the peer has reset already says so at the first read
+        error_code ignored;  // If the peer has already reset the connection, the first read reports it.
         socket_.set_option(tcp::no_delay(true), ignored);
     }
 
-    Task<IoResult> read_some(asio::mutable_buffer into) override {
+    Task<IoResult> read_some(asio::mutable_buffer buffer) override {
         IoResult result;
-        if (deadline_.passed()) {
+        if (deadline_.expired()) {
             result.error = asio::error::timed_out;
             co_return result;
         }
-        if (more_expected_ && operations_ < socket_operations_per_yield) {
-            ++operations_;
-            result = receive(into);
+        if (more_expected_ && reads_since_yield_ < socket_operations_per_yield) {
+            ++reads_since_yield_;
+            result = receive(buffer);
             if (!would_block(result.error)) co_return result;
         }
-        operations_ = 0;
+        reads_since_yield_ = 0;
         const auto expirations = deadline_.expirations();
-        const auto [error, bytes] = co_await socket_.async_read_some(into, as_result);
+        const auto [error, bytes] = co_await socket_.async_read_some(buffer, as_result);
         result.error = translate_error(error, expirations);
         result.bytes = bytes;
-        more_expected_ = bytes == into.size();
+        more_expected_ = bytes == buffer.size();
         co_return result;
     }
 
-    Task<IoResult> write(std::span<const asio::const_buffer> pieces) override {
+    Task<IoResult> write(std::span<const asio::const_buffer> buffers) override {
         IoResult result;
-        Remaining remaining(pieces);
-        std::array<iovec, 16> vector;
-        while (const std::size_t used = remaining.describe(vector)) {
-            if (deadline_.passed()) {
+        WriteCursor remaining(buffers);
+        std::array<iovec, 16> iov;
+        while (const std::size_t count = remaining.fill_iovecs(iov)) {
+            if (deadline_.expired()) {
                 result.error = asio::error::timed_out;
                 break;
             }
-            const IoResult sent = send(vector.data(), used);
+            const IoResult sent = send(iov.data(), count);
             remaining.advance(sent.bytes);
             result.bytes += sent.bytes;
             if (!sent.error) {
-                deadline_.extend();  // it is for a peer that takes nothing, not for one that takes long
+                deadline_.extend();  // The timeout limits inactivity, not the total duration of the write.
                 continue;
             }
             result.error = would_block(sent.error) ? error_code() : sent.error;
-            if (!result.error) result.error = co_await wait_for_room();
+            if (!result.error) result.error = co_await wait_for_send_space();
             if (result.error) break;
         }
         co_return result;
     }
 
-    Task<error_code> wait_for_room() {
-        if (deadline_.passed()) co_return asio::error::timed_out;
-        ++waiting_for_room_;
+    Task<error_code> wait_for_send_space() {
+        if (deadline_.expired()) co_return asio::error::timed_out;
+        ++blocked_writers_;
         unsent_ = unsent_bytes();
         const auto expirations = deadline_.expirations();
         const auto [error] = co_await socket_.async_wait(Socket::wait_write, as_result);
-        --waiting_for_room_;
+        --blocked_writers_;
         if (!error) deadline_.extend();
         co_return translate_error(error, expirations);
     }
 
-    void deadline(milliseconds limit) override { deadline_.set(limit); }
+    void deadline(milliseconds timeout) override { deadline_.set(timeout); }
     void no_deadline() override { deadline_.clear(); }
-    bool expired() const override { return deadline_.passed(); }
+    bool expired() const override { return deadline_.expired(); }
 
     void cancel() override {
         error_code ignored;
@@ -180,76 +181,76 @@ class SocketStream final : public Stream {
     void set_peer_address(std::string address) override { peer_address_ = std::move(address); }
     Executor executor() override { return socket_.get_executor(); }
 
-    IoResult try_read(asio::mutable_buffer into) override { return receive(into); }
+    IoResult try_read(asio::mutable_buffer buffer) override { return receive(buffer); }
 
-    IoResult try_write(asio::const_buffer from) override {
-        iovec piece{const_cast<void*>(from.data()), from.size()};
-        return send(&piece, 1);
+    IoResult try_write(asio::const_buffer buffer) override {
+        iovec iov{const_cast<void*>(buffer.data()), buffer.size()};
+        return send(&iov, 1);
     }
 
     Task<error_code> wait_readable() override {
-        if (deadline_.passed()) co_return asio::error::timed_out;
+        if (deadline_.expired()) co_return asio::error::timed_out;
         const auto expirations = deadline_.expirations();
         const auto [error] = co_await socket_.async_wait(Socket::wait_read, as_result);
-        more_expected_ = !error;  // the next read gets it without waiting again
+        more_expected_ = !error;  // The next read can skip the event loop.
         co_return translate_error(error, expirations);
     }
-    Task<error_code> wait_writable() override { return wait_for_room(); }
+    Task<error_code> wait_writable() override { return wait_for_send_space(); }
 
  private:
-    /// A slow peer may empty the socket for longer than the limit before the system calls it writable again: while it
-    /// takes something, it is waited for. A reader beside the writer waits along: its peer is at work.
-    bool still_moving() {
-        if (waiting_for_room_ == 0) return false;
+    /// Returns true if the send queue has shrunk while a write is blocked. A slow peer can keep reading for longer than
+    /// the timeout before the socket becomes writable. Neither the write nor a concurrent read should time out then.
+    bool write_made_progress() {
+        if (blocked_writers_ == 0) return false;
         const int before = std::exchange(unsent_, unsent_bytes());
         return unsent_ < before;
     }
 
-    /// What the peer has not acknowledged yet.
+    /// Returns the number of bytes that the peer has not acknowledged.
     int unsent_bytes() {
         int bytes = 0;
         return ::ioctl(socket_.native_handle(), SIOCOUTQ, &bytes) == 0 ? bytes : 0;
     }
 
-    IoResult receive(asio::mutable_buffer into) {
+    IoResult receive(asio::mutable_buffer buffer) {
         IoResult result;
-        ssize_t got = 0;
+        ssize_t received = 0;
         do {
-            got = ::recv(socket_.native_handle(), into.data(), into.size(), MSG_DONTWAIT);
-        } while (got < 0 && errno == EINTR);
-        if (got < 0) {
+            received = ::recv(socket_.native_handle(), buffer.data(), buffer.size(), MSG_DONTWAIT);
+        } while (received < 0 && errno == EINTR);
+        if (received < 0) {
             result.error = last_socket_error();
-        } else if (got == 0) {
+        } else if (received == 0) {
             result.error = asio::error::eof;
         } else {
-            result.bytes = static_cast<std::size_t>(got);
+            result.bytes = static_cast<std::size_t>(received);
         }
-        more_expected_ = result.bytes == into.size();
+        more_expected_ = result.bytes == buffer.size();
         return result;
     }
 
-    IoResult send(iovec* vector, std::size_t used) {
+    IoResult send(iovec* iov, std::size_t count) {
         msghdr message{};
-        message.msg_iov = vector;
-        message.msg_iovlen = used;
+        message.msg_iov = iov;
+        message.msg_iovlen = count;
         IoResult result;
-        ssize_t taken = 0;
+        ssize_t sent = 0;
         do {
-            // send() saves the kernel from copying in a message header and a vector.
-            taken = used == 1 ? ::send(socket_.native_handle(), vector->iov_base, vector->iov_len,
-                                       MSG_DONTWAIT | MSG_NOSIGNAL)
-                              : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
-        } while (taken < 0 && errno == EINTR);
-        if (taken < 0) {
+            // For a single buffer, send() is cheaper because the kernel need not copy a msghdr and an iovec array.
+            sent = count == 1
+                       ? ::send(socket_.native_handle(), iov->iov_base, iov->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL)
+                       : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+        } while (sent < 0 && errno == EINTR);
+        if (sent < 0) {
             result.error = last_socket_error();
         } else {
-            result.bytes = static_cast<std::size_t>(taken);
+            result.bytes = static_cast<std::size_t>(sent);
             written_ += result.bytes;
         }
         return result;
     }
 
-    /// Asio says operation_aborted for every cancellation: the deadline's is a timeout.
+    /// Converts operation_aborted to timed_out if the deadline caused the cancellation.
     error_code translate_error(const error_code& error, std::uint64_t expirations_before) const {
         if (error == asio::error::operation_aborted && deadline_.expirations() != expirations_before)
             return asio::error::timed_out;
@@ -260,10 +261,10 @@ class SocketStream final : public Stream {
     std::string peer_address_;
     Deadline deadline_;
     std::uint64_t written_ = 0;
-    bool more_expected_ = false;  ///< the last read filled its buffer
-    int operations_ = 0;
-    int waiting_for_room_ = 0;  ///< how many wait
-    int unsent_ = 0;            ///< when that was last looked at
+    bool more_expected_ = false;  ///< The last read filled its buffer.
+    int reads_since_yield_ = 0;
+    int blocked_writers_ = 0;
+    int unsent_ = 0;  ///< The size of the send queue at the last check.
 };
 
 }  // namespace

@@ -1,6 +1,6 @@
 #pragma once
-// A whole body kept for sending: in memory up to a limit, beyond it in an unlinked temporary file (nothing is left
-// after a crash).
+// Buffers a complete body in memory up to a limit, and in a temporary file above it. The file is unlinked, so a crash
+// leaves no data behind.
 
 #include <boost/system/error_code.hpp>
 #include <cstddef>
@@ -13,19 +13,19 @@
 
 namespace oncegate::net {
 
-/// Bytes of a spilled body, seen as one piece of memory without being read into it: the file's own pages.
+/// A read-only memory mapping of a spool file.
 class MappedBytes {
  public:
     MappedBytes() = default;
-    /// The first `size` bytes of `file`; an error is the system's.
-    static Result<MappedBytes> of(int file, std::size_t size);
+    /// Maps the first `size` bytes of `file`. Returns the mmap() error on failure.
+    static Result<MappedBytes> map(int file, std::size_t size);
     MappedBytes(MappedBytes&& other) noexcept;
     MappedBytes& operator=(MappedBytes&& other) noexcept;
     ~MappedBytes();
-    std::string_view bytes() const { return {at_, size_}; }
+    std::string_view bytes() const { return {data_, size_}; }
 
  private:
-    const char* at_ = nullptr;
+    const char* data_ = nullptr;
     std::size_t size_ = 0;
 };
 
@@ -36,21 +36,20 @@ class Spool {
     Spool(Spool&& other) noexcept;
     Spool& operator=(Spool&&) = delete;
 
-    /// Appends; an error is the file system's (disk full).
-    error_code append(std::string_view piece);
+    /// Appends `data`. On a file system error, such as a full disk, the body is unchanged.
+    error_code append(std::string_view data);
 
     std::uint64_t size() const { return size_; }
     bool in_memory() const { return file_ < 0; }
-    /// The whole body when in_memory().
+    /// Returns the body if in_memory() is true, and an empty view otherwise.
     std::string_view memory() const { return memory_; }
 
-    /// The whole body in one piece, wherever it lies: `mapped` holds on to a file's pages for as long as the view is
-    /// used.
-    Result<std::string_view> whole(MappedBytes& mapped) const;
+    /// Returns the whole body as a contiguous view. A body on disk is mapped through `mapped`, which must outlive the
+    /// view.
+    Result<std::string_view> view(MappedBytes& mapped) const;
 
-    /// Bytes from `offset` on, at most a piece's worth, into `into`; empty at the end. For spilled and in-memory bodies
-    /// alike.
-    error_code read(std::uint64_t offset, std::string& into) const;
+    /// Replaces `chunk` with up to 64 KiB of the body, starting at `offset`. `chunk` is empty at the end of the body.
+    error_code read(std::uint64_t offset, std::string& chunk) const;
 
  private:
     std::size_t memory_bytes_;

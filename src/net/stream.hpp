@@ -1,6 +1,6 @@
 #pragma once
-// A byte stream to a peer: TCP, a unix socket, or TLS over one of them. One deadline per stream covers whatever
-// operation is under way; it costs no timer per read. Errors are values.
+// A byte stream over TCP or a unix socket, with or without TLS. A single deadline covers all operations on a stream,
+// which avoids a timer per read. I/O errors are returned, not thrown.
 
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/error.hpp>
@@ -26,79 +26,78 @@ using TcpSocket = asio::basic_stream_socket<asio::ip::tcp, Executor>;
 using TcpAcceptor = asio::basic_socket_acceptor<asio::ip::tcp, Executor>;
 
 struct IoResult {
-    error_code error;  ///< asio::error::eof at the end of input, asio::error::timed_out when the deadline passed
+    error_code error;  ///< asio::error::eof at the end of input, or asio::error::timed_out if the deadline expired.
     std::size_t bytes = 0;
 };
 
 /// A certificate that was verified in a TLS handshake.
 struct PeerCertificate {
-    std::string subject;             ///< RFC 2253: "CN=alice,O=Example"
-    std::vector<std::string> names;  ///< subject alternative names: "dns:api.example", "uri:spiffe://…", "email:…"
-    std::string fingerprint;         ///< SHA-256 of the DER form, lower-case hex
+    std::string subject;             ///< In RFC 2253 format, such as "CN=alice,O=Example".
+    std::vector<std::string> names;  ///< Subject alternative names with a "dns:", "uri:", "email:" or "ip:" prefix.
+    std::string fingerprint;         ///< The SHA-256 hash of the DER encoding, in lower-case hex.
 };
 
-/// Not thread-safe: every call on the executor's thread. At most one read and one write under way at a time.
+/// A bidirectional byte stream. Use it only on the executor's thread, with at most one read and one write in progress.
 class Stream {
  public:
     virtual ~Stream() = default;
 
-    virtual Task<IoResult> read_some(asio::mutable_buffer into) = 0;
+    virtual Task<IoResult> read_some(asio::mutable_buffer buffer) = 0;
 
-    /// Writes all of `pieces` (one gather write where the system takes it) or fails; `bytes` is what the system took.
-    virtual Task<IoResult> write(std::span<const asio::const_buffer> pieces) = 0;
+    /// Writes all `buffers`, with one gather write if possible. After an error, `bytes` is the amount already written.
+    virtual Task<IoResult> write(std::span<const asio::const_buffer> buffers) = 0;
 
-    /// The operations under way and to come end with timed_out after `limit`. Replaces an earlier deadline. A write
-    /// that makes progress moves it.
-    virtual void deadline(milliseconds limit) = 0;
+    /// Replaces the deadline. After `timeout`, pending and later operations fail with timed_out. A write that makes
+    /// progress restarts the timeout.
+    virtual void deadline(milliseconds timeout) = 0;
     virtual void no_deadline() = 0;
 
-    /// Whether the deadline has passed: for who finds something to read each time, and so never waits.
+    /// Returns true if the deadline has expired. A read loop that always finds data must check this explicitly.
     virtual bool expired() const { return false; }
 
-    /// Ends what is under way with operation_aborted, from the same thread.
+    /// Makes pending operations fail with operation_aborted.
     virtual void cancel() = 0;
 
-    /// Half-close: the peer learns that no more comes, reading goes on (staged close, RFC 9112 §9.6).
+    /// Half-closes the connection. The peer sees the end of input, and reads still work (RFC 9112, section 9.6).
     virtual void shutdown_send() = 0;
 
-    /// Half-close, then close; no more calls but the destructor afterwards. Never blocks.
+    /// Shuts down and closes the connection without blocking. The stream must not be used afterwards.
     virtual void close() = 0;
 
-    /// Closes with a reset instead of an orderly end, so that the peer cannot take a cut-off message for a whole one.
+    /// Closes with a TCP reset, so that the peer cannot mistake a truncated message for a complete one.
     virtual void reset() = 0;
 
-    /// True when the peer has neither closed nor sent anything: a pooled connection may be used again. Does not
-    /// block.
+    /// Returns true if the connection is open and has no unread data, so that a pool can reuse it. Does not block.
     virtual bool is_idle() = 0;
 
-    /// Bytes handed to the system since the stream was opened.
+    /// Returns the number of bytes passed to the kernel since the stream was opened.
     virtual std::uint64_t bytes_written() const = 0;
 
-    /// Address of the peer without port; IPv6 without brackets. Empty for a unix socket.
+    /// Returns the peer's IP address without a port or brackets, or an empty string for a unix socket.
     virtual const std::string& peer_address() const = 0;
 
-    /// A balancer in front told who the client really is (PROXY protocol): peer_address() says so from now on.
+    /// Overrides peer_address() with the client address from a PROXY protocol header.
     virtual void set_peer_address(std::string address) = 0;
 
-    /// Reads or writes what can be had at once; would_block when that is nothing. For what is layered on a stream.
-    virtual IoResult try_read(asio::mutable_buffer into) = 0;
-    virtual IoResult try_write(asio::const_buffer from) = 0;
+    /// Non-blocking I/O for layers such as TLS. Both functions fail with would_block if the stream is not ready.
+    virtual IoResult try_read(asio::mutable_buffer buffer) = 0;
+    virtual IoResult try_write(asio::const_buffer buffer) = 0;
 
-    /// Waits under the deadline until try_read() or try_write() may be able to do something. Several waits may be under
-    /// way at once.
+    /// Waits until try_read() or try_write() may succeed, or until the deadline expires. Several coroutines may wait
+    /// concurrently.
     virtual Task<error_code> wait_readable() = 0;
     virtual Task<error_code> wait_writable() = 0;
 
-    /// Whether it is TLS.
+    /// Returns true if the stream uses TLS.
     virtual bool encrypted() const { return false; }
 
-    /// Who the peer proved to be in the TLS handshake; null: it showed no certificate, or this is not TLS.
+    /// Returns the peer's verified TLS certificate, or null if there is no such certificate.
     virtual const PeerCertificate* peer_certificate() const { return nullptr; }
 
     virtual Executor executor() = 0;
 };
 
-/// A connected TCP or unix socket.
+/// Wraps a connected TCP or unix socket in a Stream.
 std::unique_ptr<Stream> make_socket_stream(Socket socket);
 
 /// Returns true if a non-blocking operation failed only because the socket was not ready.

@@ -12,10 +12,11 @@ Task<Result<void, Rejection>> BufferedBody::read() {
         const bool within_limit = size <= limits.memory_body || spooled_bytes_.grow_to(size, limits.spool);
         if (!within_limit || spool_.append(part->data)) {
             request_.process.log.warn_throttled("spool", within_limit
-                                                             ? "a request body could not be written to a temporary file"
+                                                             ? "cannot write a request body to a temporary file"
                                                              : "buffered request bodies exceed server.limits.spool");
             request_.client.stream().close_after_response();
-            co_return rejection(core::ProblemKind::overloaded, "There is no space to buffer the request body.");
+            co_return rejection(core::ProblemKind::overloaded,
+                                "There is no space to buffer the request body. Retry later.");
         }
         hash.update(part->data);
         if (part->last) digest_ = hash.finish();
@@ -24,21 +25,22 @@ Task<Result<void, Rejection>> BufferedBody::read() {
 }
 
 Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mapping) const {
-    const auto whole = spool_.whole(mapping);
+    const auto whole = spool_.view(mapping);
     if (whole) return *whole;
-    request_.process.log.warn_throttled("spool", "a request body cannot be mapped: " + whole.error().message());
-    return rejection(core::ProblemKind::overloaded, "There is not enough memory to inspect the request body.");
+    request_.process.log.warn_throttled("spool", "cannot map a request body into memory: " + whole.error().message());
+    return rejection(core::ProblemKind::overloaded,
+                     "There is not enough memory to inspect the request body. Retry later.");
 }
 
 Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::FingerprintRule& rule) const {
     net::MappedBytes mapping;
-    core::Content content{*digest_, {}};
-    if (core::reads_content(rule)) {
+    core::BodyView body{*digest_, {}};
+    if (core::reads_body(rule)) {
         const auto whole = bytes(mapping);
         if (!whole) return whole.error();
-        content.bytes = *whole;
+        body.bytes = *whole;
     }
-    return core::fingerprint(rule, request_.head(), content);
+    return core::fingerprint(rule, request_.head(), body);
 }
 
 RequestBody BufferedBody::to_forward() const {

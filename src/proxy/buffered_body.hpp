@@ -8,7 +8,8 @@
 
 namespace oncegate::proxy {
 
-/// Keeps up to `limits.memory_body` in memory, and a larger body in a temporary file that counts toward `limits.spool`.
+/// Buffers a request body in memory. A body above `limits.memory_body` is written to a temporary file instead and
+/// counts toward `limits.spool`.
 class BufferedBody {
  public:
     explicit BufferedBody(RequestContext& request)
@@ -16,7 +17,7 @@ class BufferedBody {
           spool_(request.server().limits.memory_body),
           spooled_bytes_(request.process.spooled_bytes) {}
 
-    /// Reads and hashes the body, unless that has been done. The functions below is_read() require it.
+    /// Reads and hashes the body if it has not been read yet. Must succeed before the body is accessed.
     Task<Result<void, Rejection>> read();
     bool is_read() const { return digest_.has_value(); }
 

@@ -12,7 +12,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-std::vector<http::RouteMatch> matches(const config::Config& config) {
+std::vector<http::RouteMatch> route_matches(const config::Config& config) {
     std::vector<http::RouteMatch> list;
     for (const auto& route : config.routes) list.push_back(route.match);
     return list;
@@ -26,28 +26,27 @@ net::TlsServerOptions tls_options(const config::ListenerTls& tls) {
     return options;
 }
 
-/// Empty for a file that cannot be read.
-std::string content_of(const std::string& path) {
+std::string read_or_empty(const std::string& path) {
     const auto content = config::read_file(path);
     return content ? *content : "";
 }
 
-/// What the files hold now, one after the other. An unreadable one counts as empty: loading it says what is wrong.
-base::Digest digest_of(const std::vector<std::string>& paths) {
+/// Hashes the contents of the files. An unreadable file is treated as empty; the TLS loader reports the error later.
+base::Digest hash_files(const std::vector<std::string>& paths) {
     base::Sha256 digest;
-    for (const auto& path : paths) digest.update_prefixed(content_of(path));
+    for (const auto& path : paths) digest.update_prefixed(read_or_empty(path));
     return digest.finish();
 }
 
-base::Digest digest_of_files(const config::ListenerTls& tls) {
+base::Digest hash_tls_files(const config::ListenerTls& tls) {
     std::vector<std::string> paths{tls.client_ca};
     for (const auto& [certificate, key] : tls.certificates) paths.insert(paths.end(), {certificate, key});
-    return digest_of(paths);
+    return hash_files(paths);
 }
 
-/// Position of the same upstream with the same settings in an earlier configuration.
-std::optional<std::size_t> same_upstream(const config::Config& earlier, const config::Upstream& upstream) {
-    const auto& list = earlier.upstreams;
+/// Returns the index of the upstream in `previous` that has the same name and settings, or nullopt.
+std::optional<std::size_t> find_identical_upstream(const config::Config& previous, const config::Upstream& upstream) {
+    const auto& list = previous.upstreams;
     const auto found = std::find(list.begin(), list.end(), upstream);
     if (found == list.end()) return std::nullopt;
     return static_cast<std::size_t>(found - list.begin());
@@ -70,19 +69,19 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 
 }  // namespace
 
-ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), routes_(matches(config_)) {}
+ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), routes_(route_matches(config_)) {}
 
-/// Clients resume their sessions only with the object that made them: it is kept while nothing about it changes.
+/// Loads the listener's TLS context. An unchanged context is reused, so that clients can resume their TLS sessions.
 Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& listener,
                                                         const ConfigSnapshot* previous) {
     const std::size_t position = listener_tls_.size();
     listener_tls_.emplace_back();
-    listener_files_.push_back(listener.tls ? digest_of_files(*listener.tls) : base::Digest());
+    listener_files_.push_back(listener.tls ? hash_tls_files(*listener.tls) : base::Digest());
     if (!listener.tls) return {};
-    const bool known = previous != nullptr && position < previous->listener_tls_.size() &&
-                       previous->config_.server.listeners[position].tls == listener.tls &&
-                       previous->listener_files_[position] == listener_files_[position];
-    if (known) {
+    const bool unchanged = previous != nullptr && position < previous->listener_tls_.size() &&
+                           previous->config_.server.listeners[position].tls == listener.tls &&
+                           previous->listener_files_[position] == listener_files_[position];
+    if (unchanged) {
         listener_tls_.back() = previous->listener_tls_[position];
         return {};
     }
@@ -92,32 +91,32 @@ Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& 
     return {};
 }
 
-/// Kept connections and sessions live with the object, too.
+/// Loads the upstream's TLS context. An unchanged context is reused to preserve pooled connections and TLS sessions.
 Result<void, Error> ConfigSnapshot::read_upstream_files(const config::Upstream& upstream,
                                                         const ConfigSnapshot* previous) {
-    auto& made = upstreams_.emplace_back();
+    auto& state = upstreams_.emplace_back();
     if (!upstream.has_https()) return {};
     const auto& [ca, server_name, certificate, private_key, verify] = upstream.tls;
-    made.files = digest_of({ca, certificate, private_key});
-    const auto earlier = previous == nullptr ? std::nullopt : same_upstream(previous->config_, upstream);
-    if (earlier && previous->upstreams_[*earlier].files == made.files) {
-        made.tls = previous->upstreams_[*earlier].tls;
+    state.files = hash_files({ca, certificate, private_key});
+    const auto old_index = previous == nullptr ? std::nullopt : find_identical_upstream(previous->config_, upstream);
+    if (old_index && previous->upstreams_[*old_index].files == state.files) {
+        state.tls = previous->upstreams_[*old_index].tls;
         return {};
     }
     auto tls = net::TlsClient::load(net::TlsClientOptions{ca, certificate, private_key, verify});
     if (tls.has_error()) return Error{fmt::format("upstream {}: {}", upstream.name, tls.error().message)};
-    made.tls = std::move(*tls);
+    state.tls = std::move(*tls);
     return {};
 }
 
-/// The keys of all files count: an old one and a new one may stand side by side while tokens of both are about.
+/// Loads the JWT keys from all configured files, so that old and new keys are both accepted during a rotation.
 Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) {
     auto& rules = token_rules_.emplace_back();
     if (!route.jwt) return {};
     const std::string prefix = fmt::format("route {}: jwt: ", route.name);
     for (const auto& path : route.jwt->keys) {
         const auto content = config::read_file(path);
-        if (!content) return Error{fmt::format("{}{}: cannot be read: {}", prefix, path, content.error().message)};
+        if (!content) return Error{fmt::format("{}cannot read '{}': {}", prefix, path, content.error().message)};
         auto keys = base::parse_token_keys(*content);
         if (keys.has_error()) return Error{fmt::format("{}{}: {}", prefix, path, keys.error().message)};
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
@@ -126,7 +125,7 @@ Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) 
     rules.issuers = route.jwt->issuer;
     rules.audiences = route.jwt->audience;
     if (base::can_verify(rules)) return {};
-    return Error{fmt::format("{}no key in its files is for one of its algorithms", prefix)};
+    return Error{fmt::format("{}no key matches the configured algorithms; check jwt.keys and jwt.algorithms", prefix)};
 }
 
 Result<void, Error> ConfigSnapshot::read_encryption_keys() {
@@ -155,11 +154,11 @@ Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
 void ConfigSnapshot::inherit_health(const ConfigSnapshot& previous) {
     std::vector<bool> reused(previous.upstreams_.size());
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
-        const auto earlier = same_upstream(previous.config_, config_.upstreams[i]);
-        if (!earlier) continue;
-        upstreams_[i].health = previous.upstreams_[*earlier].health;
-        upstreams_[i].reporter = previous.upstreams_[*earlier].reporter;
-        reused[*earlier] = true;
+        const auto old_index = find_identical_upstream(previous.config_, config_.upstreams[i]);
+        if (!old_index) continue;
+        upstreams_[i].health = previous.upstreams_[*old_index].health;
+        upstreams_[i].reporter = previous.upstreams_[*old_index].reporter;
+        reused[*old_index] = true;
     }
     for (std::size_t i = 0; i < reused.size(); ++i) {
         if (!reused[i]) previous.upstreams_[i].reporter->detach();
@@ -207,7 +206,7 @@ std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const 
         check.tls_server_name = upstream.tls.server_name;
         check.path = upstream.health->path;
         check.interval = upstream.health->interval;
-        check.limit = upstream.timeouts.connect + upstream.timeouts.response;
+        check.timeout = upstream.timeouts.connect + upstream.timeouts.response;
         check.unhealthy_after = upstream.health->unhealthy_after;
         check.healthy_after = upstream.health->healthy_after;
         checks.push_back(std::move(check));
@@ -224,21 +223,22 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
     : snapshot_(std::move(loaded)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
-        const auto earlier = previous == nullptr ? std::nullopt : same_upstream(previous->config(), upstreams[i]);
-        // The files that https rests on may have changed although the settings did not.
-        const bool kept = earlier && previous->snapshot().upstream(*earlier).tls == snapshot().upstream(i).tls;
+        const auto old_index =
+            previous == nullptr ? std::nullopt : find_identical_upstream(previous->config(), upstreams[i]);
+        // The TLS files may have changed even if the settings are the same.
+        const bool reusable = old_index && previous->snapshot().upstream(*old_index).tls == snapshot().upstream(i).tls;
         pools_.push_back(
-            kept ? previous->pools_[*earlier]
-                 : std::make_shared<upstream::Pool>(
-                       executor, pool_options(upstreams[i], snapshot().upstream(i), worker, open_connections)));
+            reusable ? previous->pools_[*old_index]
+                     : std::make_shared<upstream::Pool>(
+                           executor, pool_options(upstreams[i], snapshot().upstream(i), worker, open_connections)));
     }
 }
 
 void WorkerConfig::retire(const WorkerConfig* next) {
     for (const auto& pool : pools_) {
-        const bool taken_over =
+        const bool reused =
             next != nullptr && std::find(next->pools_.begin(), next->pools_.end(), pool) != next->pools_.end();
-        if (!taken_over) pool->shut_down();
+        if (!reused) pool->shut_down();
     }
 }
 

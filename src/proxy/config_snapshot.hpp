@@ -1,6 +1,6 @@
 #pragma once
-// One loaded configuration with everything that is made of it. A reload makes the next generation; a request keeps the
-// one it began with until it is over, so that no request ever sees two configurations.
+// A loaded configuration and the objects built from it, such as the route table and TLS contexts. A reload creates a
+// new snapshot. Each request uses a single snapshot from start to finish.
 
 #include <memory>
 #include <string>
@@ -24,20 +24,21 @@
 
 namespace oncegate::proxy {
 
-/// Shared by all threads and never changed. Positions are those of the configuration.
+/// One immutable version of the configuration, shared by all threads. Routes, upstreams and listeners are indexed in
+/// configuration order.
 class ConfigSnapshot {
  public:
     struct Upstream {
-        telemetry::Metrics::Upstream* counts = nullptr;  ///< never null
-        std::shared_ptr<const net::TlsClient> tls;       ///< null: no server is https
-        base::Digest files{};                            ///< of what its TLS files hold
+        telemetry::Metrics::Upstream* counts = nullptr;  ///< Never null.
+        std::shared_ptr<const net::TlsClient> tls;       ///< Null if no server uses HTTPS.
+        base::Digest files{};                            ///< Hash of the contents of the TLS files.
         std::shared_ptr<upstream::Health> health;
-        telemetry::HealthReporter* reporter = nullptr;  ///< what `health` tells, and owns
+        telemetry::HealthReporter* reporter = nullptr;  ///< Owned by `health`.
     };
 
-    /// Reads what the configuration names (certificates, keys); the error says which file and why. Upstreams that are
-    /// as in `previous` (which may be null) keep what is known of their health, and listeners whose files hold what
-    /// they held keep their TLS sessions. Metrics and log must outlive it.
+    /// Builds a snapshot and loads its certificate and key files. Returns an error that names the file if one is
+    /// unusable. If `previous` is not null, unchanged upstreams keep their health state and unchanged listeners keep
+    /// their TLS sessions. `metrics` and `log` must outlive the snapshot.
     static Result<std::shared_ptr<const ConfigSnapshot>, Error> make(config::Config config, telemetry::Metrics& metrics,
                                                                      telemetry::Logger& log,
                                                                      const ConfigSnapshot* previous);
@@ -46,13 +47,13 @@ class ConfigSnapshot {
     const http::RouteTable& routes() const { return routes_; }
     telemetry::Metrics::Route& route_metrics(std::size_t route) const { return *route_metrics_[route]; }
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
-    /// How tokens of a route are verified. The route has a `jwt`.
+    /// Returns the JWT verification rules of a route, which must have a `jwt` block.
     const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
-    /// What records are sealed with; never null.
+    /// Returns the keys that encrypt records. Never null.
     const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
-    /// One for each upstream that is to be checked.
+    /// Returns the options for each upstream that has active health checks.
     std::vector<upstream::HealthCheckOptions> health_checks() const;
-    /// Null for a listener without TLS.
+    /// Returns the listener's TLS context, or null if it does not use TLS.
     const std::shared_ptr<const net::TlsServer>& listener_tls(std::size_t listener) const {
         return listener_tls_[listener];
     }
@@ -65,7 +66,7 @@ class ConfigSnapshot {
     Result<void, Error> read_token_keys(const config::Route& route);
     Result<void, Error> read_encryption_keys();
     Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
-    /// Of upstreams that did not change. Nothing is heard of the others of `previous` any more.
+    /// Reuses the health state of unchanged upstreams and detaches the reporters of changed or removed ones.
     void inherit_health(const ConfigSnapshot& previous);
     void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous);
 
@@ -74,25 +75,25 @@ class ConfigSnapshot {
     std::vector<telemetry::Metrics::Route*> route_metrics_;
     std::vector<Upstream> upstreams_;
     std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();
-    std::vector<base::TokenRules> token_rules_;  ///< by route; empty for those without a `jwt`
+    std::vector<base::TokenRules> token_rules_;  ///< Indexed by route. Empty for routes without `jwt`.
     std::vector<std::shared_ptr<const net::TlsServer>> listener_tls_;
-    std::vector<base::Digest> listener_files_;  ///< of what the TLS files of each listener hold
+    std::vector<base::Digest> listener_files_;  ///< Hash of each listener's TLS files.
 };
 
-/// Which of how many workers.
+/// The index of a worker and the total number of workers.
 struct WorkerIndex {
     std::size_t index = 0;
     std::size_t workers = 1;
 };
 
-/// What one of `workers` gets of a number that all share: at least one each, so that a small number grows.
+/// Returns one worker's share of a process-wide limit. The minimum share is 1, so the sum can exceed `total`.
 std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t workers);
 
-/// A generation as one worker has it: with its own connections to the upstreams. On the worker's thread only.
+/// A configuration snapshot together with one worker's upstream connection pools. Use it only on that worker's thread.
 class WorkerConfig {
  public:
-    /// Connections to upstreams that are as in `previous` (which may be null) are taken over from it.
-    /// `open_connections` counts those to upstreams and must outlive all of them.
+    /// Reuses the pools of unchanged upstreams from `previous`, which may be null. `open_connections` counts upstream
+    /// connections and must outlive them.
     WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
                  std::atomic<int>& open_connections, const WorkerConfig* previous);
 
@@ -100,8 +101,8 @@ class WorkerConfig {
     const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
 
-    /// Closes idle connections, and those in use when they come back; but for what `next` (which may be null) took
-    /// over.
+    /// Shuts down the pools that `next` does not reuse, or all pools if `next` is null. Idle connections close
+    /// immediately, and active connections close when they are released.
     void retire(const WorkerConfig* next);
 
  private:

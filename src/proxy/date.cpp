@@ -9,15 +9,15 @@
 namespace oncegate::proxy {
 
 std::string_view http_date_now() {
-    thread_local std::time_t kept_second = -1;
-    thread_local std::string kept_text;
+    thread_local std::time_t cached_second = -1;
+    thread_local std::string cached_text;
     timespec now{};
-    clock_gettime(CLOCK_REALTIME_COARSE, &now);  // a whole second is all that is asked for
-    if (now.tv_sec != kept_second) {
-        kept_text = http::http_date(now.tv_sec);
-        kept_second = now.tv_sec;
+    clock_gettime(CLOCK_REALTIME_COARSE, &now);  // HTTP dates have a resolution of one second.
+    if (now.tv_sec != cached_second) {
+        cached_text = http::http_date(now.tv_sec);
+        cached_second = now.tv_sec;
     }
-    return kept_text;
+    return cached_text;
 }
 
 }  // namespace oncegate::proxy

@@ -1,11 +1,11 @@
 #pragma once
-// The Date field of what this program says itself (RFC 9110 §6.6.1).
+// The Date header of responses that the proxy generates (RFC 9110, section 6.6.1).
 
 #include <string_view>
 
 namespace oncegate::proxy {
 
-/// IMF-fixdate of now, by the host's clock. Made once a second: valid until the next call on this thread.
+/// Returns the current time as an IMF-fixdate. The text is cached and is valid until the next call on this thread.
 std::string_view http_date_now();
 
 }  // namespace oncegate::proxy

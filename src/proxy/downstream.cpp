@@ -26,7 +26,7 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
         if (bytes_received_ <= limit) co_return **part;
     }
     stream_.close_after_response();
-    // The default detail says that nothing was forwarded, which is only certain before the first read.
+    // The default error message says that the request was not processed, which is certain only before the first read.
     const std::string_view detail = bytes_received_ == 0 ? "" : "The request body is larger than this server accepts.";
     co_return rejection(core::ProblemKind::body_too_large, detail);
 }

@@ -9,7 +9,8 @@
 
 namespace oncegate::proxy {
 
-/// Writes to a disconnected client do nothing, because a forwarded request must still be recorded.
+/// The client side of one request. Writes after a client disconnect are ignored, so that the caller can still read and
+/// record the upstream response.
 class Downstream {
  public:
     /// Both arguments must outlive the object.
@@ -21,7 +22,7 @@ class Downstream {
     const http::Peer& peer() const { return peer_; }
     /// Returns the address of the client behind any trusted proxies.
     std::string address() const { return http::client_address(peer_, request_.fields, server_.trusted_proxies); }
-    /// Returns "http" or "https", as the client used it.
+    /// Returns the scheme that the original client used: "http" or "https".
     std::string_view scheme() const { return http::client_scheme(peer_, request_.fields, server_.trusted_proxies); }
 
     /// Reads the next part of the request body (see codec::Stream::read) and enforces `limits.request_body`.
@@ -52,7 +53,7 @@ class Downstream {
     int status_ = 0;
 };
 
-/// Returns the URL under which `client` reaches the built-in policy page.
+/// Returns the URL of the built-in policy page, using the scheme and host of the client's request.
 std::string built_in_policy_page(const Downstream& client);
 
 /// Renders a problem in the error format of `route`, or as an RFC 9457 document if `route` is null.

@@ -8,7 +8,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-/// RFC 9110, section 9.2.1.
+/// Returns true for a safe method (RFC 9110, section 9.2.1).
 bool is_safe(std::string_view method) {
     return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
 }
@@ -74,8 +74,8 @@ Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
         body = *buffered;
     } else if (body.length != 0U) {
         // A slow client must not hold an upstream connection, so a small body is read completely first.
-        const std::size_t wanted = body.length <= UpstreamRequest::max_inline_bytes ? body.length.value_or(1) : 1;
-        auto first = co_await request.client.read(wanted);
+        const std::size_t min_bytes = body.length <= UpstreamRequest::max_inline_bytes ? body.length.value_or(1) : 1;
+        auto first = co_await request.client.read(min_bytes);
         if (!first) co_return co_await request.reject(std::move(first).error());
         body.first = *first;
         body.trailers = request.upstream_trailers();

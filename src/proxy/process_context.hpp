@@ -12,7 +12,7 @@
 
 namespace oncegate::proxy {
 
-/// Thread-safe. It outlives all requests.
+/// The logs, metrics and resource counters of the process. The context outlives all requests and is thread-safe.
 struct ProcessContext {
     telemetry::Metrics& metrics;
     telemetry::AccessLog& access_log;
@@ -27,7 +27,7 @@ struct ProcessContext {
     std::atomic<std::uint64_t> requests{0};
     std::atomic<std::uint64_t> connections{0};
     std::atomic<std::uint64_t> spooled_bytes{0};
-    std::atomic<int> excess_connections{0};  ///< These are open only to receive a 503.
+    std::atomic<int> excess_connections{0};  ///< Connections over the limit, accepted only to send a 503.
 };
 
 }  // namespace oncegate::proxy

@@ -5,7 +5,7 @@
 namespace oncegate::proxy {
 
 Rejection rejection(core::ProblemKind kind, std::string_view detail, std::optional<int> status) {
-    auto problem = core::problem_of(kind, std::string(detail), status);
+    auto problem = core::make_problem(kind, std::string(detail), status);
     if (kind == core::ProblemKind::overloaded || kind == core::ProblemKind::store_unavailable) {
         problem.retry_after = std::chrono::seconds(1);
     }

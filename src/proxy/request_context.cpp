@@ -9,7 +9,8 @@ namespace oncegate::proxy {
 
 namespace {
 
-/// A client must not be able to hide the key from the upstream by naming its field in Connection.
+/// Restores key headers that were removed as hop-by-hop fields. A client must not be able to hide the key from the
+/// upstream by listing its header in Connection.
 void restore_key_fields(http::Fields& out, const http::Fields& received, const core::KeyRule& rule) {
     for (const auto& alternative : rule.from) {
         for (const auto& location : alternative) {

@@ -10,7 +10,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-double in_milliseconds(std::chrono::nanoseconds time) {
+double to_milliseconds(std::chrono::nanoseconds time) {
     return std::chrono::duration<double, std::milli>(time).count();
 }
 
@@ -23,17 +23,17 @@ std::string describe_call(std::string_view dependency, const telemetry::Timing& 
     auto text = fmt::format("; {}", dependency);
     if (!call.operation.empty()) text += fmt::format(" {}", call.operation);
     if (call.server != nullptr) text += fmt::format(" {}", call.server->authority);
-    if (call.status > 0) text += fmt::format(" answered {}", call.status);
+    if (call.status > 0) text += fmt::format(" returned {}", call.status);
     if (!call.error.empty()) text += fmt::format(" failed: {}", call.error);
-    return text + fmt::format(", {:.3f} ms", in_milliseconds(call.end - call.start));
+    return text + fmt::format(", {:.3f} ms", to_milliseconds(call.end - call.start));
 }
 
-/// The summary omits the key, the query and the body, which may hold secrets.
+/// Returns a one-line summary of a request. Omits the key, the query and the body, which may contain secrets.
 std::string summarize(const http::RequestHead& head, const telemetry::RequestInfo& info) {
     auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status,
-                            name_of(info.outcome), in_milliseconds(info.total));
+                            name_of(info.outcome), to_milliseconds(info.total));
     if (info.would_be) text += fmt::format("; would have been {}", name_of(*info.would_be));
-    if (!info.rejection.empty()) text += fmt::format("; told: {}", info.rejection);
+    if (!info.rejection.empty()) text += fmt::format("; detail: {}", info.rejection);
     if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 
     std::multimap<std::chrono::steady_clock::time_point, std::string> calls;
@@ -54,8 +54,8 @@ std::string summarize(const http::RequestHead& head, const telemetry::RequestInf
 
 void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info) {
     if (!process.log.watches(info.route)) return;
-    process.log.detail(fmt::format("{} begins; client {}; trace_id {}", describe_request(info.route, head), info.client,
-                                   info.tracing.span.trace()));
+    process.log.detail(fmt::format("{} started; client {}; trace_id {}", describe_request(info.route, head),
+                                   info.client, info.tracing.span.trace()));
 }
 
 void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
@@ -74,7 +74,7 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     if (slow) process.log.warn_throttled("slow requests", summarize(head, info));
 
     if (info.tracing.sampling != telemetry::Tracing::Sampling::sampled) return;
-    if (!process.spans.has_room()) {
+    if (!process.spans.has_capacity()) {
         process.metrics.spans_dropped += span_count(info);
         return;
     }

@@ -8,12 +8,12 @@ namespace oncegate::proxy {
 
 using SubrequestResult = Result<codec::BufferedResponse, upstream::FetchError>;
 
-/// Returns a GET of `target` with the client's end-to-end fields, including its credentials, but without the fields
-/// that describe its body or set conditions.
+/// Builds a GET request for `target` from the client's end-to-end headers, including its credentials. Headers that
+/// describe the request body or make the request conditional are removed.
 http::RequestHead make_subrequest(const RequestContext& request, std::string target);
 
-/// Returns the context that the client's own GET of `target` would have, or nullopt unless a route of the same upstream
-/// matches. A subrequest must not reveal more than that request would.
+/// Routes a GET of `target` as if the client had sent it, so that the same access rules apply to the subrequest.
+/// Returns nullopt if no route matches or the matching route uses a different upstream.
 std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
 /// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.

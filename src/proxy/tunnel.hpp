@@ -5,8 +5,8 @@
 
 namespace oncegate::proxy {
 
-/// Runs until both sides have closed or no byte has moved for `idle`. It forwards a half-close, and resets both
-/// connections if either fails. The caller closes them.
+/// Relays data until both sides close or the `idle` timeout expires. Forwards a half-close, and resets both connections
+/// if either fails. The caller must close the connections.
 Task<void> tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle);
 
 }  // namespace oncegate::proxy

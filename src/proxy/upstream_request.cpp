@@ -11,7 +11,7 @@ namespace {
 
 using ErrorKind = codec::StreamError::Kind;
 
-/// Watching the client costs a system call and two coroutines, so only slow responses pay for it.
+/// The delay before monitoring for a client disconnect. It saves fast responses a system call and two coroutines.
 constexpr codec::Timeout watch_client_after{500};
 
 }  // namespace
@@ -91,7 +91,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::Requ
         timer_.reset();
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
-        if (reads_client_) request_.client.stream().close_after_response();  // The rest may never be read.
+        if (reads_client_) request_.client.stream().close_after_response();  // The body may remain unread.
         co_return std::move(*response);
     }
 }
@@ -132,7 +132,7 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     sending_ = false;
 }
 
-/// The response timeout starts when the request ends, so a failed pump must end the wait itself.
+/// Cancels the wait for a response after pump_body() throws. The response timeout only starts once the request is sent.
 Task<void> UpstreamRequest::abort_request() { co_return stream().cancel(); }
 
 Task<void> UpstreamRequest::stop_pump() {
@@ -173,7 +173,7 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
 
 Result<codec::BodyPart, core::Failure> UpstreamRequest::checked(const codec::ReadResult& part) {
     if (!part) return fail(part.error());
-    // The client's next request may reach another thread before finish() runs here.
+    // Update the server's active request count now: the client may send its next request before finish() runs.
     if (part->last) connection_->end_active_request();
     return *part;
 }

@@ -8,19 +8,19 @@
 
 namespace oncegate::proxy {
 
-/// The source of a forwarded body: `first`, and unless that is the last part, then `spool` or else the client.
+/// A request body to forward. It starts with `first`. Any remainder comes from `spool` if set, or else from the client.
 struct RequestBody {
     codec::BodyLength length;
     codec::BodyPart first;
     const net::Spool* spool = nullptr;
-    http::Fields trailers = {};  ///< A streamed body replaces them when it ends.
+    http::Fields trailers = {};  ///< For a streamed body, replaced by the trailers that the client sends.
 };
 
 /// Returns the problem that reports `failure` to the client.
 core::ProblemKind problem_kind(const core::Failure& failure);
 
-/// Sends a request at most once. It logs and counts its own failures. A large body is sent while the response is read,
-/// because an upstream may respond early, so all use must happen inside run().
+/// Sends a request at most once, and logs and counts failures. An upstream may respond early, so a child task sends a
+/// large body while the response is read. Use the object only inside run(), which ensures that this task is joined.
 class UpstreamRequest {
  public:
     /// A body up to this size fits in the socket buffer and is sent before the response is read.
@@ -35,10 +35,10 @@ class UpstreamRequest {
         return async::on_exception(std::move(work), [this] { return finish(); });
     }
 
-    /// Acquires a connection. It sends nothing.
+    /// Acquires an upstream connection without sending any part of the request.
     Task<Result<void, core::Failure>> connect();
-    /// Sends the request and returns the final response head, or a 101 that `head` asked for. Informational responses
-    /// go to the client. The data of `body` must stay valid until finish().
+    /// Sends the request and returns the final response head, or a 101 if `head` requested an upgrade. Other 1xx
+    /// responses are relayed to the client. The data of `body` must stay valid until finish().
     Task<Result<http::ResponseHead, core::Failure>> send(http::RequestHead head, RequestBody body,
                                                          OnDisconnect on_disconnect);
     /// Reads the next part of the response body. The data is valid until the next read or finish().
@@ -49,7 +49,7 @@ class UpstreamRequest {
     Task<void> finish();
 
     codec::ClientStream& stream() { return connection_->request(); }
-    /// Returns the error in the client's body that aborted the request, if there was one.
+    /// Returns the error if the request was aborted because its body could not be read from the client.
     const std::optional<Rejection>& client_error() const { return client_error_; }
     /// Returns true if any response head arrived, even an informational or malformed one.
     bool response_started() const { return response_started_; }
@@ -78,7 +78,7 @@ class UpstreamRequest {
 /// Counts and logs a failure of the upstream with index `upstream`. A `kind` of nullopt is a failure to connect.
 void log_upstream_failure(const RequestContext& request, std::size_t upstream,
                           std::optional<codec::StreamError::Kind> kind, std::string_view message);
-/// Returns the error type of a span, or an empty view if the default applies.
+/// Returns the `error.type` span attribute for a failed upstream call, or an empty string to use the default.
 std::string_view span_error(std::optional<codec::StreamError::Kind> kind);
 
 }  // namespace oncegate::proxy

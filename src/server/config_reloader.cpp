@@ -27,7 +27,7 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     std::vector<std::string_view> names;
     const auto bind = &config::Listener::bind;
     if (!std::ranges::equal(a.server.listeners, b.server.listeners, {}, bind, bind))
-        names.emplace_back("server.listeners (a bind)");
+        names.emplace_back("server.listeners[].bind");
     if (a.server.threads != b.server.threads) names.emplace_back("server.threads");
     if (a.admin.bind != b.admin.bind) names.emplace_back("admin.bind");
     if (!store::same_database(a.store.url, b.store.url) || store_settings(a.store) != store_settings(b.store))
@@ -36,7 +36,7 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     return names;
 }
 
-/// Returns the stamps of the certificate, key and CA files that exist. Follows symbolic links.
+/// Returns the modification time, inode and size of each existing certificate, key and CA file. Follows symbolic links.
 FileStamps read_stamps(const config::Config& config) {
     FileStamps stamps;
     const auto add = [&stamps](const std::string& path) {
@@ -93,16 +93,16 @@ void ConfigReloader::start(std::function<void()> on_change) {
 
 void ConfigReloader::reload() {
     auto loaded = config::load_file(file_, config::process_environment());
-    if (loaded.config) return apply(std::move(*loaded.config), "the configuration was reloaded");
+    if (loaded.config) return apply(std::move(*loaded.config), "configuration reloaded");
     for (const auto& error : loaded.errors) log_.error(error.text());
     reject("");
 }
 
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
-    auto stamps = read_stamps(next);  // before the files are read, so that a concurrent change is not missed
-    auto made = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
-    if (made.has_error()) return made.error();
-    snapshot_ = std::move(*made);
+    auto stamps = read_stamps(next);  // Do this before loading the files, so that no concurrent change is missed.
+    auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
+    if (result.has_error()) return result.error();
+    snapshot_ = std::move(*result);
     stamps_ = std::move(stamps);
     return {};
 }
@@ -110,7 +110,7 @@ Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
 void ConfigReloader::apply(config::Config next, std::string_view success_message) {
     const auto previous = snapshot_;
     if (const auto names = needs_restart(previous->config(), next); !names.empty())
-        return reject(fmt::format("{} changed, which takes effect at a start only", fmt::join(names, ", ")));
+        return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
     if (const auto result = replace_snapshot(std::move(next)); !result) return reject(result.error().message);
     on_change_();
     update_health_checks();
@@ -124,17 +124,17 @@ void ConfigReloader::apply(config::Config next, std::string_view success_message
 
 void ConfigReloader::reject(std::string_view detail) {
     const auto* separator = detail.empty() ? "" : ": ";
-    log_.error(fmt::format("the configuration was not reloaded; the running one goes on{}{}", separator, detail));
+    log_.error(fmt::format("configuration not reloaded, keeping the current configuration{}{}", separator, detail));
     ++metrics_.reload_failures;
 }
 
 void ConfigReloader::update_health_checks() {
-    auto before = std::exchange(checks_, {});
+    auto old_checks = std::exchange(checks_, {});
     for (auto& options : snapshot_->health_checks()) {
-        const auto same = std::find_if(before.begin(), before.end(), [&](const Check& check) {
+        const auto same = std::find_if(old_checks.begin(), old_checks.end(), [&](const Check& check) {
             return check.task && check.health == options.health && check.tls == options.tls;
         });
-        if (same != before.end()) {
+        if (same != old_checks.end()) {
             checks_.push_back(std::move(*same));
             continue;
         }
@@ -142,7 +142,7 @@ void ConfigReloader::update_health_checks() {
         auto& check = checks_.emplace_back(Check{options.health, options.tls, std::move(task)});
         check.task->spawn(upstream::check_health(std::move(options)));
     }
-    for (auto& check : before) {
+    for (auto& check : old_checks) {
         if (check.task) tasks_.spawn(stop_check(std::move(check.task)));
     }
 }
@@ -154,8 +154,7 @@ Task<void> ConfigReloader::watch_files() {
         co_await timer.async_wait(use_task);
         // A certificate and its key are replaced separately. If they do not match yet, the next change causes a retry.
         const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
-        if (stamps_ != previous)
-            apply(snapshot_->config(), "certificates and keys were taken anew: their files changed");
+        if (stamps_ != previous) apply(snapshot_->config(), "certificates and keys reloaded after a file change");
     }
 }
 

@@ -11,7 +11,7 @@
 
 namespace oncegate::server {
 
-/// A certificate or key file in the configuration cannot be used. The exit code is 1.
+/// Thrown if a configured certificate or key file cannot be loaded at startup. The process then exits with code 1.
 struct UnusableFile : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
@@ -19,7 +19,7 @@ struct UnusableFile : std::runtime_error {
 /// The modification time (seconds, nanoseconds), inode and size of each file, by path.
 using FileStamps = std::map<std::string, std::array<std::int64_t, 4>>;
 
-/// Call it only on the thread of its executor.
+/// Reloads the configuration on request and when a certificate or key file changes. Use only on the executor's thread.
 class ConfigReloader {
  public:
     /// Builds the first snapshot from `config`, which was loaded from `file`. Throws UnusableFile.
@@ -28,7 +28,8 @@ class ConfigReloader {
 
     /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
     void start(std::function<void()> on_change);
-    /// Loads the file again. On failure, logs the errors and keeps the active configuration. Requires start().
+    /// Reloads the configuration file. On failure, logs the errors and keeps the active configuration. The caller must
+    /// call start() first.
     void reload();
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }

@@ -14,7 +14,8 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
     auto& process = worker_.process;
     async::Reservation admission(process.connections);
     const bool admitted = admission.grow_to(1, worker_.config->config().server.limits.connections);
-    async::CounterGuard counted(admitted ? &process.metrics.client_connections() : &process.excess_connections);
+    async::CounterGuard connection_count(admitted ? &process.metrics.client_connections()
+                                                  : &process.excess_connections);
 
     handshaking_ = stream.get();
     stream = co_await handshake(std::move(stream));
@@ -25,7 +26,7 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
     if (worker_.draining.is_set()) http_->drain();
     if (admitted) {
         co_await http_->serve();
-        counted = {};
+        connection_count = {};
     } else {
         const codec::StreamError overloaded{.status = 503};
         co_await http_->reject(overloaded);
@@ -38,7 +39,7 @@ void Connection::drain() {
     if (http_) http_->drain();
 }
 
-/// Returns the stream that carries HTTP, or null after an error.
+/// Reads the PROXY header and performs the TLS handshake, if configured. Returns the stream for HTTP, or null on error.
 Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::Stream> stream) {
     const auto timeout = [this] {
         return worker_.draining.is_set() ? codec::http1::ServerConnection::drain_grace : dispatcher_.limits().head;
@@ -62,11 +63,12 @@ Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::St
 
 void Connection::log_handshake_error(HandshakeStage stage, const error_code& error) const {
     ++worker_.process.metrics.handshake_errors[stage];
-    // Load balancers check the port by connecting and closing.
+    // Do not log disconnects, because load balancers check the port by connecting and closing.
     if (error == asio::error::eof || error == asio::error::connection_reset || error == net::tls_truncated()) return;
     worker_.process.log.warn_throttled(
         "listener " + worker_.config->config().server.listeners[listener_].bind,
-        fmt::format("no {}: {}", stage == HandshakeStage::tls ? "TLS handshake" : "PROXY header", error.message()));
+        fmt::format("{}: {}", stage == HandshakeStage::tls ? "TLS handshake failed" : "cannot read PROXY header",
+                    error.message()));
 }
 
 }  // namespace oncegate::server

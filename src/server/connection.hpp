@@ -1,5 +1,5 @@
 #pragma once
-// An accepted connection on a proxy listener: admission, PROXY header, TLS handshake and then HTTP.
+// Handles a connection on a proxy listener: the connection limit, the PROXY header, the TLS handshake and then HTTP.
 
 #include <boost/intrusive/list.hpp>
 
@@ -8,7 +8,7 @@
 
 namespace oncegate::server {
 
-/// A connection removes itself from its ConnectionList when it is destroyed.
+/// One client connection. It removes itself from its ConnectionList when it is destroyed.
 class Connection : public boost::intrusive::list_base_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>> {
  public:
     /// `listener` is the index of the listener in the configuration.

@@ -82,28 +82,29 @@ class ActiveRequest {
  private:
     const http::RouteTable& routes() const { return worker_config_->snapshot().routes(); }
 
-    proxy::Rejection and_close(proxy::Rejection error) {
+    proxy::Rejection close_after(proxy::Rejection error) {
         client_.stream().close_after_response();
         return error;
     }
 
     Result<void, proxy::Rejection> admit() {
         if (process_.draining) {
-            return and_close(rejection(ProblemKind::overloaded,
-                                       "This proxy is shutting down. Nothing was done; retry with the same key."));
+            return close_after(
+                rejection(ProblemKind::overloaded,
+                          "The proxy is shutting down and did not forward the request. Retry with the same key."));
         }
         if (!admission_.grow_to(1, config_.server.limits.in_flight))
-            return and_close(rejection(ProblemKind::overloaded));
+            return close_after(rejection(ProblemKind::overloaded));
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
             return rejection(ProblemKind::bad_request, "The only supported expectation is 100-continue.", 417);
         }
-        // The response to `head` has a body, which the client may not expect.
+        // Close the connection: a client that sent "head" instead of "HEAD" may not expect the error response's body.
         if (const auto method = http::find_miscased_method(head_.method, routes().methods()); !method.empty()) {
-            return and_close(
+            return close_after(
                 rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
         }
         if (head_.method == "CONNECT")
-            return and_close(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
+            return close_after(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
         if (http::has_via_loop(head_.fields, process_.pseudonym)) {
             return rejection(ProblemKind::bad_request, "Forwarding loop: this proxy has already forwarded the request.",
                              508);
@@ -120,8 +121,8 @@ class ActiveRequest {
         const auto index = routes().find(head_);
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
-        return and_close(rejection(ProblemKind::bad_request,
-                                   "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
+        return close_after(rejection(ProblemKind::bad_request,
+                                     "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
     }
 
     Task<void> authorize_and_handle() {
@@ -163,7 +164,7 @@ Task<void> Dispatcher::handle(codec::ServerStream& stream) {
     try {
         co_await request.dispatch();
     } catch (...) {
-        // The operator needs a log line for each request that the end of a drain aborted.
+        // Requests that the drain timeout aborts must also appear in the access log.
         request.mark_aborted();
         request.log();
         throw;

@@ -19,11 +19,11 @@ using std::chrono::milliseconds;
 
 namespace {
 
-/// At the end of a drain; the collector has had what came before.
-constexpr milliseconds last_spans_limit{2'000};
-/// Wrappers and service managers pass a stop on to a process that has heard it already: what comes so soon is the same
-/// request.
-constexpr milliseconds same_stop{1'000};
+/// The time allowed for exporting the remaining spans at the end of a drain.
+constexpr milliseconds final_export_timeout{2'000};
+/// Wrappers and service managers may forward a signal that the process has already received. A second stop signal
+/// within this time is ignored.
+constexpr milliseconds duplicate_signal_window{1'000};
 constexpr std::size_t admin_connections_max = 1000;
 
 std::size_t thread_count(const config::Config& config) {
@@ -31,10 +31,10 @@ std::size_t thread_count(const config::Config& config) {
     return std::max(1U, std::thread::hardware_concurrency());
 }
 
-/// Calls `listen` with the parsed address. Throws StartupError, with `label` after the address, if it is unavailable.
+/// Calls `listen` with the parsed address. Throws StartupError on failure; `label` follows the address in the message.
 void listen_on(const std::string& bind, std::string_view label, const auto& listen) {
     const auto address = net::parse_bind(bind);
-    if (!address) throw StartupError(fmt::format("cannot read the address {}", bind));
+    if (!address) throw StartupError(fmt::format("invalid listen address '{}'", bind));
     try {
         if (const auto in_use = net::probe_bind(*address)) throw boost::system::system_error(in_use);
         listen(*address);
@@ -43,10 +43,11 @@ void listen_on(const std::string& bind, std::string_view label, const auto& list
     }
 }
 
-/// For names in the log until the store says by what all instances make them.
+/// Returns a temporary secret for hashing keys in logs. It is used until the shared secret is read from the store.
 std::string random_secret() {
     std::array<unsigned char, 32> bytes{};
-    if (RAND_bytes(bytes.data(), static_cast<int>(bytes.size())) != 1) throw StartupError("no randomness");
+    if (RAND_bytes(bytes.data(), static_cast<int>(bytes.size())) != 1)
+        throw StartupError("cannot generate random bytes");
     return {bytes.begin(), bytes.end()};
 }
 
@@ -65,7 +66,7 @@ Server::Server(std::string file, config::Config config)
       exporting_(main_context_.get_executor(), [](std::exception_ptr) {}),
       admin_tasks_(main_context_.get_executor(), [](std::exception_ptr) {}),
       admin_connections_(main_context_.get_executor(),
-                         [this](std::exception_ptr) { log_.debug("a connection of the admin listener broke off"); }) {
+                         [this](std::exception_ptr) { log_.debug("admin connection aborted"); }) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
     metrics_.access_lines_dropped = &access_log_.dropped();
     metrics_.error_lines_dropped = &log_.dropped();
@@ -87,11 +88,11 @@ void Server::make_workers() {
     const auto& config = snapshot->config();
     const auto threads = thread_count(config);
     for (std::size_t i = 0; i < threads; ++i) {
-        const auto each =
+        const auto connections =
             config.store.connections == 0 ? 0 : proxy::per_worker_limit(config.store.connections, i, threads);
         auto& thread = threads_.emplace_back(log_);
         thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
-                                                   store_->make_store(thread.executor(), each),
+                                                   store_->make_store(thread.executor(), connections),
                                                    proxy::WorkerIndex{i, threads}));
     }
 }
@@ -130,21 +131,21 @@ std::vector<std::string> Server::reasons_not_ready() const {
 }
 
 Task<void> Server::handle_signals() {
-    std::optional<std::chrono::steady_clock::time_point> asked_to_stop;
+    std::optional<std::chrono::steady_clock::time_point> stop_requested_at;
     for (;;) {
         const auto [error, signal] = co_await signals_.async_wait(as_result);
         if (error) co_return;
-        if (signal == SIGUSR2) continue;  // other proxies' word for an upgrade of the program: not spoken here
+        if (signal == SIGUSR2) continue;  // nginx uses this signal for binary upgrades, which are not supported.
         if (signal == SIGUSR1 || signal == SIGHUP) {
-            if (!access_log_.reopen()) log_.error("log.file could not be opened anew; the old one goes on");
+            if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
             if (signal == SIGHUP) reloader_.reload();
             continue;
         }
         const auto now = std::chrono::steady_clock::now();
-        if (!asked_to_stop) {
-            asked_to_stop = now;
+        if (!stop_requested_at) {
+            stop_requested_at = now;
             admin_tasks_.spawn(drain());
-        } else if (now - *asked_to_stop > same_stop) {  // asked twice: at once
+        } else if (now - *stop_requested_at > duplicate_signal_window) {  // A second signal forces an exit.
             access_log_.flush();
             log_.flush();
             std::_Exit(EXIT_FAILURE);
@@ -166,14 +167,14 @@ Task<void> Server::drain() {
     log_.info("draining");
     process_.draining = true;
     for (auto& thread : threads_) thread.drain(config()->server.timeouts.drain);
-    async::BlockingThread waiting("oncegate-drain");
+    async::BlockingThread join_thread("oncegate-drain");
     auto* threads = &threads_;
     auto join_all = [threads] {
         for (auto& thread : *threads) thread.join();
         return 0;
     };
-    co_await waiting.run(std::move(join_all));
-    co_await exporter_.finish(last_spans_limit);
+    co_await join_thread.run(std::move(join_all));
+    co_await exporter_.finish(final_export_timeout);
     exporting_.cancel_all();
     co_await exporting_.wait_empty();
     admin_->close();

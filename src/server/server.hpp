@@ -21,19 +21,20 @@
 
 namespace oncegate::server {
 
-/// Exit code 2: a port is taken, or the store that is required cannot be reached.
+/// Thrown if the server cannot start, for example because a port is in use or a required store is unavailable. The
+/// process then exits with code 2.
 struct StartupError : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
 
 class Server final : public admin::Status {
  public:
-    /// Opens the store and binds every listener; throws StartupError or UnusableFile. `file` is where `config` came
-    /// from, for reloads.
+    /// Opens the store and binds all listeners. `file` is the path of the configuration file, which is read again on a
+    /// reload. Throws StartupError or UnusableFile.
     Server(std::string file, config::Config config);
 
-    /// Serves until SIGTERM, SIGINT or SIGQUIT, then drains; the same again, a second later or more, ends it at once.
-    /// SIGHUP reloads and opens the access log anew, SIGUSR1 does only the latter. On the calling thread, which also
+    /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later
+    /// exits immediately. SIGUSR1 reopens the access log, and SIGHUP also reloads the configuration. The calling thread
     /// runs the admin listener.
     void run();
 
@@ -53,7 +54,7 @@ class Server final : public admin::Status {
     telemetry::Logger log_;
     core::LogIdCodec log_ids_;
     proxy::ProcessContext process_;
-    std::optional<StoreSupervisor> store_;  ///< created after the signal handlers, but must outlive the event loops
+    std::optional<StoreSupervisor> store_;  ///< Created after the signal handlers, but must outlive the event loops.
 
     boost::asio::io_context main_context_{1};
     ConfigReloader reloader_;
@@ -62,11 +63,11 @@ class Server final : public admin::Status {
     boost::asio::signal_set signals_;
     telemetry::SpanExporter exporter_;
     async::TaskSet exporting_;
-    std::unique_ptr<store::Store> admin_store_;  ///< of the main context
+    std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
-    async::TaskSet admin_tasks_;        ///< beside the admin's connections, whatever runs on the calling thread
-    async::TaskSet admin_connections_;  ///< ended last, so that a drain can be watched
+    async::TaskSet admin_tasks_;        ///< The admin accept loop, signal handling and the drain.
+    async::TaskSet admin_connections_;  ///< Closed last, so that operators can monitor a drain.
 };
 
 }  // namespace oncegate::server

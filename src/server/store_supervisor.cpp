@@ -27,9 +27,8 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
 
 Result<void, Error> StoreSupervisor::prepare_schema() {
     if (auto schema = config_.migrate ? database_->migrate() : database_->check(); !schema) return schema;
-    if (const auto name = database_->begun(); !name.empty())
-        log_.info(fmt::format(
-            "a new database was begun: {} (keys that were accepted with another one are unknown here)", name));
+    if (const auto name = database_->created_path(); !name.empty())
+        log_.info(fmt::format("created new database {}; it contains no keys from any previous database", name));
     if (const auto secret = database_->log_secret(); !secret.empty()) log_ids_.set_shared_secret(secret);
     return {};
 }
@@ -67,7 +66,7 @@ void StoreSupervisor::set_status(const Result<void, Error>& status) {
     metrics_.store_up = status.has_value();
     const std::lock_guard lock(status_mutex_);
     if (std::exchange(status_, status) == status) return;
-    if (status) return log_.info("the store is there");
+    if (status) return log_.info("connected to store");
     log_.warning(fmt::format("store: {}", status.error().message));
 }
 

@@ -12,7 +12,8 @@
 
 namespace oncegate::server {
 
-/// Must outlive the stores that it creates and the thread passed to start(). Call it on the main thread only.
+/// Owns the database, monitors its availability and removes expired records. The supervisor must outlive the stores
+/// that it creates and the thread passed to start(). Use it only on the main thread.
 class StoreSupervisor {
  public:
     /// Opens the database and migrates or checks its schema, which blocks. status() reports the result.
@@ -42,7 +43,7 @@ class StoreSupervisor {
     std::unique_ptr<store::Database> database_;
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
     mutable std::mutex status_mutex_;
-    Result<void, Error> status_ = Error{"the store has not been asked yet"};
+    Result<void, Error> status_ = Error{"not connected yet"};
 };
 
 }  // namespace oncegate::server

@@ -1,5 +1,5 @@
 #pragma once
-// The version of this build, as CMake knows it.
+// The version of this build, taken from the CMake project.
 
 namespace oncegate::server {
 

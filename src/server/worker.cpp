@@ -10,8 +10,8 @@ void log_task_failure(proxy::ProcessContext& process, const std::exception_ptr& 
     try {
         std::rethrow_exception(error);
     } catch (const std::exception& exception) {
-        // The end of a drain cancels tasks on purpose.
-        const auto message = fmt::format("a task ended early: {}", exception.what());
+        // Exceptions are expected during a drain, which cancels the remaining tasks.
+        const auto message = fmt::format("task aborted by an exception: {}", exception.what());
         process.draining ? process.log.debug(message) : process.log.error(message);
     }
 }

@@ -5,7 +5,7 @@
 
 namespace oncegate::server {
 
-/// It belongs to one event loop. `tasks` must be empty before it is destroyed.
+/// The store, configuration and tasks of one worker thread. `tasks` must be empty before destruction. Not thread-safe.
 struct Worker {
     Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,
            std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store,
@@ -18,7 +18,7 @@ struct Worker {
     proxy::WorkerIndex index;
     std::unique_ptr<store::Store> store;
     std::shared_ptr<proxy::WorkerConfig> config;
-    async::TaskSet tasks;  ///< A drain waits for these: connections, pending writes and deliveries.
+    async::TaskSet tasks;  ///< Connections, pending writes and deliveries. A drain waits for them.
     async::Event draining;
     idempotency::Engine engine;
     idempotency::DeliveryScheduler deliveries;

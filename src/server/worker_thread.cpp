@@ -5,11 +5,11 @@
 namespace oncegate::server {
 
 WorkerThread::WorkerThread(telemetry::Logger& log)
-    : services_(executor(), [&log](const std::exception_ptr&) { log.debug("a service of a thread ended"); }),
-      drain_task_(executor(), [&log](const std::exception_ptr&) { log.error("the drain of a thread failed"); }) {}
+    : services_(executor(), [&log](const std::exception_ptr&) { log.debug("worker background task stopped"); }),
+      drain_task_(executor(), [&log](const std::exception_ptr&) { log.error("failed to drain a worker thread"); }) {}
 
 void WorkerThread::start() {
-    // Rejecting a connection takes resources too. Beyond this number, new ones wait in the kernel's queue.
+    // Sending a 503 to connections over the limit also takes resources. Beyond this many, they stay in the backlog.
     constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
         auto accept = [this, index](std::unique_ptr<net::Stream> stream) {
@@ -47,8 +47,8 @@ Task<void> WorkerThread::run_drain(std::chrono::milliseconds timeout) {
     deadline.async_wait([this](const error_code& cancelled) {
         if (cancelled || worker_->tasks.size() == 0) return;
         worker_->process.log.warning(
-            "the drain time is over: requests in progress are aborted; forwarded keyed requests become unknown when "
-            "their leases expire");
+            "drain timeout expired, aborting requests in progress; the outcomes of forwarded keyed requests become "
+            "unknown when their leases expire");
         worker_->tasks.cancel_all();
     });
     co_await worker_->tasks.wait_empty();

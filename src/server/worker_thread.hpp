@@ -10,7 +10,8 @@
 
 namespace oncegate::server {
 
-/// The creating thread sets it up and calls start(). After that it may call only apply_config(), drain() and join().
+/// Runs a Worker on its own thread. The main thread configures this object and calls start(). After that, the main
+/// thread may call only apply_config(), drain() and join().
 class WorkerThread {
  public:
     explicit WorkerThread(telemetry::Logger& log);
@@ -23,7 +24,7 @@ class WorkerThread {
     std::uint16_t listen(const net::BindAddress& address) {
         return listeners_.emplace_back(executor(), address).port();
     }
-    /// Adds a loop that is cancelled at the end of the drain.
+    /// Adds a long-running background task, which is cancelled at the end of the drain.
     void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
     void start();
 

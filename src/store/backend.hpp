@@ -1,6 +1,6 @@
 #pragma once
-// What a database has to offer below the batcher: one call. Group commit, queueing, limits, deadlines of waiting and
-// metrics are the batcher's and exist once.
+// The interfaces that a database driver implements. The batcher provides group commit, queueing, limits, timeouts and
+// metrics for all drivers.
 
 #include <chrono>
 #include <cstddef>
@@ -16,93 +16,92 @@
 
 namespace oncegate::store {
 
-/// No two operations of a batch name the same record (the plan sees to it).
+/// A list of operations with at most one per record, as selected by take_batch().
 using Batch = std::vector<Operation>;
 
-/// What one step of removal may cost at most: claims wait for it, and a database that is slow must still be done with
-/// it long before store.timeout. Pieces of bodies, and the bytes of bodies that lie in their records (the one that
-/// reaches the bound is still taken).
+/// Limits for one reap() step: the number of chunks, and the total bytes of inline bodies. The last body may exceed the
+/// byte limit. Claims wait for the step, so it must finish well within store.timeout even on a slow database.
 inline constexpr std::size_t reap_chunks_max = 64;
 inline constexpr std::size_t reap_bytes_max = 16U << 20;
 
-/// What a backend has asked of its database since it was made.
+/// Counters of the database work that a backend has performed since its creation.
 struct BackendWork {
     std::uint64_t statements = 0;
-    std::uint64_t round_trips = 0;  ///< how often it waited for an answer: a pipeline of statements is one
+    std::uint64_t round_trips = 0;  ///< a pipeline of statements counts as one round trip
 };
 
-/// One database connection (or its like) of one io_context. Not thread-safe: all calls on that context's thread.
+/// A database connection that belongs to one io_context. Call it only from that context's thread.
 class Backend {
  public:
     virtual ~Backend() = default;
 
-    /// Applies the batch durably and gives each operation its result, in the batch's order and of the batch's size.
-    /// Never throws; a broken connection becomes a StoreError for each operation, and the next call reconnects.
-    /// A failure of one operation (a constraint, a row too large) fails that operation alone.
+    /// Applies the batch durably and returns one result per operation, in the same order. Never throws. If the
+    /// connection fails, each operation gets a StoreError and the next call reconnects. An error in a single operation,
+    /// such as a constraint violation or an oversized row, does not affect the others.
     virtual Task<std::vector<OperationResult>> apply(Batch batch) = 0;
 
     virtual BackendWork work() const { return {}; }
 
-    /// Does one command, durably, in a transaction of its own; the answer is of the command's type.
+    /// Runs a command and commits it durably. The result holds the command's `Output` type.
     virtual Task<StoreResult<CommandResult>> run(Command command) = 0;
 
     /// Checks that the database is usable, connecting first if necessary.
     virtual Task<StoreResult<void>> probe() = 0;
 
-    /// Removes at most `limit` records that are past their expiry (completed ones become tombstones first where a
-    /// tombstone time is set, and count as gone), within the bounds above: a record goes only when its pieces have
-    /// gone, in this step or in earlier ones. Never touches a record in flight, nor an unknown one within its ttl.
+    /// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max. A record with a tombstone
+    /// period first becomes a tombstone, which counts as a deletion. A record's chunks are deleted before the record,
+    /// possibly over several steps. In-flight records, and `unknown` records within their TTL, are never deleted.
     virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
 
-    /// Every note of a withdrawal within the last invalidation_window that was committed before the question was put,
-    /// and the version of the schema. Notes older than the window go with a step of reap().
+    /// Returns the schema version and all invalidations from the last invalidation_window that were committed before
+    /// this call. reap() deletes older invalidations.
     virtual Task<StoreResult<Invalidations>> invalidations() = 0;
 };
 
-/// Makes backends of one database and looks after its schema. Thread-safe.
+/// Creates backends for one database and manages its schema. Thread-safe.
 class Database {
  public:
     virtual ~Database() = default;
 
-    /// A backend for the io_context behind `executor`; it must not outlive the Database.
+    /// Creates a backend that runs on `executor`. The backend must not outlive this object.
     virtual std::unique_ptr<Backend> connect(Executor executor) = 0;
 
-    /// Connects by this URL from now on, which differs from the one before in its password alone (same_database);
-    /// connections that stand go on. Nothing to do for a store without passwords.
+    /// Sets the URL for new connections. It may differ from the previous URL only in its password (see same_database).
+    /// Existing connections stay open. Has no effect on databases without passwords.
     virtual void set_url(const std::string& /*url*/) {}
 
-    /// How many backends one io_context should use when the configuration leaves it to the program.
+    /// Returns the default number of backends per io_context.
     virtual std::size_t connections_per_thread() const = 0;
 
-    /// Brings the schema up to date (blocking; start-up and the migrate command only). Safe when several processes do
-    /// it at once.
+    /// Applies any missing migrations. Blocks, so it is used only at startup and by the migrate command. Several
+    /// processes may call it concurrently.
     virtual Result<void, Error> migrate() = 0;
 
-    /// The SQL that migrate() would run on an empty database.
+    /// Returns the SQL that migrate() would run on an empty database.
     virtual std::string migration_sql() const = 0;
 
-    /// Blocking check at start-up: reachable, and the schema is the one this program knows.
+    /// Checks at startup that the database is reachable and its schema version is supported. Blocks.
     virtual Result<void, Error> check() = 0;
 
-    /// Where migrate() has begun an empty database, in full; empty when it has found one. Keys that were accepted
-    /// elsewhere are executed again with it.
-    virtual std::string begun() const { return {}; }
+    /// Returns the absolute path of the database file if migrate() created the schema, or an empty string otherwise.
+    /// Callers report this because a new database cannot detect retries of requests that were recorded in another one.
+    virtual std::string created_path() const { return {}; }
 
-    /// By what logs name records, on every instance and after every start alike (core/record/log_id); made with the
-    /// schema. Blocking. Empty when it cannot be read.
+    /// Returns the secret from which record IDs in logs are derived (core/record/log_id), or an empty string on error.
+    /// The secret is created with the schema, so log IDs are stable across instances and restarts. Blocks.
     virtual std::string log_secret() = 0;
 };
 
 struct DatabaseOptions {
     std::string url;                  ///< sqlite:PATH or postgresql://...
-    std::string schema = "oncegate";  ///< Postgres only
-    milliseconds timeout{2000};       ///< one batch
+    std::string schema = "oncegate";  ///< PostgreSQL only
+    milliseconds timeout{2000};       ///< the time limit for one batch
 };
 
-/// Whether two URLs of stores differ in nothing but a password.
-bool same_database(const std::string& one, const std::string& other);
+/// Returns whether two store URLs are equivalent apart from their passwords.
+bool same_database(const std::string& left, const std::string& right);
 
-/// Opens by URL; throws std::invalid_argument for a scheme that is not supported.
+/// Opens the database at `options.url`. Throws std::invalid_argument if the URL is invalid or unsupported.
 std::unique_ptr<Database> open_database(const DatabaseOptions& options);
 
 }  // namespace oncegate::store

@@ -1,6 +1,6 @@
 #pragma once
-// Which queued operations share the next batch (pure). A batch names a record at most once, and operations on one
-// record keep the order in which they were queued, whichever batches they land in.
+// Selects the queued operations for the next batch. A batch has at most one operation per record, and operations on the
+// same record stay in queue order across batches.
 
 #include <algorithm>
 #include <cstddef>
@@ -15,40 +15,40 @@ namespace oncegate::store {
 
 using RecordIdSet = std::unordered_set<RecordId, core::RecordIdHash>;
 
-/// What a batch may hold. The first operation always fits, however large.
+/// The size limits of a batch. The first operation is always accepted, even if it exceeds `bytes`.
 struct BatchBounds {
     std::size_t operations = 128;
     std::size_t bytes = 4U << 20;
 };
 
-/// What an operation counts towards a bound: its bodies and names, roughly.
-std::size_t bytes_of(const Operation& operation);
+/// Returns the approximate size of an operation in bytes, for use with batch and queue limits.
+std::size_t estimated_size(const Operation& operation);
 
-/// Takes from `queue`, in order, what the next batch holds: at most one operation per id, none for an id in `busy` (one
-/// that another batch under way holds) nor behind an operation of the same id that stays. `Item` has members `id` and
+/// Removes the next batch from `queue` and returns it in queue order. Only the first operation for each ID is selected.
+/// IDs in `busy` are skipped, because another batch is still processing them. `Item` must have the members `id` and
 /// `bytes`.
 template <class Item>
 std::vector<std::shared_ptr<Item>> take_batch(std::deque<std::shared_ptr<Item>>& queue, const RecordIdSet& busy,
                                               const BatchBounds& bounds) {
     std::vector<std::shared_ptr<Item>> batch;
-    RecordIdSet held;
+    RecordIdSet selected;
     std::size_t bytes = 0;
-    auto keep = queue.begin();
+    auto skipped_end = queue.begin();
     auto next = queue.begin();
-    held.reserve(std::min(bounds.operations, queue.size()));
+    selected.reserve(std::min(bounds.operations, queue.size()));
     for (; next != queue.end() && batch.size() < bounds.operations; ++next) {
         const auto& id = (*next)->id;
         const bool fits = batch.empty() || bytes + (*next)->bytes <= bounds.bytes;
         if (!fits) break;
-        if (busy.contains(id) || !held.insert(id).second) {
-            if (keep != next) *keep = std::move(*next);
-            ++keep;
+        if (busy.contains(id) || !selected.insert(id).second) {
+            if (skipped_end != next) *skipped_end = std::move(*next);
+            ++skipped_end;
             continue;
         }
         bytes += (*next)->bytes;
         batch.push_back(std::move(*next));
     }
-    queue.erase(keep, next);
+    queue.erase(skipped_end, next);
     return batch;
 }
 

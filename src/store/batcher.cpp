@@ -15,16 +15,16 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-/// A queued operation. Shared by the queue and the coroutine that waits, so that either may go first.
+/// A queued operation. The queue and the waiting coroutine share ownership, because either may be destroyed first.
 struct Pending {
-    Pending(const Executor& executor, Operation&& what)
-        : operation(std::move(what)),
-          id(id_of(operation)),
-          name(name_of(operation)),
-          bytes(bytes_of(operation)),
+    Pending(const Executor& executor, Operation&& op)
+        : operation(std::move(op)),
+          id(operation_id(operation)),
+          name(operation_name(operation)),
+          bytes(estimated_size(operation)),
           done(executor) {}
 
-    Operation operation;  ///< moved into its batch when its turn comes
+    Operation operation;  ///< moved into the batch when the batch starts
     RecordId id;
     const char* name;
     std::size_t bytes;
@@ -59,14 +59,15 @@ struct TypedCall final : BackendCall {
     async::OneShot<StoreResult<T>> done;
 };
 
-/// Queue and backends. Owned by the batcher and by each pump under way, so that a batch that has begun can end in
-/// peace.
+/// The batcher's queue and backends. Each worker coroutine (run_worker) shares ownership of this state, so a batch in
+/// progress can finish after the batcher is destroyed.
 struct Core {
-    Core(Executor runs_on, std::vector<std::unique_ptr<Backend>> made, BatcherLimits bounds, StoreObserver& metrics)
-        : executor(std::move(runs_on)),
-          backends(std::move(made)),
+    Core(Executor loop_executor, std::vector<std::unique_ptr<Backend>> all_backends, BatcherLimits batcher_limits,
+         StoreObserver& metrics)
+        : executor(std::move(loop_executor)),
+          backends(std::move(all_backends)),
           reported(backends.size()),
-          limits(bounds),
+          limits(batcher_limits),
           observer(&metrics),
           next_expiry(executor) {
         for (std::size_t index = 0; index < backends.size(); ++index) idle.push_back(index);
@@ -74,71 +75,76 @@ struct Core {
 
     Executor executor;
     std::vector<std::unique_ptr<Backend>> backends;
-    std::vector<BackendWork> reported;  ///< of each backend, what the observer knows
+    std::vector<BackendWork> reported;  ///< for each backend, the counters last reported to the observer
     std::vector<std::size_t> idle;
     BatcherLimits limits;
-    StoreObserver* observer;  ///< null once the batcher is gone
+    StoreObserver* observer;  ///< null after the batcher is destroyed
     std::deque<std::shared_ptr<Pending>> queue;
-    /// Queued or in a batch, the oldest first; some of them are done, never the first.
-    std::deque<std::shared_ptr<Pending>> open;
+    /// Queued and running operations, oldest first. Finished operations are removed when they reach the front.
+    std::deque<std::shared_ptr<Pending>> outstanding;
     std::deque<std::shared_ptr<BackendCall>> calls;
     std::size_t queued_bytes = 0;
-    RecordIdSet busy;            ///< ids in a batch under way
-    bool pump_starting = false;  ///< one that will look at the queue at the loop's next turn
+    RecordIdSet busy;              ///< IDs in the running batches
+    bool worker_starting = false;  ///< a worker is scheduled but has not read the queue yet
     bool reachable = false;
-    Timer next_expiry;      ///< one for all: set for the oldest operation while there is any
-    bool watching = false;  ///< the timer is set
+    Timer next_expiry;  ///< fires when the oldest outstanding operation times out
+    bool timer_armed = false;
 };
 
-/// A connection that failed says so for the whole batch: one such result tells the state of the store.
-bool is_connection_error(const StoreError& fault) {
-    return fault.kind == StoreError::Kind::unreachable || fault.kind == StoreError::Kind::timeout;
+/// Returns whether the error means that the whole store is unavailable.
+bool is_connection_error(const StoreError& error) {
+    return error.kind == StoreError::Kind::unreachable || error.kind == StoreError::Kind::timeout;
 }
 
-/// Gives an operation its result, unless its time has passed and it has one.
+/// Delivers the result of an operation, unless the operation has already timed out.
 void finish(Core& core, Pending& item, OperationResult result) {
     if (item.done.is_set()) return;
-    const auto* fault = std::get_if<StoreError>(&result);
-    if (fault != nullptr && core.observer) core.observer->on_error(*fault);
+    const auto* error = std::get_if<StoreError>(&result);
+    if (error != nullptr && core.observer) core.observer->on_error(*error);
     if (core.observer) core.observer->operation_done(item.name, Clock::now() - item.queued_at);
     item.done.set(std::move(result));
 }
 
-/// The oldest operation that is not done comes first; when there is none, nothing keeps the io_context running.
+/// Removes finished operations from the front of `outstanding`. Cancels the timer if none remain, so that it does not
+/// keep the io_context running.
 void pop_finished(Core& core) {
-    while (!core.open.empty() && core.open.front()->done.is_set()) core.open.pop_front();
-    if (core.open.empty()) core.next_expiry.cancel();
+    while (!core.outstanding.empty() && core.outstanding.front()->done.is_set()) core.outstanding.pop_front();
+    if (core.outstanding.empty()) core.next_expiry.cancel();
 }
 
-/// Ends the operations whose time has passed. Both lists are in the order of time.
+/// Fails the operations that have timed out. Relies on `queue` and `outstanding` being ordered by enqueue time.
 void expire(Core& core) {
     const auto now = Clock::now();
-    const auto is_late = [&](const Pending& item) { return now - item.queued_at >= core.limits.operation_timeout; };
-    while (!core.queue.empty() && is_late(*core.queue.front())) {
+    const auto is_timed_out = [&](const Pending& item) {
+        return now - item.queued_at >= core.limits.operation_timeout;
+    };
+    while (!core.queue.empty() && is_timed_out(*core.queue.front())) {
         const auto item = std::move(core.queue.front());
         core.queue.pop_front();
         core.queued_bytes -= item->bytes;
-        finish(core, *item, not_applied(StoreError::Kind::timeout, "store.timeout passed while waiting for the store"));
+        finish(core, *item,
+               not_applied(StoreError::Kind::timeout, "store.timeout expired while the operation was queued"));
     }
-    for (const auto& item : core.open) {
-        if (!is_late(*item)) break;
+    for (const auto& item : core.outstanding) {
+        if (!is_timed_out(*item)) break;
         if (!item->done.is_set()) core.reachable = false;
-        finish(core, *item, maybe_applied(StoreError::Kind::timeout, "store.timeout passed while the store was at it"));
+        finish(core, *item,
+               maybe_applied(StoreError::Kind::timeout, "store.timeout expired while the operation was running"));
     }
     pop_finished(core);
 }
 
-/// Sees to it that the oldest operation is not forgotten. The timer does not keep the core alive.
+/// Arms the timer for the oldest operation. The timer holds only a weak reference to the core.
 void arm_timeout(const std::shared_ptr<Core>& core) {
-    if (core->watching || core->open.empty()) return;
-    core->watching = true;
-    core->next_expiry.expires_at(core->open.front()->queued_at + core->limits.operation_timeout);
+    if (core->timer_armed || core->outstanding.empty()) return;
+    core->timer_armed = true;
+    core->next_expiry.expires_at(core->outstanding.front()->queued_at + core->limits.operation_timeout);
     core->next_expiry.async_wait([weak = std::weak_ptr(core)](const boost::system::error_code&) {
-        const auto alive = weak.lock();
-        if (!alive) return;
-        alive->watching = false;
-        expire(*alive);
-        arm_timeout(alive);
+        const auto locked = weak.lock();
+        if (!locked) return;
+        locked->timer_armed = false;
+        expire(*locked);
+        arm_timeout(locked);
     });
 }
 
@@ -147,8 +153,8 @@ void deliver_results(Core& core, const std::vector<std::shared_ptr<Pending>>& it
     core.reachable = true;
     for (std::size_t index = 0; index < items.size(); ++index) {
         core.busy.erase(items[index]->id);
-        const auto* fault = std::get_if<StoreError>(&results[index]);
-        if (fault != nullptr && is_connection_error(*fault)) core.reachable = false;
+        const auto* error = std::get_if<StoreError>(&results[index]);
+        if (error != nullptr && is_connection_error(*error)) core.reachable = false;
         finish(core, *items[index], std::move(results[index]));
     }
     pop_finished(core);
@@ -161,25 +167,24 @@ bool has_work(const Core& core) {
     return false;
 }
 
-Task<void> pump(std::shared_ptr<Core> core, std::size_t index);
+Task<void> run_worker(std::shared_ptr<Core> core, std::size_t index);
 
-/// Sees to it that a free backend looks at the queue. What is queued in the same turn of the loop is gathered by one of
-/// them.
+/// Starts a worker coroutine on an idle backend. Operations queued in the same event loop iteration share one worker.
 void wake_backend(const std::shared_ptr<Core>& core) {
-    if (core->idle.empty() || core->pump_starting) return;
+    if (core->idle.empty() || core->worker_starting) return;
     const auto index = core->idle.back();
     core->idle.pop_back();
-    core->pump_starting = true;
-    // The handler holds the core until the pump has ended; a pump lets nothing escape.
-    asio::co_spawn(core->executor, pump(core, index), [core](const std::exception_ptr&) {});
+    core->worker_starting = true;
+    // The completion handler keeps `core` alive until the worker ends. The worker handles its own exceptions.
+    asio::co_spawn(core->executor, run_worker(core, index), [core](const std::exception_ptr&) {});
 }
 
 void report_work(Core& core, std::size_t index, std::size_t operations) {
     const auto work = core.backends[index]->work();
-    auto& before = core.reported[index];
-    const BackendWork since{work.statements - before.statements, work.round_trips - before.round_trips};
-    before = work;
-    if (core.observer) core.observer->batch_done(operations, since);
+    auto& previous = core.reported[index];
+    const BackendWork delta{work.statements - previous.statements, work.round_trips - previous.round_trips};
+    previous = work;
+    if (core.observer) core.observer->batch_done(operations, delta);
 }
 
 Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
@@ -191,9 +196,9 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
     if (items.empty()) co_return;
     Batch batch;
     batch.reserve(items.size());
-    const auto begun = Clock::now();
+    const auto start = Clock::now();
     for (const auto& item : items) {
-        if (core->observer) core->observer->operation_waited(begun - item->queued_at);
+        if (core->observer) core->observer->operation_waited(start - item->queued_at);
         core->queued_bytes -= item->bytes;
         core->busy.insert(item->id);
         batch.push_back(std::move(item->operation));
@@ -202,7 +207,7 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
     std::vector<OperationResult> results;
     try {
         results = co_await backend.apply(std::move(batch));
-        if (results.size() != items.size()) throw std::logic_error("the backend lost count of its results");
+        if (results.size() != items.size()) throw std::logic_error("the backend returned the wrong number of results");
     } catch (const std::exception& error) {
         results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
     }
@@ -221,9 +226,9 @@ Task<void> run_next_call(Core& core, Backend& backend) {
     }
 }
 
-/// Runs one backend until nothing is left for it.
-Task<void> pump(std::shared_ptr<Core> core, std::size_t index) {
-    core->pump_starting = false;
+/// Runs batches and calls on one backend until no runnable work remains.
+Task<void> run_worker(std::shared_ptr<Core> core, std::size_t index) {
+    core->worker_starting = false;
     auto& backend = *core->backends[index];
     while (has_work(*core)) {
         co_await run_batch(core, index);
@@ -234,9 +239,9 @@ Task<void> pump(std::shared_ptr<Core> core, std::size_t index) {
 
 template <class T>
 StoreResult<T> unwrap(OperationResult&& result) {
-    if (auto* fault = std::get_if<StoreError>(&result)) return std::move(*fault);
+    if (auto* error = std::get_if<StoreError>(&result)) return std::move(*error);
     if (auto* value = std::get_if<T>(&result)) return std::move(*value);
-    return maybe_applied(StoreError::Kind::refused, "the backend answered another question");
+    return maybe_applied(StoreError::Kind::rejected, "the backend returned an unexpected result type");
 }
 
 class BatchedStore final : public Store {
@@ -268,7 +273,7 @@ class BatchedStore final : public Store {
 
     Task<StoreResult<CommandResult>> run(Command command) override {
         return submit_call<CommandResult>(
-            [what = std::move(command)](Backend& backend) mutable { return backend.run(std::move(what)); });
+            [pending = std::move(command)](Backend& backend) mutable { return backend.run(std::move(pending)); });
     }
     Task<StoreResult<Reaped>> reap(std::size_t limit) override {
         return submit_call<Reaped>([limit](Backend& backend) { return backend.reap(limit); });
@@ -295,26 +300,27 @@ class BatchedStore final : public Store {
         return enqueue<T>(std::make_shared<Pending>(core_->executor, std::move(operation)));
     }
 
-    /// The batcher may be destroyed before the result arrives, so this function must not use it after suspending.
+    /// Queues an operation and awaits its result. The batcher may be destroyed before the result arrives, so this
+    /// function must not access members after suspending.
     template <class T>
     Task<StoreResult<T>> enqueue(std::shared_ptr<Pending> item) {
         item->queued_at = Clock::now();
         if (core_->queue.size() >= core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
-            auto full = not_applied(StoreError::Kind::overloaded, "the store's queue is full");
+            auto full = not_applied(StoreError::Kind::overloaded, "the store queue is full");
             core_->observer->on_error(full);
             co_return full;
         }
         core_->queued_bytes += item->bytes;
         core_->queue.push_back(item);
-        core_->open.push_back(item);
+        core_->outstanding.push_back(item);
         arm_timeout(core_);
         wake_backend(core_);
         auto result = co_await item->done.get();
         co_return unwrap<T>(std::move(result));
     }
 
-    /// Like enqueue(), this function must not use the batcher after suspending.
+    /// Queues a backend call and awaits its result. Like enqueue(), it must not access members after suspending.
     template <class T>
     Task<StoreResult<T>> submit_call(typename TypedCall<T>::Function function) {
         auto call = std::make_shared<TypedCall<T>>(core_->executor, std::move(function));

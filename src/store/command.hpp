@@ -1,6 +1,6 @@
 #pragma once
-// What is asked of the store beside the data path, as plain values: by those who deliver kept requests, by upstreams
-// and by operators. Each command is a transaction of its own and takes its turn between batches. Times are the store's.
+// Store commands for asynchronous delivery, upstream transactions and the admin API. Unlike operations, commands are
+// not batched; each one runs between two batches. All times use the store's clock.
 
 #include <algorithm>
 #include <cstddef>
@@ -15,50 +15,50 @@
 
 namespace oncegate::store {
 
-/// A kept request whose time has come.
+/// A stored request that is due for delivery.
 struct DueRequest {
     RecordId id{};
-    std::int64_t created_ms = 0;  ///< which life of the key it belongs to
+    std::int64_t created_ms = 0;  ///< the record's creation time, which distinguishes reuses of the same key
     std::string route;
-    std::uint32_t tries = 0;  ///< how often it was taken, this time included
+    std::uint32_t tries = 0;  ///< how often the request has been dequeued, including this time
     StoredRequest request;
 };
 
-/// Takes kept requests that are due, the longest due first. Each goes to one caller: nobody else gets it for
-/// `hold_for`. What was given up or has expired is not taken. Several instances that ask at once get different ones.
+/// Dequeues due requests, most overdue first, and hides them from other callers for `visibility_timeout`. Dead letters
+/// and expired requests are skipped. Concurrent callers receive different requests.
 struct DequeueDue {
     std::size_t limit = 8;
-    milliseconds hold_for{60'000};
-    /// What belongs to these routes stays where it is. Passing it over takes time, so with routes here the time between
-    /// `from_ms` and `until_ms` should hold few requests (FindScanBound).
-    std::vector<std::string> except{};
-    std::int64_t from_ms = 0;                ///< due then or later
-    std::optional<std::int64_t> until_ms{};  ///< due then at the latest
+    milliseconds visibility_timeout{60'000};
+    /// Routes whose requests are skipped. Skipped rows are still scanned, so when this list is not empty, use
+    /// FindScanBound to limit the number of requests between `from_ms` and `until_ms`.
+    std::vector<std::string> excluded_routes{};
+    std::int64_t from_ms = 0;                ///< the earliest due time, inclusive
+    std::optional<std::int64_t> until_ms{};  ///< the latest due time, inclusive
     using Output = std::vector<DueRequest>;
 };
 
-/// When the request falls due that is `places` behind the first one due at `from_ms` or later; nothing where it is not
-/// due yet, or not there.
+/// Skips `offset` requests in due order, starting at `from_ms`, and returns the due time of the next one. Returns
+/// nullopt if there is no such request or it is not due yet.
 struct FindScanBound {
     std::int64_t from_ms = 0;
-    std::size_t places = 1000;
+    std::size_t offset = 1000;
     using Output = std::optional<std::int64_t>;
 };
 
-/// A kept request is to be looked at again `after` some time; without one it is given up, stays listed, and waits for
-/// an operator until it expires. Stale when there is none of this life, or its record has moved on. `tries` begins anew
-/// when an operator asks for it.
+/// Makes a stored request due again after the delay `after`. Without a delay, the request becomes a dead letter and
+/// remains available to the operator until it expires. The result is stale if no request matches `created_ms` and
+/// `attempt`. A redelivery by the operator resets `tries`.
 struct Reschedule {
     enum class RetryCount : std::uint8_t { keep, reset };
     RecordId id{};
-    std::int64_t created_ms = 0;  ///< 0: whichever life has one
+    std::int64_t created_ms = 0;  ///< the record's creation time, or 0 to match any
     std::optional<milliseconds> after;
-    std::string reason;  ///< for people: what became of the last try
+    std::string reason;  ///< a human-readable result of the last delivery attempt
     RetryCount tries = RetryCount::keep;
-    /// Whose word it is: stale when another attempt has begun since. 0: whichever attempt there is.
+    /// The attempt that the record must still have. 0 matches any attempt.
     std::uint32_t attempt = 0;
-    /// From those who only found somebody else at it: stale when that one has given it up, or is about to send what
-    /// must not be sent twice.
+    /// Leaves a dead letter unchanged and returns stale. A caller that does not own the claim sets this, because the
+    /// owner may have marked the request as a dead letter after a failure or before a send that must not be repeated.
     bool unless_dead_lettered = false;
     /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
     bool maybe_executed = false;
@@ -67,21 +67,22 @@ struct Reschedule {
     using Output = WriteResult;
 };
 
-/// A kept request is not needed any more: its record was settled by others, or is gone. Applied too when there is none.
+/// Deletes a stored request whose record was finished elsewhere or no longer exists. Also succeeds if there is no such
+/// request.
 struct DropRequest {
     RecordId id{};
     std::int64_t created_ms = 0;
     using Output = WriteResult;
 };
 
-/// What is known of a kept request, for operators.
+/// The status of a stored request, as shown to operators.
 struct DeliveryStatus {
     RecordId id{};
     std::int64_t created_ms = 0;
     std::string route;
     std::uint32_t tries = 0;
     bool dead_lettered = false;
-    std::int64_t due_ms = 0;  ///< when it is looked at next; given up: when it expires
+    std::int64_t due_ms = 0;  ///< the time of the next delivery attempt, or the expiry time of a dead letter
     std::string reason;
     bool maybe_executed = false;            ///< set by the last Reschedule
     std::uint32_t missing_route_count = 0;  ///< set by the last Reschedule
@@ -92,44 +93,44 @@ struct FindRequest {
     using Output = std::optional<DeliveryStatus>;
 };
 
-/// Requests that were given up, in the order of their ids, from behind `after` on.
+/// Lists dead letters in ID order, starting with the first ID greater than `after`.
 struct ListDeadLetters {
     std::optional<RecordId> after;
     std::size_t limit = 100;
     using Output = std::vector<DeliveryStatus>;
 };
 
-/// Asks for the turn of an entity (`order`): one delivery of it at a time, and none that is older than what was
-/// delivered last. A turn is over when the record that has it is no longer in flight.
+/// Acquires the delivery lock of an entity (the `order` option). The lock allows one delivery per entity at a time and
+/// rejects messages older than the last one delivered. It is released when the holder's record is no longer in flight.
 struct LockEntity {
     RecordId entity{};
     std::string sequence;  ///< compared byte by byte (core/record/ordering)
-    RecordId id{};         ///< whose turn it is to be: a record in flight
-    milliseconds remember{86'400'000};
+    RecordId id{};         ///< the in-flight record that requests the lock
+    milliseconds retention{86'400'000};
     enum class Status : std::uint8_t {
-        taken,
-        busy,        ///< another record of the entity has it
-        superseded,  ///< something newer has been delivered
+        acquired,
+        busy,        ///< another record holds the lock
+        superseded,  ///< a newer message has been delivered
     };
     using Output = Status;
 };
 
-/// A delivery of this entity came through: what is older is overtaken from now on, for as long as `remember`. Said
-/// before its record is completed, so that no crash forgets it.
+/// Records a successful delivery, so that older messages for the entity are superseded for the duration of `retention`.
+/// Run it before completing the record, so that a crash cannot lose the update.
 struct AdvanceSequence {
     RecordId entity{};
     std::string sequence;
-    milliseconds remember{86'400'000};
+    milliseconds retention{86'400'000};
     using Output = WriteResult;
 };
 
-/// How far an attempt has come in its upstream's own words.
+/// The progress of an attempt, as reported by the upstream.
 struct Checkpoint {
     std::string name;
     std::string state;  ///< JSON
 };
 
-/// Replaces the last checkpoint of this life of the key. Stale when the hold is: taken over, or completed.
+/// Replaces the record's checkpoint. The result is stale if the attempt was taken over or has completed.
 struct PutCheckpoint {
     FencingToken token;
     Checkpoint checkpoint;
@@ -142,23 +143,23 @@ struct GetCheckpoint {
     using Output = std::optional<Checkpoint>;
 };
 
-/// A page of records as judged now, without their responses, roughly the youngest first. A walk, not a snapshot: what
-/// changes meanwhile may be missed or met twice. Looks at a bounded number of records: a page may be empty and yet have
-/// a next one.
+/// Lists one page of records with their effective states and without response bodies, roughly newest first. The listing
+/// is not a snapshot, so a record that changes between pages may be missed or repeated. Each call scans a limited
+/// number of records, so even an empty page can be followed by another.
 struct ListRecords {
-    std::vector<core::State> states;      ///< empty: any
-    std::string route;                    ///< empty: any
-    std::vector<std::uint8_t> beginning;  ///< of their ids: of one scope (core::ScopePrefix), or called so in a log
-    std::string cursor;                   ///< RecordPage::next of the page before; empty: the first
+    std::vector<core::State> states;      ///< empty matches any state
+    std::string route;                    ///< empty matches any route
+    std::vector<std::uint8_t> id_prefix;  ///< a core::ScopePrefix, or the prefix decoded from a log ID
+    std::string cursor;                   ///< Page::next of the previous page, or empty for the first page
     std::size_t limit = 100;
 
-    bool wants(core::State state) const {
+    bool matches_state(core::State state) const {
         return states.empty() || std::find(states.begin(), states.end(), state) != states.end();
     }
 
     struct Page {
         std::vector<Record> records;
-        std::string next;  ///< empty: this was the last
+        std::string next;  ///< the cursor for the next page, or empty on the last page
     };
     using Output = Page;
 };
@@ -166,12 +167,13 @@ struct ListRecords {
 using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
                              LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords>;
 
-/// The answer's type is that of the command.
+/// Holds the `Output` type of the command that was run.
 using CommandResult =
     std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page>;
 
-/// Each name between line ends, for statements that ask whether one is among them. No name has one in it.
-std::string between_lines(const std::vector<std::string>& names);
+/// Returns the names with a newline before and after each, so that SQL can test membership with a substring search.
+/// Names must not contain newlines.
+std::string join_with_newlines(const std::vector<std::string>& names);
 
 }  // namespace oncegate::store

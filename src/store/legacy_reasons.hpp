@@ -3,11 +3,11 @@
 //
 // During a rolling upgrade, version 4 instances read and write only that column. The store therefore writes these
 // markers in addition to the state columns, and accepts either when it reads. The markers are a storage format and must
-// not be reworded. The next schema version can stop writing them. No other text in `reason` affects this version.
+// not be reworded. The next schema version can stop writing them. All other text in `reason` is informational.
 //
 // A version 4 instance does not reset `maybe_executed` or `missing_route_count`. An outdated value can make a
-// redelivery require confirmation, or change when a request without a route is dead-lettered. It cannot repeat a
-// request.
+// redelivery require confirmation, or change when a request without a route is dead-lettered, but it never causes a
+// request to be executed twice.
 
 #include <string>
 #include <string_view>

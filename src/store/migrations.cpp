@@ -7,8 +7,9 @@ namespace oncegate::store {
 Result<void, Error> check_schema_version(int found, int known) {
     if (found == known || found == known + 1) return {};
     if (found == 0) return Error{"the store has no schema yet: run `oncegate migrate`"};
-    const auto* advice = found < known ? "run `oncegate migrate`" : "it was migrated by a newer oncegate, use that one";
-    return Error{fmt::format("the store's schema is at version {}, this program needs {}: {}", found, known, advice)};
+    const auto* advice = found < known ? "run `oncegate migrate`" : "upgrade to a newer oncegate release";
+    return Error{
+        fmt::format("the store has schema version {}, but this release requires version {}: {}", found, known, advice)};
 }
 
 }  // namespace oncegate::store

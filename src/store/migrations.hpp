@@ -1,10 +1,10 @@
 #pragma once
-// The steps of each database's schema, embedded from schema/*.sql by schema/embed.cmake. Forward only: a step that was
-// released is never edited, a change is a new step.
+// The schema migrations, which schema/embed.cmake embeds from schema/*.sql. Migrations are forward-only. To change the
+// schema, add a migration instead of editing a released one.
 //
-// While instances are replaced one by one, those of two releases share a database. So a release adds one step at most,
-// and that step leaves all that the release before it reads and writes as it was: columns come with defaults, new forms
-// of stored bytes are read a release before they are written, and what nobody uses any more goes a release later.
+// During a rolling upgrade, two releases share a database. A release therefore adds at most one migration, which must
+// be compatible with the previous release. Give new columns defaults, support reading a new format one release before
+// writing it, and drop unused objects one release after their last use.
 
 #include <span>
 #include <string_view>
@@ -14,7 +14,7 @@
 namespace oncegate::store {
 
 struct Migration {
-    int version;  ///< from 1, without gaps
+    int version;  ///< consecutive, starting at 1
     std::string_view name;
     std::string_view sql;
 };

@@ -1,4 +1,4 @@
-// Which store a URL means. What each of them does is in its own folder.
+// Selects the database driver for a store URL.
 
 #include <stdexcept>
 #include <string_view>
@@ -13,14 +13,16 @@ namespace {
 
 constexpr std::string_view sqlite_scheme = "sqlite:";
 
-/// sqlite:oncegate.db, sqlite:/var/lib/oncegate.db and sqlite:///var/lib/oncegate.db.
+/// Returns the path in a URL such as sqlite:oncegate.db, sqlite:/var/lib/oncegate.db or sqlite:///var/lib/oncegate.db.
 std::string sqlite_path(std::string_view url) {
     auto path = url.substr(sqlite_scheme.size());
     if (path.starts_with("///")) path.remove_prefix(2);
     if (path.empty() || path.starts_with("//"))
-        throw std::invalid_argument("the store's URL must name a file, as in sqlite:/var/lib/oncegate/oncegate.db");
+        throw std::invalid_argument(
+            "the store URL must contain a file path, such as sqlite:/var/lib/oncegate/oncegate.db");
     if (path.starts_with(":memory:"))
-        throw std::invalid_argument("sqlite::memory: would forget every key at the next start; name a file");
+        throw std::invalid_argument(
+            "sqlite::memory: is not supported because a restart would lose all keys; use a file");
     return std::string(path);
 }
 
@@ -28,9 +30,9 @@ bool is_postgres(std::string_view url) { return url.starts_with("postgresql://")
 
 }  // namespace
 
-bool same_database(const std::string& one, const std::string& other) {
-    if (one == other) return true;
-    return is_postgres(one) && is_postgres(other) && same_but_for_password(one, other);
+bool same_database(const std::string& left, const std::string& right) {
+    if (left == right) return true;
+    return is_postgres(left) && is_postgres(right) && equal_ignoring_password(left, right);
 }
 
 std::unique_ptr<Database> open_database(const DatabaseOptions& options) {
@@ -43,7 +45,7 @@ std::unique_ptr<Database> open_database(const DatabaseOptions& options) {
         postgres.timeout = options.timeout;
         return open_postgres_database(std::move(postgres));
     }
-    throw std::invalid_argument("the store's URL begins with sqlite: or postgresql://");
+    throw std::invalid_argument("the store URL must start with sqlite: or postgresql://");
 }
 
 }  // namespace oncegate::store

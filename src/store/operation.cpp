@@ -3,18 +3,18 @@
 namespace oncegate::store {
 namespace {
 
-struct IdOf {
+struct IdVisitor {
     const RecordId& operator()(const Claim& operation) const { return operation.id; }
     const RecordId& operator()(const Lookup& operation) const { return operation.id; }
     const RecordId& operator()(const GetChunk& operation) const { return operation.id; }
     const RecordId& operator()(const Delete& operation) const { return operation.id; }
-    template <class OwnersChange>
-    const RecordId& operator()(const OwnersChange& operation) const {
+    template <class FencedWrite>
+    const RecordId& operator()(const FencedWrite& operation) const {
         return operation.token.id;
     }
 };
 
-struct NameOf {
+struct NameVisitor {
     const char* operator()(const Claim&) const { return "claim"; }
     const char* operator()(const Complete&) const { return "complete"; }
     const char* operator()(const Release&) const { return "release"; }
@@ -23,16 +23,16 @@ struct NameOf {
     const char* operator()(const PutChunk&) const { return "put_chunk"; }
     const char* operator()(const Lookup&) const { return "lookup"; }
     const char* operator()(const GetChunk&) const { return "get_chunk"; }
-    const char* operator()(const Delete&) const { return "withdraw"; }
+    const char* operator()(const Delete&) const { return "delete"; }
 };
 
 }  // namespace
 
-const RecordId& id_of(const Operation& operation) { return std::visit(IdOf{}, operation); }
+const RecordId& operation_id(const Operation& operation) { return std::visit(IdVisitor{}, operation); }
 
-const char* name_of(const Operation& operation) { return std::visit(NameOf{}, operation); }
+const char* operation_name(const Operation& operation) { return std::visit(NameVisitor{}, operation); }
 
-std::string between_lines(const std::vector<std::string>& names) {
+std::string join_with_newlines(const std::vector<std::string>& names) {
     std::string text = "\n";
     for (const auto& name : names) text.append(name).append("\n");
     return text;

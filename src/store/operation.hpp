@@ -1,6 +1,9 @@
 #pragma once
-// What can be asked of the store, as plain values: each operation and its result. A batch is a list of these.
-// Every change names the attempt that makes it (id, owner, attempt); it changes nothing when the record has moved on.
+// The store operations and their results. Each write by a claim's owner carries a fencing token and has no effect if
+// that attempt was superseded.
+//
+// A key can be reused after its record expires or is deleted. The new record has the same ID and is distinguished by
+// its creation time.
 
 #include <chrono>
 #include <cstddef>
@@ -22,35 +25,35 @@ using core::Record;
 using core::RecordId;
 using std::chrono::milliseconds;
 
-/// One attempt's hold on a record.
+/// Identifies the attempt that owns a record.
 struct FencingToken {
     RecordId id{};
     OwnerToken owner{};
-    /// 0: whichever attempt this owner has. For letting go of a claim whose own result never arrived; the owner token
-    /// alone is unguessable and used for one claim only.
+    /// 0 matches any attempt of this owner, which lets the caller release a claim whose result never arrived. This is
+    /// safe because an owner token is unguessable and is used for only one claim.
     std::uint32_t attempt = 1;
-    /// Claimed::created_ms: with the attempt it names one life of the key. Needed by complete() and put_chunk() where
-    /// records are sealed; of no meaning below.
+    /// The value of Claimed::created_ms. The encryption layer needs it for complete() and put_chunk(). Backends ignore
+    /// it.
     std::int64_t created_ms = 0;
-    /// Whether a request is kept beside the record (StoredRequest): it then goes when the record is completed or
-    /// released.
+    /// Whether the record has a StoredRequest, which must be deleted when the record is completed or released.
     bool stores_request = false;
 };
 
-/// What the record's last attempt holds.
+/// Returns the fencing token of the record's latest attempt.
 inline FencingToken fencing_token(const Record& record) {
     return {record.id, record.owner, record.attempt, record.created_ms, true};
 }
 
-/// Why an operation has no result. `certainty` is what matters: after `uncertain` it may have been applied.
+/// The failure of a store operation. If `certainty` is `uncertain`, the operation may have been applied.
 struct StoreError {
     enum class Kind : std::uint8_t {
-        unreachable,  ///< no connection, or it broke
-        timeout,      ///< store.timeout passed, waiting included
-        overloaded,   ///< the queue is full; not tried
-        refused,      ///< the store refused this one operation (too large, a constraint)
-        unreadable,   ///< a record stands there that cannot be read (damaged, sealed with a key that is not known): the
-                      ///< store is not away, and what was executed once must not be forwarded again
+        unreachable,  ///< the connection could not be established or was lost
+        timeout,      ///< store.timeout expired, including time in the queue
+        overloaded,   ///< the queue is full, so the operation was not attempted
+        rejected,     ///< the database rejected this operation, for example because of a size limit
+        /// The record exists but is corrupt or cannot be decrypted. The store is available, and the request must not be
+        /// forwarded again.
+        unreadable,
     };
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;
@@ -71,22 +74,24 @@ inline StoreError maybe_applied(StoreError::Kind kind, std::string detail) {
     return {kind, StoreError::Certainty::uncertain, std::move(detail)};
 }
 
-/// A request that is kept beside its record until the outcome is known, so that it can be sent again without its client
-/// (`completer`, `delivery: async`). Written with the claim, in one commit: there is never one without the other.
+/// A request that is stored until its outcome is known, so that the proxy can send it without the client (`completer`,
+/// `delivery: async`). It is written in the same transaction as the claim.
 struct StoredRequest {
-    std::string head;  ///< encode_request_head(): as it goes to the upstream, without what names the attempt
+    std::string head;  ///< the upstream request head from encode_request_head(), without per-attempt headers
     std::string body;
-    milliseconds after{60'000};  ///< from the claim on, until DequeueDue may find it
-    std::string entity;          ///< with `order`: 32 bytes that name the entity; else empty
-    std::string sequence;        ///< with `order`: its place among the entity's messages, compared byte by byte
-    /// Its sender was told that it will be delivered: its record does not expire while it waits.
+    milliseconds after{60'000};  ///< the delay between the claim and the time that the request becomes due
+    std::string entity;          ///< the 32-byte entity ID if the policy sets `order`, otherwise empty
+    std::string sequence;        ///< the sort key among the entity's messages, compared byte by byte
+    /// Whether the proxy acknowledged the request to its sender. If so, the record does not expire while it awaits
+    /// delivery.
     bool acknowledged = false;
 };
 
-/// Look and claim in one step. The record is taken when there is none, when it is past its expiry (unless a tombstone
-/// is to be refused), or, with `take_over_unknown`, when it is unknown and has the same fingerprint. `owner` names this
-/// one claim and is never used for another: a claim repeated after an uncertain fault finds itself, and is granted the
-/// attempt it already has.
+/// Atomically claims a key or returns its existing record. The claim succeeds if there is no record, or if the record
+/// has expired and `reject_tombstone` does not apply. With `take_over_unknown`, it also succeeds for an `unknown`
+/// record with the same fingerprint.
+///
+/// `owner` must be unique to this claim. Repeating the claim after an uncertain error returns the same attempt.
 struct Claim {
     RecordId id{};
     OwnerToken owner{};
@@ -94,80 +99,81 @@ struct Claim {
     core::Fingerprint fingerprint;
     milliseconds lease{60'000};
     milliseconds ttl{86'400'000};
-    milliseconds tombstone{0};  ///< remembered for so long after the ttl
-    bool refuse_tombstone = false;
+    milliseconds tombstone{0};  ///< how long the key is retained as a tombstone after the TTL
+    bool reject_tombstone = false;
     bool take_over_unknown = false;
-    /// Of the request that will be forwarded; its span is not kept. It can be found by it where this process does not
-    /// live to write a line about it.
+    /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
+    /// the process crashes before logging it.
     http::SpanContext trace;
-    /// Kept when the claim begins a life of the key; an attempt that takes over finds the first one's request.
+    /// Stored only for the first attempt. A takeover reuses the request of the first attempt.
     std::shared_ptr<const StoredRequest> request;
 };
 
 struct Claimed {
-    std::uint32_t attempt = 1;    ///< 1: never forwarded in this life of the key
-    bool took_over = false;       ///< an unknown attempt stood before
-    bool after_expiry = false;    ///< a record of this key had expired and was still remembered
-    std::int64_t created_ms = 0;  ///< first acceptance of the key
+    std::uint32_t attempt = 1;    ///< 1 for a new record; each takeover increments it
+    bool took_over = false;       ///< the claim replaced an attempt with an unknown outcome
+    bool after_expiry = false;    ///< the claim replaced an expired record
+    std::int64_t created_ms = 0;  ///< the record's creation time, which a takeover does not change
 };
 
-/// The claim, or the record that stood in the way as the store's clock judged it in the same step.
+/// A successful claim, or the existing record with its effective state at the time of the claim.
 using ClaimOutcome = std::variant<Claimed, Record>;
 
 enum class WriteResult : std::uint8_t {
-    applied,    ///< also when the very same change was already there (a repeat after an uncertain fault)
-    stale,      ///< the record has moved on: taken over, completed by another attempt, released or removed
-    committed,  ///< the upstream has recorded the answer of this very attempt itself (Complete::By): that one stands
+    applied,    ///< the write succeeded, or an identical earlier write had already been applied
+    stale,      ///< the record was taken over, completed by another attempt, released or deleted
+    committed,  ///< the upstream already committed a response for this attempt, which takes precedence
 };
 
-/// Records the response (or, with State::not_replayable, that there was one). Applies to a record in flight or unknown
-/// that still carries this hold, its lease passed or not (late completion). Never replaces a completed record.
+/// Records the response, or marks the record as not replayable. Applies to an in-flight or `unknown` record that
+/// matches `token`, even if the lease has expired. Never overwrites a completed record.
 struct Complete {
     FencingToken token;
     core::State state = core::State::completed;            ///< completed or not_replayable
-    std::shared_ptr<const core::StoredResponse> response;  ///< with completed
-    std::string reason;                                    ///< with not_replayable
-    /// An upstream names its attempt by a token and records the answer itself, often in the transaction of its own
-    /// work.
+    std::shared_ptr<const core::StoredResponse> response;  ///< required if `state` is completed
+    std::string reason;                                    ///< used if `state` is not_replayable
+    /// The source of the write. An upstream can use its attempt token to record the response itself, often in the same
+    /// transaction as its own changes.
     enum class By : std::uint8_t { proxy, upstream };
     By by = By::proxy;
 };
 
-/// Frees the key: the record is removed. Applied too when there is no record at all.
+/// Deletes the record so that the key can be claimed again. Also succeeds if there is no record.
 struct Release {
     FencingToken token;
 };
 
-/// Marks the outcome unknown at once instead of when the lease passes.
+/// Marks the outcome as unknown without waiting for the lease to expire.
 struct MarkUnknown {
     FencingToken token;
     std::string reason;
-    /// The attempt that the record is again, for who took it over only to find out what became of that one: should it
-    /// be alive after all, its answer still counts. The id is this record's.
-    std::optional<FencingToken> back_to = std::nullopt;
+    /// The previous attempt on the same record, to be restored as the owner after an inconclusive outcome probe. If
+    /// that attempt is still running, it can then record its response.
+    std::optional<FencingToken> restore_attempt = std::nullopt;
 };
 
-/// Moves lease_until to the store's now + lease.
+/// Extends the lease to the store's current time plus `lease`.
 struct Renew {
     FencingToken token;
     milliseconds lease{60'000};
 };
 
-/// One piece of a large response body, written while it streams. Pieces of an attempt that is not completed are never
-/// read and go with the record.
+/// Stores one chunk of a large response body while the body streams. If the attempt never completes, its chunks are
+/// never read and are deleted with the record.
 struct PutChunk {
     FencingToken token;
     std::uint32_t index = 0;
     std::string bytes;
 };
 
-/// The record as judged now; none when there is no row or it is past its expiry and any tombstone.
+/// Reads a record with its effective state. Returns nullopt if there is no row, or if the record and any tombstone have
+/// expired.
 struct Lookup {
     RecordId id{};
 };
 
-/// A piece of a completed record's body; none when the record is gone or was completed by another attempt, also by one
-/// of the same number in a later life of the key: a life is named by its `created_ms`.
+/// Reads one body chunk of a completed record. Returns nullopt if the record no longer exists or does not match both
+/// `attempt` and `created_ms`. Attempt numbers alone are ambiguous, because they restart when a key is reused.
 struct GetChunk {
     RecordId id{};
     std::uint32_t attempt = 1;
@@ -175,15 +181,17 @@ struct GetChunk {
     std::int64_t created_ms = 0;  ///< Record::created_ms
 };
 
-/// An operator takes a record away, whatever its state, with the request and the checkpoint that belong to it; only one
-/// in flight whose lease stands is left (WriteResult::stale). Applied too when there is no record. In the same step the
-/// store notes that the id was withdrawn, so that replicas which keep the record in memory hear of it (Invalidations).
-/// Whoever changes a completed or not replayable record by any other way than its expiry must leave such a note.
+/// Deletes a record with its stored request and checkpoint on behalf of an operator. The result is stale if the record
+/// is in flight under a valid lease. Deleting a missing record succeeds.
+///
+/// The same transaction writes an Invalidation, so that other instances remove the record from their caches. Any other
+/// change to a completed or not replayable record, except expiry, must also write one.
 struct Delete {
     RecordId id{};
-    std::string reason;  ///< for people who read the store's notes
-    /// Leaves (WriteResult::stale) also one whose kept request is still to be sent: nobody else would send it.
-    bool spares_waiting = false;
+    std::string reason;  ///< human-readable text that is stored with the invalidation
+    /// Returns stale instead of deleting a record whose stored request awaits delivery, because that request would be
+    /// lost.
+    bool unless_delivery_pending = false;
 };
 
 using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, PutChunk, Lookup, GetChunk, Delete>;
@@ -191,33 +199,32 @@ using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, Put
 using OperationResult =
     std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>>;
 
-const RecordId& id_of(const Operation& operation);
+const RecordId& operation_id(const Operation& operation);
 
-/// How long the store keeps the note of a withdrawal, by its own clock. Longer than any replica keeps a record in
-/// memory without asking for it again, and by so much that a note which became visible late is still found.
+/// How long the store retains an invalidation. It exceeds the maximum age of a cache entry, with a margin for
+/// invalidations that become visible late.
 inline constexpr milliseconds invalidation_window{60'000};
 
-/// More notes than this are not listed one by one.
+/// The maximum number of invalidations that one poll lists individually.
 inline constexpr std::size_t invalidations_listed_max = 10'000;
 
-/// The note of one withdrawal. `at_ms` grows with each withdrawal of the same id, also when the clock does not.
+/// A notice that a record was deleted. `at_ms` increases with each deletion of an ID, even if the clock does not.
 struct Invalidation {
     RecordId id{};
     std::int64_t at_ms = 0;
     friend bool operator==(const Invalidation&, const Invalidation&) = default;
 };
 
-/// What was withdrawn within the window, as seen by one reading of the store.
+/// The result of one poll for the invalidations within invalidation_window.
 struct Invalidations {
-    std::int64_t now_ms = 0;           ///< the store's time of the reading
-    std::int64_t schema_version = 0;   ///< of the store: after a migration nothing in memory is relied on
-    bool too_many = false;             ///< more than invalidations_listed_max: any record may be among them
-    std::vector<Invalidation> listed;  ///< in no order
+    std::int64_t now_ms = 0;           ///< the store's time at the poll
+    std::int64_t schema_version = 0;   ///< the cache is cleared when this changes
+    bool too_many = false;             ///< invalidations_listed_max was exceeded, so any record may be invalid
+    std::vector<Invalidation> listed;  ///< unordered
 };
 
-/// Metric label: "claim", "complete", "release", "mark_unknown", "renew", "put_chunk", "lookup", "get_chunk",
-/// "withdraw".
-const char* name_of(const Operation& operation);
+/// Returns the metric label for an operation, such as "claim" or "mark_unknown".
+const char* operation_name(const Operation& operation);
 
 /// Returns the record that a claim or lookup found, or null.
 inline Record* existing_record(ClaimOutcome& outcome) { return std::get_if<Record>(&outcome); }

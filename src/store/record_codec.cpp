@@ -10,56 +10,56 @@ namespace oncegate::store {
 namespace {
 
 constexpr char head_version = 1;
-constexpr char sealed_head_version = 2;
+constexpr char encrypted_head_version = 2;
 constexpr char request_head_version = 1;
-constexpr char traced_head_version = 3;  ///< version 1 with the name of a span before everything else
+constexpr char traced_head_version = 3;  ///< version 1 preceded by a trace ID and a span ID
 constexpr char fingerprint_version = 1;
 
-void put_text(std::string& out, std::string_view text) {
+void append_text(std::string& out, std::string_view text) {
     append_big_endian(out, static_cast<std::uint32_t>(text.size()));
     out.append(text);
 }
 
-/// Takes values from the front; once one is missing, everything after it is too.
+/// Reads values sequentially. After a read past the end, all further reads return empty values.
 class Reader {
  public:
-    explicit Reader(std::string_view bytes) : left_(bytes) {}
+    explicit Reader(std::string_view bytes) : remaining_(bytes) {}
 
     template <std::unsigned_integral Integer>
-    Integer take() {
-        const auto raw = take_bytes(sizeof(Integer));
+    Integer read() {
+        const auto raw = read_bytes(sizeof(Integer));
         std::uint64_t value = 0;
         for (const char byte : raw) value = value << 8 | static_cast<std::uint8_t>(byte);
         return static_cast<Integer>(value);
     }
 
-    std::string_view take_bytes(std::size_t count) {
-        if (count > left_.size()) {
-            broken_ = true;
-            left_ = {};
+    std::string_view read_bytes(std::size_t count) {
+        if (count > remaining_.size()) {
+            failed_ = true;
+            remaining_ = {};
             return {};
         }
-        const auto taken = left_.substr(0, count);
-        left_.remove_prefix(count);
-        return taken;
+        const auto bytes = remaining_.substr(0, count);
+        remaining_.remove_prefix(count);
+        return bytes;
     }
 
-    std::string_view take_text() { return take_bytes(take<std::uint32_t>()); }
+    std::string_view read_text() { return read_bytes(read<std::uint32_t>()); }
 
-    /// A count of items that each need at least `item_bytes`: a larger one than can follow is damage, not a reason to
-    /// allocate.
-    std::size_t take_count(std::size_t item_bytes) {
-        const std::size_t count = take<std::uint32_t>();
-        if (count > left_.size() / item_bytes) broken_ = true;
-        return broken_ ? 0 : count;
+    /// Reads the number of items that follow, each at least `item_bytes` long. Fails if they cannot fit in the
+    /// remaining input, so that a corrupt count cannot cause a large allocation.
+    std::size_t read_count(std::size_t item_bytes) {
+        const std::size_t count = read<std::uint32_t>();
+        if (count > remaining_.size() / item_bytes) failed_ = true;
+        return failed_ ? 0 : count;
     }
 
-    std::size_t left() const { return left_.size(); }
-    bool ended_well() const { return !broken_ && left_.empty(); }
+    std::size_t remaining() const { return remaining_.size(); }
+    bool is_complete() const { return !failed_ && remaining_.empty(); }
 
  private:
-    std::string_view left_;
-    bool broken_ = false;
+    std::string_view remaining_;
+    bool failed_ = false;
 };
 
 std::size_t encoded_size(const http::Fields& fields) {
@@ -68,20 +68,20 @@ std::size_t encoded_size(const http::Fields& fields) {
     return bytes;
 }
 
-void put_fields(std::string& out, const http::Fields& fields) {
+void append_fields(std::string& out, const http::Fields& fields) {
     append_big_endian(out, static_cast<std::uint32_t>(fields.size()));
     for (const auto line : fields) {
-        put_text(out, line.name);
-        put_text(out, line.value);
+        append_text(out, line.name);
+        append_text(out, line.value);
     }
 }
 
-void take_fields(Reader& reader, http::Fields& fields) {
-    const auto lines = reader.take_count(8);
-    fields.reserve(lines, reader.left());
+void read_fields(Reader& reader, http::Fields& fields) {
+    const auto lines = reader.read_count(8);
+    fields.reserve(lines, reader.remaining());
     for (std::size_t index = 0; index < lines; ++index) {
-        const auto name = reader.take_text();
-        const auto value = reader.take_text();
+        const auto name = reader.read_text();
+        const auto value = reader.read_text();
         fields.add(name, value);
     }
 }
@@ -89,7 +89,7 @@ void take_fields(Reader& reader, http::Fields& fields) {
 }  // namespace
 
 std::string encode_head(const core::StoredResponse& response) {
-    if (!response.sealed_head.empty()) return std::string(1, sealed_head_version).append(response.sealed_head);
+    if (!response.sealed_head.empty()) return std::string(1, encrypted_head_version).append(response.sealed_head);
     std::string out;
     out.reserve(1 + 2 + 4 + response.reason.size() + encoded_size(response.fields));
     out.push_back(head_version);
@@ -98,14 +98,14 @@ std::string encode_head(const core::StoredResponse& response) {
         out.append(response.span.trace()).append(response.span.span());
     }
     append_big_endian(out, static_cast<std::uint16_t>(response.status));
-    put_text(out, response.reason);
-    put_fields(out, response.fields);
+    append_text(out, response.reason);
+    append_fields(out, response.fields);
     return out;
 }
 
 std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
     core::StoredResponse response;
-    if (bytes.size() > 1 && bytes.front() == sealed_head_version) {
+    if (bytes.size() > 1 && bytes.front() == encrypted_head_version) {
         response.sealed_head = bytes.substr(1);
         return response;
     }
@@ -113,15 +113,15 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
     if (bytes.empty() || (bytes.front() != head_version && !traced)) return std::nullopt;
     Reader reader(bytes.substr(1));
     if (traced) {
-        const auto trace = reader.take_bytes(http::SpanContext::trace_digits);
-        const auto span = reader.take_bytes(http::SpanContext::span_digits);
+        const auto trace = reader.read_bytes(http::SpanContext::trace_digits);
+        const auto span = reader.read_bytes(http::SpanContext::span_digits);
         if (!http::is_lower_hex(trace) || !http::is_lower_hex(span)) return std::nullopt;
         response.span = http::SpanContext(trace, span);
     }
-    response.status = reader.take<std::uint16_t>();
-    response.reason = reader.take_text();
-    take_fields(reader, response.fields);
-    if (!reader.ended_well() || response.status < 100 || response.status > 999) return std::nullopt;
+    response.status = reader.read<std::uint16_t>();
+    response.reason = reader.read_text();
+    read_fields(reader, response.fields);
+    if (!reader.is_complete() || response.status < 100 || response.status > 999) return std::nullopt;
     return response;
 }
 
@@ -129,9 +129,9 @@ std::string encode_request_head(const http::RequestHead& head) {
     std::string out;
     out.reserve(1 + 8 + head.method.size() + head.target.size() + encoded_size(head.fields));
     out.push_back(request_head_version);
-    put_text(out, head.method);
-    put_text(out, head.target);
-    put_fields(out, head.fields);
+    append_text(out, head.method);
+    append_text(out, head.target);
+    append_fields(out, head.fields);
     return out;
 }
 
@@ -139,10 +139,10 @@ std::optional<http::RequestHead> decode_request_head(std::string_view bytes) {
     if (bytes.empty() || bytes.front() != request_head_version) return std::nullopt;
     Reader reader(bytes.substr(1));
     http::RequestHead head;
-    head.method = reader.take_text();
-    head.target = reader.take_text();
-    take_fields(reader, head.fields);
-    if (!reader.ended_well() || head.method.empty() || head.target.empty()) return std::nullopt;
+    head.method = reader.read_text();
+    head.target = reader.read_text();
+    read_fields(reader, head.fields);
+    if (!reader.is_complete() || head.method.empty() || head.target.empty()) return std::nullopt;
     return head;
 }
 
@@ -150,7 +150,7 @@ std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     std::string out;
     out.reserve(1 + 4 + fingerprint.spec.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
     out.push_back(fingerprint_version);
-    put_text(out, fingerprint.spec);
+    append_text(out, fingerprint.spec);
     out.append(reinterpret_cast<const char*>(fingerprint.digest.data()), fingerprint.digest.size());
     append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
     for (const auto part : fingerprint.parts) append_big_endian(out, part);
@@ -161,14 +161,14 @@ std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
     if (bytes.empty() || bytes.front() != fingerprint_version) return std::nullopt;
     Reader reader(bytes.substr(1));
     core::Fingerprint fingerprint;
-    fingerprint.spec = reader.take_text();
-    const auto digest = reader.take_bytes(fingerprint.digest.size());
+    fingerprint.spec = reader.read_text();
+    const auto digest = reader.read_bytes(fingerprint.digest.size());
     std::transform(digest.begin(), digest.end(), fingerprint.digest.begin(),
                    [](char byte) { return static_cast<std::uint8_t>(byte); });
-    const auto parts = reader.take_count(8);
+    const auto parts = reader.read_count(8);
     fingerprint.parts.reserve(parts);
-    for (std::size_t index = 0; index < parts; ++index) fingerprint.parts.push_back(reader.take<std::uint64_t>());
-    if (!reader.ended_well()) return std::nullopt;
+    for (std::size_t index = 0; index < parts; ++index) fingerprint.parts.push_back(reader.read<std::uint64_t>());
+    if (!reader.is_complete()) return std::nullopt;
     return fingerprint;
 }
 

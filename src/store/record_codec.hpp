@@ -1,7 +1,6 @@
 #pragma once
-// The byte form of what a record keeps as one value: the head of a recorded response or of a kept request, and a
-// fingerprint. Versioned by the first byte; integers are big-endian, texts carry a four-byte length. Decoding is
-// strict: what encode_* did not write is refused whole.
+// The stored formats of response heads, request heads and fingerprints. The first byte is the format version, integers
+// are big-endian, and strings have a four-byte length prefix. The decoders reject any malformed input.
 
 #include <optional>
 #include <string>
@@ -12,24 +11,23 @@
 
 namespace oncegate::store {
 
-/// Status, reason and field lines, or the sealed head as it is; the body lies elsewhere.
+/// Encodes the status, reason phrase and headers, or the encrypted head if there is one. The body is stored separately.
 std::string encode_head(const core::StoredResponse& response);
 
-/// A response without body, or nothing when the bytes are truncated, damaged or of a version this program does not
-/// know.
+/// Decodes a response without its body. Returns nullopt if the input is truncated, corrupt or of an unknown version.
 std::optional<core::StoredResponse> decode_head(std::string_view bytes);
 
-/// The head of a kept request (StoredRequest): method, target and field lines.
+/// Encodes the method, target and headers for a StoredRequest.
 std::string encode_request_head(const http::RequestHead& head);
 std::optional<http::RequestHead> decode_request_head(std::string_view bytes);
 
-/// Equal fingerprints have equal bytes, so a database may compare them without decoding.
+/// Encodes a fingerprint. Equal fingerprints produce equal bytes, so a database can compare them without decoding.
 std::string encode_fingerprint(const core::Fingerprint& fingerprint);
 
-/// Nothing when the bytes are truncated, damaged or of a version this program does not know.
+/// Decodes a fingerprint. Returns nullopt if the input is truncated, corrupt or of an unknown version.
 std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes);
 
-/// The trace that a record names; none when the bytes are no trace id.
+/// Parses a stored trace ID. Returns an empty context if `text` is not a valid trace ID.
 http::SpanContext read_trace(std::string_view text);
 
 }  // namespace oncegate::store

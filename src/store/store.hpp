@@ -1,7 +1,7 @@
 #pragma once
-// The store as the proxy uses it. One object per io_context; every call from that context's thread, and the result is
-// delivered there. An operation that ends in a StoreError with Certainty::uncertain may have been applied: after such a
-// claim the caller must not forward. Conformance suite: tests/store.
+// The store interface that the proxy uses. Each io_context has its own Store, and all calls and results stay on that
+// context's thread. An operation that fails with Certainty::uncertain may have been applied; after such a claim, the
+// caller must not forward the request. The conformance tests are in tests/store/conformance.
 
 #include <cstddef>
 #include <memory>
@@ -17,8 +17,9 @@
 
 namespace oncegate::store {
 
-/// How many records there are, by what effective_state() says of them. One whose kept request is still to be sent
-/// counts as in flight. Those whose outcome is open are counted, for a single one can matter; the others are estimates.
+/// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
+/// In-flight and `unknown` records are counted by a full scan, because even one may need an operator's attention. The
+/// other numbers are estimated from samples.
 struct RecordCounts {
     std::uint64_t in_flight = 0;
     std::uint64_t unknown = 0;
@@ -27,18 +28,18 @@ struct RecordCounts {
     std::uint64_t tombstones = 0;
 };
 
-/// What one step of removal did.
+/// The result of one reap() step.
 struct Reaped {
-    std::size_t records = 0;             ///< that went; a completed record that became a tombstone counts
-    bool more = false;                   ///< something that may go was left for the next step
-    std::optional<RecordCounts> counts;  ///< when the step came to know it
+    std::size_t records = 0;             ///< records deleted or converted to tombstones
+    bool more = false;                   ///< more work remains for the next step
+    std::optional<RecordCounts> counts;  ///< the latest record counts, if available
 };
 
 class Store {
  public:
     virtual ~Store() = default;
 
-    /// Durable before it returns (synchronous commit): a crash at any later point finds the claim.
+    /// Claims a key. The claim is committed synchronously before the call returns, so it survives any later crash.
     virtual Task<StoreResult<ClaimOutcome>> claim(Claim operation) = 0;
     virtual Task<StoreResult<WriteResult>> complete(Complete operation) = 0;
     virtual Task<StoreResult<WriteResult>> release(Release operation) = 0;
@@ -49,8 +50,8 @@ class Store {
     virtual Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk operation) = 0;
     virtual Task<StoreResult<WriteResult>> delete_record(Delete operation) = 0;
 
-    /// A finished record of this id that is known without asking, exactly as a claim would have met it; null: ask. May
-    /// be answered from for as long as store.cache.max_age allows (ResponseCache).
+    /// Returns a finished record from the cache, or null if the caller must query the store. The record is the same one
+    /// that a claim would return, but may be out of date by up to store.cache.max_age.
     virtual std::shared_ptr<const Record> peek(const RecordId&) { return nullptr; }
 
     /// Runs a command between two batches. An error does not affect other operations or reachable(). Callers use
@@ -63,22 +64,23 @@ class Store {
         auto result = co_await run(Command(std::move(command)));
         if (!result) co_return result.error();
         if (auto* output = std::get_if<typename C::Output>(&*result)) co_return std::move(*output);
-        co_return maybe_applied(StoreError::Kind::refused, "the store answered another question");
+        co_return maybe_applied(StoreError::Kind::rejected, "the store returned an unexpected result type");
     }
 
-    /// What was withdrawn lately (Backend::invalidations). Waits its turn between batches; its fault says nothing about
-    /// other operations and leaves reachable() as it is.
+    /// Returns the recent invalidations (see Backend::invalidations). Runs between two batches. An error does not
+    /// affect other operations or reachable().
     virtual Task<StoreResult<Invalidations>> invalidations() = 0;
 
-    /// One bounded step of removing what is past its expiry (Backend::reap says what may go, and how much at once).
-    /// Waits its turn between batches; call again at once while it says that there is more. A step may remove pieces of
-    /// bodies alone, and so no record. Its fault says nothing about other operations and leaves reachable() as it is.
+    /// Deletes a limited amount of expired data between two batches (see Backend::reap). Call it again immediately
+    /// while Reaped::more is set. A step may delete only chunks and therefore report no records. An error does not
+    /// affect other operations or reachable().
     virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
 
     /// Checks that the database is usable, connecting first if necessary.
     virtual Task<Result<void, Error>> probe() = 0;
 
-    /// Whether the last contact succeeded (false before the first); for readiness, not for decisions.
+    /// Returns whether the last database call succeeded, or false before the first call. Use it only for readiness
+    /// checks, not to decide how to handle a request.
     virtual bool reachable() const = 0;
 };
 

@@ -13,12 +13,12 @@ using core::State;
 
 bool is_open(State state) { return state == State::in_flight || state == State::unknown; }
 
-bool carries(const StoredRecord& row, const FencingToken& token) {
-    // An owner token is used for one claim only: it alone tells whose row it is when the attempt never became known.
+bool matches_token(const StoredRecord& row, const FencingToken& token) {
+    // An owner token is unique to one claim, so it is sufficient when the caller does not know the attempt number.
     return row.owner == token.owner && (token.attempt == 0 || row.attempt == token.attempt);
 }
 
-/// Completed by the upstream itself, not by the proxy that forwarded the request.
+/// Returns whether the upstream, rather than the proxy, completed the record.
 bool is_committed(const StoredRecord& row) {
     return row.state == State::completed && (row.upstream_committed || row.reason == legacy_committed_reason);
 }
@@ -29,29 +29,30 @@ bool is_running(const StoredRecord& row, std::int64_t now_ms) {
 
 }  // namespace
 
-/// One whose outcome is open counts for a whole lifetime from its owner's last sign of life: an outcome that
-/// became unknown late is held as long as one that became so at once. And what was settled so late that less than half
-/// of its lifetime was left begins it anew: whoever was told to wait for this answer comes back for it. A message that
-/// was acknowledged counts until it is delivered or given up, however long its receiver or this program was away.
+/// Three rules extend the original expiry time:
+/// - An acknowledged request does not expire until it is delivered or becomes a dead letter, even during a long outage.
+/// - An in-flight or `unknown` record gets a full TTL after its lease ends, regardless of how long the attempt ran.
+/// - A record completed in the second half of its TTL gets a full TTL from then, so waiting clients have time to retry.
 std::int64_t expiry(const StoredRecord& row) {
     if (row.awaits_delivery) return std::numeric_limits<std::int64_t>::max();
-    const auto life = row.expires_ms - row.created_ms;
-    if (is_open(row.state)) return std::max(row.expires_ms, row.lease_until_ms + life);
-    const bool came_late = row.completed_ms && *row.completed_ms - row.created_ms >= row.expires_ms - *row.completed_ms;
-    return came_late ? *row.completed_ms + life : row.expires_ms;
+    const auto ttl = row.expires_ms - row.created_ms;
+    if (is_open(row.state)) return std::max(row.expires_ms, row.lease_until_ms + ttl);
+    const bool completed_late =
+        row.completed_ms && *row.completed_ms - row.created_ms >= row.expires_ms - *row.completed_ms;
+    return completed_late ? *row.completed_ms + ttl : row.expires_ms;
 }
 
 std::int64_t purge_at(const StoredRecord& row) {
     if (row.awaits_delivery) return expiry(row);
-    return expiry(row) + (row.remembered_ms - row.expires_ms);
+    return expiry(row) + (row.tombstone_until_ms - row.expires_ms);
 }
 
 bool is_open_for(const FencingToken& token, const StoredRecord* row) {
-    return row != nullptr && carries(*row, token) && is_open(row->state);
+    return row != nullptr && matches_token(*row, token) && is_open(row->state);
 }
 
 std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_ms) {
-    if (is_running(row, now_ms)) return State::in_flight;  // the ttl does not end a request in flight
+    if (is_running(row, now_ms)) return State::in_flight;  // The TTL does not apply while the lease is valid.
     if (expiry(row) <= now_ms) {
         if (purge_at(row) <= now_ms) return std::nullopt;
         return State::tombstone;
@@ -67,7 +68,7 @@ ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::str
     if (!state) return ClaimDecision::after_expiry;
     switch (*state) {
         case State::in_flight: return row->owner == claim.owner ? ClaimDecision::repeat : ClaimDecision::existing;
-        case State::tombstone: return claim.refuse_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
+        case State::tombstone: return claim.reject_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
         case State::unknown:
             return claim.take_over_unknown && row->fingerprint == fingerprint ? ClaimDecision::take_over
                                                                               : ClaimDecision::existing;
@@ -77,10 +78,10 @@ ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::str
     return ClaimDecision::existing;
 }
 
-StoredRecord begin_attempt(const StoredRecord* before, ClaimDecision granted, const Claim& claim,
+StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const Claim& claim,
                            std::string fingerprint, std::int64_t now_ms) {
-    if (granted == ClaimDecision::take_over) {
-        StoredRecord row = *before;
+    if (decision == ClaimDecision::take_over) {
+        StoredRecord row = *previous;
         row.state = State::in_flight;
         ++row.attempt;
         row.owner = claim.owner;
@@ -96,39 +97,40 @@ StoredRecord begin_attempt(const StoredRecord* before, ClaimDecision granted, co
     row.created_ms = now_ms;
     row.lease_until_ms = now_ms + claim.lease.count();
     row.expires_ms = now_ms + claim.ttl.count();
-    row.remembered_ms = row.expires_ms + claim.tombstone.count();
+    row.tombstone_until_ms = row.expires_ms + claim.tombstone.count();
     row.due_ms = row.expires_ms;
     row.trace = claim.trace;
     return row;
 }
 
-Claimed claimed_of(ClaimDecision granted, const StoredRecord& row) {
+Claimed make_claimed(ClaimDecision decision, const StoredRecord& row) {
     Claimed claimed;
     claimed.attempt = row.attempt;
     claimed.took_over = row.attempt > 1;
-    claimed.after_expiry = granted == ClaimDecision::after_expiry;
+    claimed.after_expiry = decision == ClaimDecision::after_expiry;
     claimed.created_ms = row.created_ms;
     return claimed;
 }
 
 Transition transition_for(const Complete& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
+    if (row == nullptr || !matches_token(*row, operation.token)) return Transition::stale;
     if (is_open(row->state)) return Transition::write;
     if (row->state == State::tombstone) return Transition::stale;
-    // An upstream that records twice has done its work twice, or repeats itself: it must look which.
+    // A second completion by the upstream may be a retried call or a duplicate execution. The store cannot distinguish
+    // them, so it does not report success.
     if (operation.by == Complete::By::upstream) return Transition::stale;
     return is_committed(*row) ? Transition::committed : Transition::repeat;
 }
 
 Transition transition_for(const Release& operation, const StoredRecord* row) {
     if (row == nullptr) return Transition::repeat;
-    if (!carries(*row, operation.token)) return Transition::stale;
+    if (!matches_token(*row, operation.token)) return Transition::stale;
     if (is_committed(*row)) return Transition::committed;
     return is_open(row->state) ? Transition::write : Transition::stale;
 }
 
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
+    if (row == nullptr || !matches_token(*row, operation.token)) return Transition::stale;
     if (is_committed(*row)) return Transition::committed;
     if (row->state == State::in_flight) return Transition::write;
     return row->state == State::unknown ? Transition::repeat : Transition::stale;
@@ -138,15 +140,15 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
     row.state = State::unknown;
     row.lease_until_ms = now_ms;
     row.reason = operation.reason;
-    if (operation.back_to) {
-        row.owner = operation.back_to->owner;
-        row.attempt = operation.back_to->attempt;
+    if (operation.restore_attempt) {
+        row.owner = operation.restore_attempt->owner;
+        row.attempt = operation.restore_attempt->attempt;
     }
     return row;
 }
 
 Transition transition_for(const Renew& operation, const StoredRecord* row) {
-    if (row == nullptr || !carries(*row, operation.token)) return Transition::stale;
+    if (row == nullptr || !matches_token(*row, operation.token)) return Transition::stale;
     return row->state == State::in_flight ? Transition::write : Transition::stale;
 }
 
@@ -159,13 +161,13 @@ Transition transition_for(const Delete&, const StoredRecord* row, std::int64_t n
     return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
-Removal removal_of(const StoredRecord& row, std::int64_t now_ms) {
+Removal decide_removal(const StoredRecord& row, std::int64_t now_ms) {
     if (expiry(row) > now_ms || is_running(row, now_ms)) return Removal::keep;
     if (purge_at(row) <= now_ms) return Removal::remove;
     return row.state == State::tombstone ? Removal::keep : Removal::make_tombstone;
 }
 
-std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, State state) {
+std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, State state) {
     auto fingerprint = decode_fingerprint(row.fingerprint);
     if (!fingerprint) return std::nullopt;
     Record record;
@@ -182,13 +184,12 @@ std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, Sta
     record.reason = row.reason;
     record.upstream_committed = is_committed(row);
     record.trace = row.trace;
-    if (state == State::unknown && row.state == State::in_flight)
-        record.reason = "lease passed: the owner gave no sign of life";
+    if (state == State::unknown && row.state == State::in_flight) record.reason = "lease expired";
     return record;
 }
 
-WriteResult write_result(Transition step) {
-    switch (step) {
+WriteResult write_result(Transition transition) {
+    switch (transition) {
         case Transition::write:
         case Transition::repeat: return WriteResult::applied;
         case Transition::stale: return WriteResult::stale;

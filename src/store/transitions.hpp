@@ -1,7 +1,6 @@
 #pragma once
-// What each operation means for the record that is there: pure rules over one stored row and the store's time. The
-// SQLite backend applies them as they are; the Postgres statements say the same in SQL, and the conformance suite holds
-// both to it.
+// The record state machine, as pure functions of a stored row and the store's time. The SQLite backend calls them
+// directly, and the PostgreSQL statements implement the same rules in SQL. The conformance tests verify both.
 
 #include <cstdint>
 #include <optional>
@@ -12,62 +11,64 @@
 
 namespace oncegate::store {
 
-/// A record as it is stored. Times are milliseconds since 1970 by the store's clock.
+/// A row of the record table. Times are milliseconds since the Unix epoch on the store's clock.
 struct StoredRecord {
     std::string route;
-    core::State state = core::State::in_flight;  ///< as written; effective_state() says what it means now
+    core::State state = core::State::in_flight;  ///< the stored state; see effective_state()
     std::uint32_t attempt = 1;
     OwnerToken owner{};
-    std::string fingerprint;  ///< encode_fingerprint
+    std::string fingerprint;  ///< the output of encode_fingerprint()
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
     std::int64_t expires_ms = 0;
-    std::int64_t remembered_ms = 0;  ///< the end of the tombstone of one that expires at expires_ms: purge_at()
-    std::int64_t due_ms = 0;         ///< when removal looks at it next
+    std::int64_t tombstone_until_ms = 0;  ///< expires_ms plus the tombstone period; see purge_at()
+    std::int64_t due_ms = 0;              ///< when the reaper next checks the record
     std::optional<std::int64_t> completed_ms;
     std::string reason;
     http::SpanContext trace;
-    bool awaits_delivery = false;     ///< open, with a request of which its sender was told that it will be delivered
+    bool awaits_delivery = false;     ///< the record is unfinished and has an acknowledged request to deliver
     bool upstream_committed = false;  ///< the committed_owner column equals `owner`
 };
 
-/// The state at `now_ms`, or nothing when the key is as free as if there were no row.
+/// Returns the state at `now_ms`, accounting for lease and TTL expiry. Returns nullopt if the record and any tombstone
+/// have expired.
 std::optional<core::State> effective_state(const StoredRecord& row, std::int64_t now_ms);
 
-/// When the record stops counting, unless it is in flight then.
+/// Returns the time at which the record expires, unless it still has a valid lease then.
 std::int64_t expiry(const StoredRecord& row);
 
-/// Until when its bare key is remembered: for as long after the expiry as was said with the claim, whenever that is.
+/// Returns the time at which the record can be deleted: expiry() plus the claim's tombstone period.
 std::int64_t purge_at(const StoredRecord& row);
 
-/// Whether the attempt still has a say: the record (null: none) carries its hold, and nothing was settled.
+/// Returns whether `row` is in flight or unknown and still belongs to `token`. `row` may be null.
 bool is_open_for(const FencingToken& token, const StoredRecord* row);
 
-/// What a claim meets.
+/// The effect of a claim on the current row.
 enum class ClaimDecision : std::uint8_t {
-    fresh,         ///< no row
-    after_expiry,  ///< a row past its expiry: a new life of the key begins
-    take_over,     ///< an unknown attempt of the same request: the next attempt of the same life
-    repeat,        ///< this very claim is already there
-    existing,      ///< the record stands in the way
+    fresh,         ///< there is no row
+    after_expiry,  ///< the row has expired, so a new record replaces it
+    take_over,     ///< the same request has an unknown outcome, so its next attempt starts
+    repeat,        ///< this claim was already applied
+    existing,      ///< the existing record prevents the claim
 };
 
-/// `row` may be null; `fingerprint` is the claim's, encoded.
+/// Decides the effect of `claim`. `row` is null if there is no record. `fingerprint` is the claim's encoded
+/// fingerprint.
 ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
                            std::int64_t now_ms);
 
-/// The row that a granted claim leaves behind. `before` is null for ClaimDecision::fresh.
-StoredRecord begin_attempt(const StoredRecord* before, ClaimDecision granted, const Claim& claim,
+/// Returns the row to write for a successful claim. `previous` is null for ClaimDecision::fresh.
+StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const Claim& claim,
                            std::string fingerprint, std::int64_t now_ms);
 
-Claimed claimed_of(ClaimDecision granted, const StoredRecord& row);
+Claimed make_claimed(ClaimDecision decision, const StoredRecord& row);
 
-/// What an owner's change does to the row that is there (null: none).
+/// The effect of a write on the current row. transition_for() takes a null row if there is no record.
 enum class Transition : std::uint8_t {
-    write,      ///< change the row
-    repeat,     ///< the very same change is already there
-    stale,      ///< the record has moved on
-    committed,  ///< the upstream has completed this very attempt itself
+    write,      ///< the row must be changed
+    repeat,     ///< this write was already applied
+    stale,      ///< the write no longer applies, for example after a takeover
+    committed,  ///< the upstream already completed this attempt
 };
 
 Transition transition_for(const Complete& operation, const StoredRecord* row);
@@ -75,20 +76,20 @@ Transition transition_for(const Release& operation, const StoredRecord* row);
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row);
 Transition transition_for(const Renew& operation, const StoredRecord* row);
 Transition transition_for(const PutChunk& operation, const StoredRecord* row);
-/// The row that the change leaves behind.
+/// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);
-/// The note is left unless it is stale.
+/// Returns the effect of a deletion. Unless it is stale, the backend must also write an invalidation.
 Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms);
 
-/// What the owner is told of a step that needs no writing, or is written.
-WriteResult write_result(Transition step);
+/// Returns the result to report to the caller after any required write has succeeded.
+WriteResult write_result(Transition transition);
 
-/// What removal does with a row that is due.
+/// The reaper's action for a row that is due.
 enum class Removal : std::uint8_t { keep, make_tombstone, remove };
-Removal removal_of(const StoredRecord& row, std::int64_t now_ms);
+Removal decide_removal(const StoredRecord& row, std::int64_t now_ms);
 
-/// The row as the rest of the program sees it, without its response; `state` is what effective_state() said. Nothing
-/// when the stored fingerprint cannot be read.
-std::optional<Record> record_of(const RecordId& id, const StoredRecord& row, core::State state);
+/// Converts a row to a Record without a response. `state` is the result of effective_state(). Returns nullopt if the
+/// stored fingerprint cannot be decoded.
+std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, core::State state);
 
 }  // namespace oncegate::store

@@ -19,10 +19,11 @@ using LineBuffer = fmt::basic_memory_buffer<char, 4096>;
 void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
 void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
 
-/// Thread-safe. Only flush() and the destructor wait for the reader.
+/// Writes the access log to standard output or `log.file`. Only flush() and the destructor wait for a slow log reader.
+/// Thread-safe.
 class AccessLog {
  public:
-    /// Throws std::runtime_error if the file cannot be opened.
+    /// Opens `log.file`, if it is set. Throws std::runtime_error on failure.
     explicit AccessLog(config::Log options);
 
     /// Queues a line, unless `log.access` is false.

@@ -1,8 +1,8 @@
 #pragma once
 // Writes log lines through an asynchronous spdlog logger, so that a slow log reader cannot block requests.
 //
-// spdlog bounds its queue in messages and wakes its thread for each one. This class adds a bound in bytes and passes
-// a block of lines as one message.
+// spdlog limits its queue by message count and wakes its thread for each message. This class also limits the queued
+// bytes and combines many lines into one message.
 
 #include <atomic>
 #include <condition_variable>
@@ -24,7 +24,7 @@ class thread_pool;
 
 namespace oncegate::telemetry {
 
-/// Thread-safe.
+/// Queues log lines and writes them to a LogSink on a background thread. Thread-safe.
 class AsyncWriter {
  public:
     /// Lines are dropped while this many bytes are waiting to be written.
@@ -32,7 +32,7 @@ class AsyncWriter {
 
     enum class Priority : std::uint8_t {
         batched,    ///< queued with other lines within 100 ms
-        immediate,  ///< queued at once
+        immediate,  ///< queued immediately
         critical,   ///< written by the caller if the sink is ready, otherwise queued with twice the byte limit
     };
 
@@ -40,7 +40,7 @@ class AsyncWriter {
     /// Flushes, then drops whatever a stalled reader has not accepted.
     ~AsyncWriter();
 
-    /// Writes a line, which must end in a newline. Never waits for the reader.
+    /// Writes a line, which must end in a newline. Never waits for a slow log reader.
     void write(std::string_view line, Priority priority = Priority::batched);
     /// Blocks until all lines are written, for at most one second.
     void flush();
@@ -59,12 +59,12 @@ class AsyncWriter {
     std::condition_variable drained_;
     std::mutex mutex_;  ///< guards the next five members; never held during I/O
     std::string block_;
-    std::size_t pending_bytes_ = 0;  ///< in `block_` and in the queue
+    std::size_t pending_bytes_ = 0;  ///< unwritten bytes in `block_` and in spdlog's queue
     std::size_t queued_blocks_ = 0;
     std::shared_ptr<Output> output_;
     std::shared_ptr<spdlog::logger> logger_;
     std::shared_ptr<spdlog::details::thread_pool> pool_;
-    std::jthread timer_;  ///< spdlog 1.10 cannot flush more than once a second
+    std::jthread timer_;  ///< submits `block_` periodically; spdlog 1.10 cannot flush more than once a second
 };
 
 }  // namespace oncegate::telemetry

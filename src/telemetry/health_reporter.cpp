@@ -27,8 +27,8 @@ void HealthReporter::server_changed(std::size_t server, upstream::ServerChange c
     switch (change) {
         case upstream::ServerChange::went_down: return report("down", false);
         case upstream::ServerChange::came_up: return report("up", true);
-        case upstream::ServerChange::ejected: return report("left out for a while", false);
-        case upstream::ServerChange::returned: return report("taken again", true);
+        case upstream::ServerChange::ejected: return report("temporarily ejected", false);
+        case upstream::ServerChange::returned: return report("back in rotation", true);
     }
 }
 

@@ -1,6 +1,5 @@
 #pragma once
-// Tells the operator when a server of an upstream goes down, comes up, is ejected or returns: in the program's log and
-// as a gauge.
+// Reports health changes of upstream servers in the error log and in the `upstream_server_up` gauge.
 
 #include <mutex>
 #include <string>
@@ -13,26 +12,26 @@
 
 namespace oncegate::telemetry {
 
-/// A server as log and metrics call it: "payments:9000", "unix:/run/app.sock".
+/// Returns the name of a server in logs and metrics, such as "payments:9000" or "unix:/run/app.sock".
 std::string server_name(const base::Endpoint& server);
 
-/// From any thread. Log and metrics must outlive it.
+/// Reports the health changes of one upstream's servers. The logger and the metrics must outlive it. Thread-safe.
 class HealthReporter final : public upstream::HealthObserver {
  public:
     HealthReporter(const config::Upstream& upstream, Metrics& metrics, Logger& log);
 
     void server_changed(std::size_t server, upstream::ServerChange change, std::string_view reason) override;
 
-    /// Requests of an earlier configuration go on, and what they meet is nobody's news any more: the servers are gone,
-    /// or judged anew.
+    /// Stops reporting. Called when a reload changes or removes the upstream, so that requests that still use the old
+    /// configuration do not publish outdated health changes.
     void detach();
 
  private:
     std::string upstream_;
-    std::vector<std::string> servers_;  ///< as the configuration writes them
+    std::vector<std::string> servers_;  ///< Server names in configuration order.
     Metrics& metrics_;
     Logger& log_;
-    std::mutex mutex_;  ///< held while something is told, so that nothing follows detach()
+    std::mutex mutex_;  ///< Held while reporting, so that no report is made after detach() returns.
     bool detached_ = false;
 };
 

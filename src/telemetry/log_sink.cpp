@@ -17,14 +17,14 @@ Result<LogSink, Error> LogSink::open(const std::string& path) {
     std::error_code ignored;  // open() reports the failure
     std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
     const int descriptor = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
-    if (descriptor < 0) return Error{fmt::format("{}: {}", path, std::generic_category().message(errno))};
+    if (descriptor < 0) return Error{fmt::format("cannot open '{}': {}", path, std::generic_category().message(errno))};
     LogSink sink(descriptor);
     sink.file_.reset(::fdopen(descriptor, "a"));
     return sink;
 }
 
-// The parent process may share the descriptor, so it stays in blocking mode. A writable pipe accepts PIPE_BUF bytes
-// without blocking.
+// The descriptor stays in blocking mode, because the parent process may share it. Except for regular files, writes are
+// therefore limited to PIPE_BUF bytes, which a writable pipe accepts without blocking.
 LogSink::LogSink(int descriptor) : descriptor_(descriptor), chunk_max_(PIPE_BUF) {
     struct stat status {};
     if (::fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) chunk_max_ = std::string_view::npos;
@@ -34,7 +34,7 @@ bool LogSink::write(std::string_view& lines, std::chrono::milliseconds timeout) 
     pollfd writable{descriptor_, POLLOUT, 0};
     while (!lines.empty() && ::poll(&writable, 1, static_cast<int>(timeout.count())) > 0) {
         auto chunk = lines.substr(0, chunk_max_);
-        // Both logs may share one pipe. Writing whole lines keeps them from interleaving.
+        // The access log and the error log may share one pipe. Writing whole lines keeps their output from mixing.
         if (const auto end = chunk.rfind('\n'); end != std::string_view::npos) chunk = chunk.substr(0, end + 1);
         const auto written = ::write(descriptor_, chunk.data(), chunk.size());
         if (written > 0) {

@@ -12,7 +12,7 @@
 
 namespace oncegate::telemetry {
 
-/// Not thread-safe.
+/// Writes log lines to a file descriptor, with a timeout. Not thread-safe.
 class LogSink {
  public:
     /// Opens a file for appending. Creates the file and its directory if necessary.

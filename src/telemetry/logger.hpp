@@ -22,7 +22,7 @@ struct LogOverride {
     std::chrono::steady_clock::time_point until{};
 };
 
-/// Thread-safe. Only flush() and the destructor wait for the reader.
+/// Formats and writes error log messages. Only flush() and the destructor wait for a slow log reader. Thread-safe.
 class Logger {
  public:
     explicit Logger(const config::Log& options);
@@ -31,18 +31,18 @@ class Logger {
     void info(std::string_view message) { log(Level::info, message); }
     void warning(std::string_view message) { log(Level::warning, message); }
     void error(std::string_view message) { log(Level::error, message); }
-    /// Logs at most one warning per second and topic. The next warning reports how many were suppressed.
+    /// Logs at most one warning per second for each topic. The next warning reports how many were suppressed.
     void warn_throttled(std::string_view topic, std::string_view message);
     /// Logs an operator's action, given as a JSON object, regardless of the log level and with critical priority.
     void audit(std::string_view json);
-    /// Logs a debug message about a watched route, regardless of the log level.
+    /// Logs a debug message regardless of the log level. Use it for routes for which watches() returns true.
     void detail(std::string_view message);
 
     /// Replaces the current override.
     void set_override(LogOverride next);
     /// Returns the current override, or the default value if it has expired.
     LogOverride current_override();
-    /// Returns whether the override names this route. Takes no lock when there is no override.
+    /// Returns true if the override enables debug logging for `route`. Takes no lock when there is no override.
     bool watches(std::string_view route) { return overridden_ && !route.empty() && current_override().route == route; }
 
     void flush() { writer_.flush(); }

@@ -111,8 +111,10 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
             const Scrape::Labels labels{{"route", name}, {"outcome", outcome_names[i]}};
             const auto& durations = route.requests.values[i];
             const auto count = std::accumulate(durations.buckets.begin(), durations.buckets.end(), std::uint64_t{0});
-            if (count > 0 || route.export_all_outcomes) scrape.counter("requests_total", "Requests", count, labels);
-            if (count > 0) scrape.histogram("request_duration_seconds", "Total request time", durations, labels);
+            if (count > 0 || route.export_all_outcomes)
+                scrape.counter("requests_total", "Requests handled, by route and outcome", count, labels);
+            if (count > 0)
+                scrape.histogram("request_duration_seconds", "Total time to handle a request", durations, labels);
             if (route.shadowed.values[i] == 0 && !route.export_all_shadowed) continue;
             scrape.counter("shadow_total", "Requests in shadow mode by the outcome they would have had",
                            route.shadowed.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
@@ -122,8 +124,10 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
         scrape.counter("unrecorded_total", "Responses sent before they could be recorded", route.unrecorded, labels);
         scrape.counter("expired_key_retries_total", "Keys reused after their TTL", route.expired_key_retries, labels);
         scrape.counter("takeovers_total", "Takeovers of keys with an unknown outcome", route.takeovers, labels);
-        scrape.counter("stale_completions_total", "Completions of superseded claims", route.stale_completions, labels);
-        scrape.counter("keyless_requests_total", "Requests forwarded without an optional key", route.keyless, labels);
+        scrape.counter("stale_completions_total", "Responses not recorded because their claim was superseded",
+                       route.stale_completions, labels);
+        scrape.counter("keyless_requests_total", "Requests forwarded without a key on routes where the key is optional",
+                       route.keyless, labels);
         scrape.counter("suspected_duplicates_total", "Requests that differ from a recent one only in their key",
                        route.suspected_duplicates, labels);
         scrape.counter("response_mismatches_total", "Responses that differ from the one the upstream committed",
@@ -133,7 +137,8 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
     }
     for (const auto& [name, upstream] : upstreams_) {
         const Scrape::Labels labels{{"upstream", name}};
-        scrape.histogram("upstream_duration_seconds", "Time until the response head", upstream.duration, labels);
+        scrape.histogram("upstream_duration_seconds", "Time until the upstream response headers arrive",
+                         upstream.duration, labels);
         scrape.counters("upstream_failures_total", "Failed upstream connections and requests", "kind", failure_names,
                         upstream.failures.values, labels);
     }
@@ -148,8 +153,8 @@ void Metrics::collect_store(Scrape& scrape) const {
         scrape.histogram("store_duration_seconds", "Duration of store operations, including queue time", operations_[i],
                          {{"operation", operation_names[i]}});
     }
-    scrape.histogram("store_queue_seconds", "Time that operations wait for a batch", queue_time_);
-    scrape.histogram("store_batch_size", "Operations committed together", batch_size_);
+    scrape.histogram("store_queue_seconds", "Time that store operations spend in the queue", queue_time_);
+    scrape.histogram("store_batch_size", "Store operations per batch", batch_size_);
     scrape.counters("store_errors_total", "Failed store operations", "kind", store_error_names, store_errors_.values);
     scrape.counter("store_statements_total", "Statements sent to the database", statements_);
     scrape.counter("store_round_trips_total", "Round trips to the database", round_trips_);
@@ -166,7 +171,7 @@ void Metrics::collect_store(Scrape& scrape) const {
 
     const std::lock_guard lock(mutex_);
     if (!records_) return;
-    const auto* help = "Records by state; completed ones are estimated";
+    const auto* help = "Records by state; the number of completed records is an estimate";
     scrape.gauge("records", help, records_->in_flight, {{"state", "in_flight"}});
     scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
     scrape.gauge("records", help, records_->completed, {{"state", "completed"}});
@@ -184,11 +189,13 @@ std::string Metrics::text() const {
                     "kind", handshake_names, handshake_errors.values);
     scrape.counter("config_reloads_total", "Configuration reloads", reload_successes, {{"result", "success"}});
     scrape.counter("config_reloads_total", "Configuration reloads", reload_failures, {{"result", "failure"}});
-    scrape.counter("spans_total", "Spans of traced requests", spans_sent, {{"result", "sent"}});
-    scrape.counter("spans_total", "Spans of traced requests", spans_dropped, {{"result", "dropped"}});
+    scrape.counter("spans_total", "Spans exported or dropped", spans_sent, {{"result", "sent"}});
+    scrape.counter("spans_total", "Spans exported or dropped", spans_dropped, {{"result", "dropped"}});
     const auto read = [](const Counter* counter) { return counter != nullptr ? counter->load() : 0; };
-    scrape.counter("log_lines_dropped_total", "Lost log lines", read(access_lines_dropped), {{"log", "access"}});
-    scrape.counter("log_lines_dropped_total", "Lost log lines", read(error_lines_dropped), {{"log", "error"}});
+    scrape.counter("log_lines_dropped_total", "Log lines dropped because the output was blocked or failed",
+                   read(access_lines_dropped), {{"log", "access"}});
+    scrape.counter("log_lines_dropped_total", "Log lines dropped because the output was blocked or failed",
+                   read(error_lines_dropped), {{"log", "error"}});
     scrape.gauge("build_info", "Always 1; the label identifies the build", 1, {{"version", version_}});
     return prometheus::TextSerializer().Serialize(scrape.families);
 }

@@ -1,6 +1,6 @@
 #pragma once
 // The metrics of the process. Callers update atomic integers, and prometheus-cpp serializes them for each scrape.
-// Its own histograms would take a process-wide lock for every request.
+// The library's own histograms are not used, because they would take a process-wide lock for every request.
 
 #include <array>
 #include <atomic>
@@ -46,7 +46,7 @@ struct ByLabel {
     Metric& operator[](decltype(Last) label) { return values[static_cast<std::size_t>(label)]; }
 };
 
-/// Thread-safe. metrics.cpp has the name and description of each metric.
+/// Holds all metrics of the process. Their exported names and descriptions are in metrics.cpp. Thread-safe.
 class Metrics final : public store::StoreObserver {
  public:
     enum class Delivery : std::uint8_t { delivered, rescheduled, superseded, undelivered };
@@ -71,7 +71,7 @@ class Metrics final : public store::StoreObserver {
 
     explicit Metrics(std::string_view version) : version_(version), unmatched_(routes_[""]) {}
 
-    /// Returns the metrics for a name. They live as long as this object, across configuration reloads.
+    /// Returns the metrics of a route or upstream, creating them if necessary. The reference survives reloads.
     Route& route(const std::string& name);
     Upstream& upstream(const std::string& name);
     /// Returns the metrics of requests that matched no route.
@@ -83,7 +83,7 @@ class Metrics final : public store::StoreObserver {
     std::atomic<int>& client_connections() { return client_connections_; }
     std::atomic<int>& upstream_connections() { return upstream_connections_; }
 
-    /// Optional sources that keep their own counts. They must outlive the last call of text().
+    /// Counters that other components own, or null. They must outlive the last call of text().
     std::atomic<const store::ResponseCache*> cache;
     std::atomic<const Counter*> access_lines_dropped, error_lines_dropped;
 
@@ -107,7 +107,7 @@ class Metrics final : public store::StoreObserver {
 
     static constexpr auto operation_names =
         std::to_array<std::string_view>({"claim", "complete", "release", "mark_unknown", "renew", "lookup", "put_chunk",
-                                         "get_chunk", "reap", "withdraw"});
+                                         "get_chunk", "reap", "delete"});
 
     std::string version_;
     std::atomic<int> client_connections_, upstream_connections_;

@@ -1,6 +1,6 @@
 #pragma once
-// The keyed requests that this process answered last: what became of each, for people who look into one record. The
-// store keeps a record's present state alone; this is as much of its history as costs nothing.
+// An in-memory history of this process's most recent keyed requests. The admin API shows it with a record, because the
+// store holds only the record's current state.
 
 #include <array>
 #include <boost/circular_buffer.hpp>
@@ -23,7 +23,7 @@ struct RecentRequest {
     bool replayed = false;
 };
 
-/// Thread-safe; one for the process. Bounded: the oldest are forgotten first.
+/// A fixed-size request history, shared by all workers. Overwrites the oldest entries when it is full. Thread-safe.
 class RecentRequests {
  public:
     /// Adds a finished request if it had a key. Does not allocate.
@@ -34,7 +34,7 @@ class RecentRequests {
  private:
     struct Shard {
         mutable std::mutex mutex;
-        /// Holds a hash of each key_hash. Clients cannot choose collisions, because key_hash depends on a secret.
+        /// Entries are tagged with a hash of key_hash. Clients cannot force collisions, because key_hash uses a secret.
         boost::circular_buffer<std::pair<std::size_t, RecentRequest>> ring{1024};
     };
     std::array<Shard, 16> shards_;

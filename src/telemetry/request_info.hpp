@@ -1,6 +1,6 @@
 #pragma once
-// What became of one request: the values that metrics and access log are made of. Filled on the way, written in one
-// place: by the session, or by the delivery of a request without its client.
+// The data that the access log, metrics and spans report for one request. Handlers fill it in, and the dispatcher or
+// the delivery job logs it when the request ends.
 
 #include <array>
 #include <chrono>
@@ -44,18 +44,18 @@ inline constexpr std::array<std::string_view, 18> outcome_names{
 constexpr std::string_view name_of(Outcome outcome) { return outcome_names[static_cast<std::size_t>(outcome)]; }
 
 struct RequestInfo {
-    std::string_view route;   ///< of the configuration, which outlives the report; empty: no route
-    std::string_view method;  ///< of the request head, like the path
-    std::string_view path;    ///< without the query, which may hold secrets
+    std::string_view route;   ///< Points into the configuration. Empty if no route matched.
+    std::string_view method;  ///< Points into the request head, as does `path`.
+    std::string_view path;    ///< Excludes the query, which may contain secrets.
     Outcome outcome = Outcome::rejected;
-    int status = 0;             ///< as sent; 0: the client was gone before anything was sent
-    std::string key_hash;       ///< keyed hash over scope and key
-    std::string key;            ///< filled with `log.keys: plain` only
-    std::string fingerprint;    ///< first digits
-    std::uint32_t attempt = 0;  ///< 0: none was made
+    int status = 0;             ///< The response status, or 0 if no response was started.
+    std::string key_hash;       ///< A keyed hash of the scope and the idempotency key.
+    std::string key;            ///< Set only with `log.keys: plain`.
+    std::string fingerprint;    ///< A short identifier of the request fingerprint.
+    std::uint32_t attempt = 0;  ///< The attempt number, or 0 if there was no attempt.
     bool replayed = false;
-    std::optional<Outcome> would_be;  ///< in shadow mode: what the request would have got
-    std::string_view delivery;        ///< of a request that was sent without its client: what became of it
+    std::optional<Outcome> would_be;  ///< In shadow mode, the outcome if the policy had been enforced.
+    std::string_view delivery;        ///< The result of a background delivery. Empty for client requests.
     std::uint64_t bytes_in = 0;
     std::uint64_t bytes_out = 0;
     std::chrono::nanoseconds total{0};
@@ -64,7 +64,7 @@ struct RequestInfo {
     Timings authorization;
     Tracing tracing;
     std::string client;
-    std::string rejection;  ///< what the client was told in particular, when it was refused
+    std::string rejection;  ///< The problem detail sent to the client, if the request was rejected.
 };
 
 }  // namespace oncegate::telemetry

@@ -11,7 +11,7 @@
 
 namespace oncegate::telemetry {
 
-/// One call to the store or to a server. The strings and the server must outlive it.
+/// The timing and result of one call to the store or to a server. The referenced data must outlive this object.
 struct Timing {
     using Clock = std::chrono::steady_clock;
     std::string_view operation;              ///< store operation or subrequest method; empty for a forwarded request
@@ -22,19 +22,20 @@ struct Timing {
     Clock::time_point end{};
 };
 
-/// The sequential calls to one dependency. Not thread-safe.
+/// The timings of a request's sequential calls to one dependency, such as the store. Not thread-safe.
 class Timings {
  public:
-    /// Further calls overwrite the last slot.
+    /// The maximum number of calls that are retained. Each further call replaces the last entry.
     static constexpr std::size_t capacity = 4;
 
     std::chrono::nanoseconds total{0};
 
-    /// Returns the number of finished calls. size() of them are stored.
+    /// Returns the number of finished calls, including those that were not retained.
     std::size_t count() const { return count_; }
+    /// Returns the number of retained calls.
     std::size_t size() const { return std::min(count_, capacity); }
     const Timing& operator[](std::size_t index) const { return calls_[index]; }
-    /// Returns the position of a stored call among all calls.
+    /// Returns the zero-based position of the retained call at `index` in the sequence of all calls.
     std::size_t ordinal(std::size_t index) const { return index + 1 == size() ? count_ - 1 : index; }
 
     /// Returns the call in progress.

@@ -35,7 +35,7 @@ void fill_with_random_hex(char* to, std::size_t bytes) {
     }
 }
 
-/// The last two digits are left to its children.
+/// Generates a span ID in `trace`. The last two digits are zero; they are reserved for numbering child spans.
 http::SpanContext new_span(std::string_view trace) {
     std::array<char, http::SpanContext::span_digits> digits;
     digits.fill('0');
@@ -43,14 +43,14 @@ http::SpanContext new_span(std::string_view trace) {
     return {trace, {digits.data(), digits.size()}};
 }
 
-/// By the last 56 bits of the trace id, which are the random ones (Trace Context level 2).
+/// Makes the sampling decision from the last 56 bits of the trace ID, which are random (Trace Context Level 2).
 bool is_in_sample(std::string_view trace, double ratio) {
     constexpr std::size_t random_digits = 14;
-    constexpr double all = static_cast<double>(std::uint64_t{1} << 56);
+    constexpr double range = static_cast<double>(std::uint64_t{1} << 56);
     const auto tail = trace.substr(trace.size() - random_digits);
     std::uint64_t position = 0;
     std::from_chars(tail.data(), tail.data() + tail.size(), position, 16);
-    return static_cast<double>(position) < ratio * all;
+    return static_cast<double>(position) < ratio * range;
 }
 
 void set_traceparent(http::Fields& fields, const http::SpanContext& parent, bool sampled) {
@@ -74,8 +74,8 @@ std::optional<TraceParent> read_traceparent(std::string_view value) {
     const bool valid = valid_length && http::is_lower_hex(version) && version != "ff" && http::is_lower_hex(trace) &&
                        http::is_lower_hex(span) && http::is_lower_hex(flags) && !all_zero(trace) && !all_zero(span);
     if (!valid) return std::nullopt;
-    const bool odd = std::string_view("13579bdf").find(flags[1]) != std::string_view::npos;
-    return TraceParent{trace, span, odd};
+    const bool sampled = std::string_view("13579bdf").find(flags[1]) != std::string_view::npos;
+    return TraceParent{trace, span, sampled};
 }
 
 Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& options) {
@@ -100,7 +100,7 @@ void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fie
     } else {
         return;
     }
-    // What others noted of one trace has no meaning in another.
+    // A received tracestate does not apply to a newly started trace.
     if (tracing.parent.empty()) fields.remove("tracestate");
 }
 

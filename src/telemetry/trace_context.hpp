@@ -1,6 +1,5 @@
 #pragma once
-// W3C Trace Context: where a request stands in its trace, whether this proxy tells of it, and what the next party
-// reads.
+// W3C Trace Context: parses `traceparent`, makes the sampling decision and propagates the trace to outgoing requests.
 
 #include <optional>
 #include <string>
@@ -12,41 +11,43 @@
 
 namespace oncegate::telemetry {
 
-/// What a valid traceparent says; the texts lie in its value.
+/// A parsed `traceparent` header. The views point into the header value.
 struct TraceParent {
     std::string_view trace;
     std::string_view span;
     bool sampled = false;
 };
 
-/// "00-" 32 hex "-" 16 hex "-" 2 hex, neither id all zero; of a later version what it has in common with that.
+/// Parses "VERSION-TRACEID-SPANID-FLAGS", which has 2, 32, 16 and 2 hex digits. Returns nullopt if the value is
+/// malformed or either ID is zero. Additional fields in versions after 00 are ignored.
 std::optional<TraceParent> read_traceparent(std::string_view value);
 
-/// A request's place in its trace.
+/// The trace context of a request.
 struct Tracing {
     enum class Sampling : std::uint8_t {
         off,  ///< tracing is not configured
         not_sampled,
         sampled,
     };
-    http::SpanContext span;      ///< the request's own; without Sampling::sampled the trace alone
-    std::string_view parent;     ///< the caller's span, in the request's head; empty: it named none
-    http::SpanContext original;  ///< of a replay: the request that its answer was recorded for, when that was traced
+    http::SpanContext span;      ///< The request's span. Has only a trace ID if the request is not sampled.
+    std::string_view parent;     ///< The caller's span ID, or empty. Points into the request head.
+    http::SpanContext original;  ///< For a replay, the span of the original request, if it was traced.
     Sampling sampling = Sampling::off;
 };
 
-/// The trace that a request belongs to: its caller's, or a new one. The caller's decision to trace it holds, else the
-/// configured share does, by the trace id, so that all who look at it alike decide alike.
+/// Continues the caller's trace and adopts its sampling decision, or starts a new trace. A new trace is sampled at the
+/// configured ratio, deterministically by trace ID.
 Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& options);
 
-/// Puts what the next party is to know in `fields`, which are its request's. Sampled traces go on from the request's
-/// own `child`; others pass through, or begin here.
+/// Sets `traceparent` in the headers of an outgoing request. For a sampled request, the parent is the child span with
+/// number `child`. Otherwise a valid header is left unchanged, and a missing or invalid one is generated.
 void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fields);
 
-/// `bytes` random bytes in lower-case hex; not for secrets.
+/// Returns `bytes` random bytes as lowercase hex. Not cryptographically secure.
 std::string random_hex(std::size_t bytes);
 
-/// Numbers of a request's child spans (core::SpanContext::child): each party has sixteen, the last for all that follow.
+/// The first child span number of each dependency (see http::SpanContext::child). Each dependency has 16 numbers, and
+/// any further calls share the last one.
 enum class Dependency : unsigned char { store = 0x10, upstream = 0x20, authorization = 0x30 };
 constexpr unsigned char child_number(Dependency dependency, std::size_t call) {
     return static_cast<unsigned char>(static_cast<std::size_t>(dependency) + (call < 15 ? call : 15));

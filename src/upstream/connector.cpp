@@ -18,75 +18,75 @@ using asio::generic::stream_protocol;
 using asio::ip::tcp;
 using std::chrono::duration_cast;
 
-/// The least an address gets to answer in: a packet lost and sent again needs more than a round trip.
-constexpr std::chrono::milliseconds least_share{250};
-constexpr std::chrono::milliseconds between_tries_of_a_full_queue{5};
+/// The minimum connect timeout per address. It allows more than one round trip, in case a packet is retransmitted.
+constexpr std::chrono::milliseconds min_attempt_timeout{250};
+constexpr std::chrono::milliseconds backlog_retry_delay{5};
 
 ConnectError to_connect_error(const error_code& error) {
     return {error == asio::error::timed_out ? ConnectError::Kind::timed_out : ConnectError::Kind::refused, error};
 }
 
-/// A socket with an end to its patience. The timer's handler may come when the caller is gone, hence the control block.
+/// A socket with a connect timeout. Its state is shared with the timer handler, which can outlive this object.
 class TimedSocket {
  public:
-    explicit TimedSocket(const Executor& executor) : block_(std::make_shared<Block>(executor)) {}
+    explicit TimedSocket(const Executor& executor) : state_(std::make_shared<State>(executor)) {}
     ~TimedSocket() { disarm(); }
     TimedSocket(const TimedSocket&) = delete;
     TimedSocket& operator=(const TimedSocket&) = delete;
 
-    Task<error_code> connect(stream_protocol::endpoint peer, std::chrono::steady_clock::time_point until) {
-        error_code failed;
-        block_->socket.close(failed);  // a socket whose connect failed cannot try again
-        block_->socket.open(peer.protocol(), failed);
-        if (failed) co_return failed;
-        arm(until);
-        auto [error] = co_await block_->socket.async_connect(peer, as_result);
-        if (error && block_->expired) error = asio::error::timed_out;
+    Task<error_code> connect(stream_protocol::endpoint peer, std::chrono::steady_clock::time_point deadline) {
+        error_code open_error;
+        state_->socket.close(open_error);  // A socket cannot be reused after a failed connect.
+        state_->socket.open(peer.protocol(), open_error);
+        if (open_error) co_return open_error;
+        arm(deadline);
+        auto [error] = co_await state_->socket.async_connect(peer, as_result);
+        if (error && state_->expired) error = asio::error::timed_out;
         disarm();
         co_return error;
     }
 
     bool has_peer() const {
-        error_code none;
-        block_->socket.remote_endpoint(none);
-        return !none;
+        error_code error;
+        state_->socket.remote_endpoint(error);
+        return !error;
     }
 
-    net::Socket release() { return std::move(block_->socket); }
+    net::Socket release() { return std::move(state_->socket); }
 
  private:
-    struct Block {
-        explicit Block(const Executor& executor) : socket(executor), timer(executor) {}
+    struct State {
+        explicit State(const Executor& executor) : socket(executor), timer(executor) {}
         net::Socket socket;
         Timer timer;
-        std::uint64_t arming = 0;  ///< number of the wait that counts; older ones are ignored
+        std::uint64_t generation = 0;  ///< Identifies the current timer wait. Older waits are ignored.
         bool expired = false;
     };
 
-    void arm(std::chrono::steady_clock::time_point until) {
-        block_->expired = false;
-        block_->timer.expires_at(until);
-        block_->timer.async_wait([block = block_, number = ++block_->arming](error_code cancelled) {
-            if (cancelled || block->arming != number) return;
+    void arm(std::chrono::steady_clock::time_point deadline) {
+        state_->expired = false;
+        state_->timer.expires_at(deadline);
+        state_->timer.async_wait([state = state_, wait_id = ++state_->generation](error_code cancelled) {
+            if (cancelled || state->generation != wait_id) return;
             error_code ignored;
-            block->expired = true;
-            block->socket.cancel(ignored);
+            state->expired = true;
+            state->socket.cancel(ignored);
         });
     }
 
     void disarm() {
-        ++block_->arming;
-        block_->timer.cancel();
+        ++state_->generation;
+        state_->timer.cancel();
     }
 
-    std::shared_ptr<Block> block_;
+    std::shared_ptr<State> state_;
 };
 
-const char* words(ConnectError::Kind kind) {
+const char* describe_connect_error(ConnectError::Kind kind) {
     switch (kind) {
-        case ConnectError::Kind::unresolved: return "the name could not be resolved";
-        case ConnectError::Kind::refused: return "the connect failed";
-        case ConnectError::Kind::timed_out: return "no answer to the connect in time";
+        case ConnectError::Kind::unresolved: return "cannot resolve the host name";
+        case ConnectError::Kind::refused: return "cannot connect";
+        case ConnectError::Kind::timed_out: return "the connection attempt timed out";
         case ConnectError::Kind::tls_failed: return "the TLS handshake failed";
     }
     std::abort();
@@ -107,7 +107,7 @@ bool ConnectError::is_local() const {
 }
 
 std::string ConnectError::text() const {
-    std::string text(words(kind));
+    std::string text(describe_connect_error(kind));
     if (cause && kind != Kind::timed_out) return fmt::format("{}: {}", text, cause.message());
     return text;
 }
@@ -115,74 +115,75 @@ std::string ConnectError::text() const {
 Connector::Connector(Executor executor, ConnectorOptions options)
     : executor_(executor),
       options_(std::move(options)),
-      resolver_(std::move(executor), std::chrono::milliseconds(5'000), options_.look_up) {}
+      resolver_(std::move(executor), std::chrono::milliseconds(5'000), options_.lookup) {}
 
-Task<Connector::Connected> Connector::open_tcp(const base::Endpoint& server, std::chrono::milliseconds limit) {
-    const auto until = clock::now() + limit;
-    const auto addresses = co_await resolver_.resolve(server.host, limit);
+Task<Connector::ConnectResult> Connector::open_tcp(const base::Endpoint& server, std::chrono::milliseconds timeout) {
+    const auto deadline = clock::now() + timeout;
+    const auto addresses = co_await resolver_.resolve(server.host, timeout);
     if (!addresses) {
-        const bool late = addresses.error() == asio::error::timed_out;
-        co_return ConnectError{late ? ConnectError::Kind::timed_out : ConnectError::Kind::unresolved,
+        const bool is_timeout = addresses.error() == asio::error::timed_out;
+        co_return ConnectError{is_timeout ? ConnectError::Kind::timed_out : ConnectError::Kind::unresolved,
                                addresses.error()};
     }
     TimedSocket socket(executor_);
     error_code error = asio::error::timed_out;
-    for (std::size_t at = 0; at < addresses->size(); ++at) {
+    for (std::size_t index = 0; index < addresses->size(); ++index) {
         const auto now = clock::now();
-        if (at != 0 && now >= until) break;
-        const auto remaining = static_cast<clock::rep>(addresses->size() - at);
-        const auto share = std::max<clock::duration>((until - now) / remaining, least_share);
-        const auto& address = (*addresses)[at];
-        error = co_await socket.connect(tcp::endpoint(address, server.port), std::min(until, now + share));
+        if (index != 0 && now >= deadline) break;
+        const auto remaining = static_cast<clock::rep>(addresses->size() - index);
+        const auto attempt_timeout = std::max<clock::duration>((deadline - now) / remaining, min_attempt_timeout);
+        const auto& address = (*addresses)[index];
+        error = co_await socket.connect(tcp::endpoint(address, server.port), std::min(deadline, now + attempt_timeout));
         if (!error) co_return net::make_socket_stream(socket.release());
         if (!to_connect_error(error).is_local()) resolver_.mark_unreachable(server.host, address);
     }
     co_return to_connect_error(error);
 }
 
-/// A full queue of a unix socket refuses at once (EAGAIN) where TCP's would let the client wait: the waiting is done
-/// here. Asio takes that refusal for a connect under way, and then for one that succeeded.
-Task<Connector::Connected> Connector::open_unix(const std::string& path, std::chrono::milliseconds limit) {
+/// Connects to a unix socket, retrying while its listen backlog is full. Unlike TCP, such a connect fails immediately
+/// with EAGAIN. Asio reports this as success, so has_peer() checks whether the socket is really connected.
+Task<Connector::ConnectResult> Connector::open_unix(const std::string& path, std::chrono::milliseconds timeout) {
     if (path.size() >= sizeof(sockaddr_un::sun_path)) {
         co_return ConnectError{ConnectError::Kind::refused, asio::error::name_too_long};
     }
-    const auto until = clock::now() + limit;
+    const auto deadline = clock::now() + timeout;
     const asio::local::stream_protocol::endpoint peer(path);
     TimedSocket socket(executor_);
-    Timer pause(executor_);
+    Timer retry_timer(executor_);
     for (;;) {
-        const error_code error = co_await socket.connect(peer, until);
+        const error_code error = co_await socket.connect(peer, deadline);
         if (error) co_return to_connect_error(error);
         if (socket.has_peer()) co_return net::make_socket_stream(socket.release());
-        if (clock::now() + between_tries_of_a_full_queue >= until) {
+        if (clock::now() + backlog_retry_delay >= deadline) {
             co_return ConnectError{ConnectError::Kind::timed_out, asio::error::timed_out};
         }
-        pause.expires_after(between_tries_of_a_full_queue);
-        co_await pause.async_wait(as_result);
+        retry_timer.expires_after(backlog_retry_delay);
+        co_await retry_timer.async_wait(as_result);
     }
 }
 
-Task<Connector::Connected> Connector::connect(const base::Endpoint& server, std::chrono::milliseconds limit) {
-    const auto until = clock::now() + limit;
-    Connected opened = ConnectError();
+Task<Connector::ConnectResult> Connector::connect(const base::Endpoint& server, std::chrono::milliseconds timeout) {
+    const auto deadline = clock::now() + timeout;
+    ConnectResult transport = ConnectError();
     if (server.unix_path.empty()) {
-        opened = co_await open_tcp(server, limit);
+        transport = co_await open_tcp(server, timeout);
     } else {
-        opened = co_await open_unix(server.unix_path, limit);
+        transport = co_await open_unix(server.unix_path, timeout);
     }
-    if (!opened || server.scheme == base::Endpoint::Scheme::http) co_return opened;
+    if (!transport || server.scheme == base::Endpoint::Scheme::http) co_return transport;
 
     if (!options_.tls) {
         co_return ConnectError{ConnectError::Kind::tls_failed, asio::error::operation_not_supported};
     }
-    const auto left =
-        std::max(duration_cast<std::chrono::milliseconds>(until - clock::now()), std::chrono::milliseconds(1));
+    const auto remaining =
+        std::max(duration_cast<std::chrono::milliseconds>(deadline - clock::now()), std::chrono::milliseconds(1));
     std::string name = options_.tls_server_name;
     if (name.empty()) name = server.host;
-    auto secured = co_await options_.tls->connect(std::move(*opened), std::move(name), left);
-    if (secured) co_return std::move(*secured);
-    const bool late = secured.error() == asio::error::timed_out;
-    co_return ConnectError{late ? ConnectError::Kind::timed_out : ConnectError::Kind::tls_failed, secured.error()};
+    auto tls_stream = co_await options_.tls->connect(std::move(*transport), std::move(name), remaining);
+    if (tls_stream) co_return std::move(*tls_stream);
+    const bool is_timeout = tls_stream.error() == asio::error::timed_out;
+    co_return ConnectError{is_timeout ? ConnectError::Kind::timed_out : ConnectError::Kind::tls_failed,
+                           tls_stream.error()};
 }
 
 }  // namespace oncegate::upstream

@@ -1,6 +1,6 @@
 #pragma once
-// One connection to one server of an upstream within a limit: name to addresses, each address in turn until one
-// answers, and for https the TLS handshake. Unix sockets likewise. Nothing of a request is sent here.
+// Opens a TCP or unix socket connection to an upstream server. It resolves the host name, tries each address until one
+// accepts, and performs the TLS handshake for https. It never sends request data.
 
 #include <memory>
 #include <string>
@@ -14,41 +14,41 @@
 
 namespace oncegate::upstream {
 
-/// Why nothing answered.
+/// The reason why a connection could not be established.
 struct ConnectError {
     enum class Kind : std::uint8_t { unresolved, refused, timed_out, tls_failed };
     Kind kind = Kind::refused;
-    error_code cause;  ///< what the system, the look-up or OpenSSL said
+    error_code cause;  ///< The underlying socket, DNS or TLS error.
 
-    /// It was this machine that could not (descriptors, ports, memory): it says nothing about the server.
+    /// Returns true if this host ran out of descriptors, ports or memory. Such errors do not affect server health.
     bool is_local() const;
-    /// For the operator's log: "the TLS handshake failed: certificate verify failed".
+    /// Returns a message for the error log, such as "the TLS handshake failed: certificate has expired".
     std::string text() const;
 };
 
 struct ConnectorOptions {
-    std::shared_ptr<const net::TlsClient> tls;  ///< for https servers; may be null when there are none
-    std::string tls_server_name;                ///< empty: the server's host
-    net::Resolver::LookUp look_up;              ///< empty: the system's
+    std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
+    std::string tls_server_name;                ///< If empty, the server's host name is used.
+    net::Resolver::Lookup lookup;               ///< If empty, the system resolver is used.
 };
 
-/// Not thread-safe; must outlive the connects under way.
+/// Opens connections to upstream servers. Not thread-safe. The connector must outlive pending connect() calls.
 class Connector {
  public:
     Connector(Executor executor, ConnectorOptions options);
 
-    /// `limit` covers the look-up, all addresses and the handshake together. An address that gives no answer gets no
-    /// more than its share of what is left, so that the others have theirs.
+    /// Connects to `server`. `timeout` covers the DNS lookup, all connection attempts and the TLS handshake. The
+    /// remaining time is divided among the untried addresses, so one unresponsive address cannot use all of it.
     Task<Result<std::unique_ptr<net::Stream>, ConnectError>> connect(const base::Endpoint& server,
-                                                                     std::chrono::milliseconds limit);
+                                                                     std::chrono::milliseconds timeout);
 
     net::Resolver& resolver() { return resolver_; }
 
  private:
     using clock = std::chrono::steady_clock;
-    using Connected = Result<std::unique_ptr<net::Stream>, ConnectError>;
-    Task<Connected> open_tcp(const base::Endpoint& server, std::chrono::milliseconds limit);
-    Task<Connected> open_unix(const std::string& path, std::chrono::milliseconds limit);
+    using ConnectResult = Result<std::unique_ptr<net::Stream>, ConnectError>;
+    Task<ConnectResult> open_tcp(const base::Endpoint& server, std::chrono::milliseconds timeout);
+    Task<ConnectResult> open_unix(const std::string& path, std::chrono::milliseconds timeout);
 
     Executor executor_;
     ConnectorOptions options_;

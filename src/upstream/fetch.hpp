@@ -7,8 +7,8 @@
 namespace oncegate::upstream {
 
 struct FetchError {
-    std::optional<codec::StreamError::Kind> kind;  ///< It is nullopt if no connection could be made.
-    std::string message;                           ///< It names the server.
+    std::optional<codec::StreamError::Kind> kind;  ///< Nullopt if no connection could be established.
+    std::string message;                           ///< A message for the error log that names the server.
 };
 
 /// Sends `head` and `body` and reads the final response. A body over the limit is reported as malformed.

@@ -1,6 +1,6 @@
 #pragma once
-// Which servers of an upstream are worth trying: what the active checks found (net/health_checker) and what requests
-// met. One object an upstream, shared by the pools of all threads; nothing here connects or waits.
+// The health of an upstream's servers, based on active checks (upstream/health_checker) and on request failures. The
+// pools of all threads share one Health object per upstream. This module does no I/O.
 
 #include <atomic>
 #include <chrono>
@@ -16,51 +16,55 @@
 namespace oncegate::upstream {
 
 enum class ServerChange : std::uint8_t {
-    went_down,  ///< by active checks
-    came_up,    ///< by active checks
-    ejected,    ///< failed too often in a row
-    returned,   ///< answered again after an ejection
+    went_down,  ///< Active health checks marked the server down.
+    came_up,    ///< Active health checks marked the server up.
+    ejected,    ///< The server reached the limit of consecutive request failures.
+    returned,   ///< An ejected server responded to a request.
 };
 
-/// Hears of changes, for log and metrics. Of a server that is down only that it came up: it is then back altogether.
+/// Receives health changes for logs and metrics. While a server is down, only `came_up` is reported for it. That change
+/// also ends any ejection.
 class HealthObserver {
  public:
     virtual ~HealthObserver() = default;
-    /// From any thread, one call at a time. Must not block nor call back. `server`: its place in the configuration.
+    /// Reports a change of the server at index `server` in the configuration. Calls are serialized but can come from
+    /// any thread. The function must not block or call back into Health.
     virtual void server_changed(std::size_t server, ServerChange change, std::string_view reason) = 0;
 };
 
-/// Safe from any thread. Without trouble its calls are a few relaxed loads.
+/// Tracks which servers of an upstream can receive requests. Thread-safe. For a healthy server, the calls on the
+/// request path take no lock and need only relaxed atomic loads.
 class Health {
  public:
     using clock = std::chrono::steady_clock;
     enum class Status : std::uint8_t { up, down };
 
-    /// Every server begins well. `observer` may be null.
+    /// All servers are initially healthy. `observer` may be null.
     Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
 
-    /// Whether a request may go to the server. After an ejection's time it may, until somebody is admitted.
+    /// Returns true if the server can receive a request. After an ejection expires, this is true until admit() starts a
+    /// trial request.
     bool usable(std::size_t server, clock::time_point now) const;
 
-    /// The same for somebody who now tries. After an ejection's time it admits one try; the next when that one has
-    /// answered, or after the time again when nothing was heard of it.
+    /// Like usable(), but for a caller that is about to send a request. After an ejection expires, only one trial
+    /// request is admitted. If its result is not reported within `Ejection::time`, another trial is admitted.
     bool admit(std::size_t server, clock::time_point now);
 
-    /// The server sent a response head, whatever its status.
+    /// Records that the server sent a response head with any status. Resets the failure count and ends any ejection.
     void report_success(std::size_t server);
 
-    /// A connect or handshake failed, or a connection broke or timed out before a response head. Ejects the server
-    /// after so many in a row: for `Ejection::time`, and for a multiple (2, 4, 8, at most 10) when it fails right
-    /// after. The only server of an upstream is never ejected.
+    /// Records a connect error, TLS error, disconnect or timeout before the response head. After `Ejection::failures`
+    /// consecutive failures, the server is ejected for `Ejection::time`. Each failed trial request doubles that time,
+    /// up to a factor of 10. If an upstream has only one server, that server is never ejected.
     void report_failure(std::size_t server, clock::time_point now);
 
-    /// What the active checks have come to.
+    /// Records the status that active health checks have determined.
     void set_status(std::size_t server, Status status, std::string_view reason);
     Status status(std::size_t server) const;
 
-    /// How often the server went down or was ejected: who keeps idle connections to it compares.
+    /// Returns how often the server was marked down or ejected. Pools close their idle connections when this changes.
     std::uint64_t down_count(std::size_t server) const;
-    /// The sum of all servers' falls.
+    /// Returns the sum of the down counts of all servers.
     std::uint64_t down_count() const { return down_count_.load(std::memory_order_acquire); }
 
     /// Returns the number of requests that all threads have in progress on the server.
@@ -71,11 +75,11 @@ class Health {
     struct Server {
         std::atomic<int> active_requests = 0;
         std::atomic<bool> down = false;
-        std::atomic<clock::rep> ejected_until = 0;  ///< 0: not ejected; later than now: left out
-        std::atomic<unsigned> failures = 0;         ///< in a row
+        std::atomic<clock::rep> ejected_until = 0;  ///< The end of the ejection, or 0 if the server is not ejected.
+        std::atomic<unsigned> failures = 0;         ///< Consecutive failures.
         std::atomic<std::uint64_t> down_count = 0;
-        bool half_open = false;  ///< somebody was admitted after an ejection; guarded
-        unsigned rounds = 0;     ///< ejections without an answer between them; guarded
+        bool half_open = false;  ///< A trial request has been admitted. Guarded by `mutex_`.
+        unsigned ejections = 0;  ///< Ejections since the last response. Guarded by `mutex_`.
     };
     void count_outage(Server& server);
     void notify(const Server& server, ServerChange change, std::string_view reason);
@@ -83,7 +87,7 @@ class Health {
     std::vector<Server> servers_;
     base::Ejection ejection_;
     std::unique_ptr<HealthObserver> observer_;
-    std::mutex mutex_;  ///< of every change
+    std::mutex mutex_;  ///< Serializes all health changes.
     std::atomic<std::uint64_t> down_count_ = 0;
 };
 

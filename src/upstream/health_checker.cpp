@@ -22,13 +22,13 @@ using clock = std::chrono::steady_clock;
 using CheckResult = Result<void, Error>;
 
 Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const std::string& path,
-                             std::chrono::milliseconds limit) {
-    auto stream = co_await connector.connect(server, limit);
+                             std::chrono::milliseconds timeout) {
+    auto stream = co_await connector.connect(server, timeout);
     if (!stream) co_return Error{stream.error().text()};
     net::BufferedStream connection(std::move(*stream));
     http::RequestHead head{"GET", path, http::HttpVersion::http11, {}};
     head.fields = {{"Host", server.authority}, {"User-Agent", "oncegate"}, {"Accept", "*/*"}, {"Connection", "close"}};
-    const codec::FetchLimits limits{limit, limit, 64U << 10};
+    const codec::FetchLimits limits{timeout, timeout, 64U << 10};
     const auto request = codec::http1::open_request(connection);
     const auto response = co_await codec::fetch(*request, head, "", limits);
     connection.stream().close();
@@ -37,17 +37,17 @@ Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server,
     co_return CheckResult();
 }
 
-/// Counts in a row, and says what they come to.
-class Streak {
+/// Counts consecutive successes or failures and updates the server's status when a threshold is reached.
+class CheckHistory {
  public:
-    Streak(const HealthCheckOptions& options, std::size_t server) : options_(options), server_(server) {}
+    CheckHistory(const HealthCheckOptions& options, std::size_t server) : options_(options), server_(server) {}
 
-    void note(const CheckResult& result) {
+    void record(const CheckResult& result) {
         const bool healthy = result.has_value();
         consecutive_ = healthy == healthy_ ? consecutive_ + 1 : 1;
         healthy_ = healthy;
         if (healthy && consecutive_ >= options_.healthy_after) {
-            options_.health->set_status(server_, Health::Status::up, "health checks succeed");
+            options_.health->set_status(server_, Health::Status::up, "health checks passed");
         } else if (!healthy && consecutive_ >= options_.unhealthy_after) {
             options_.health->set_status(server_, Health::Status::down, result.error().message);
         }
@@ -60,8 +60,8 @@ class Streak {
     unsigned consecutive_ = 0;
 };
 
-/// Not all servers of all upstreams at the same moment.
-std::chrono::milliseconds first_pause(std::chrono::milliseconds interval) {
+/// Returns a random delay, so that the checks of different servers do not all run at the same time.
+std::chrono::milliseconds initial_delay(std::chrono::milliseconds interval) {
     std::random_device seed;
     return std::chrono::milliseconds(
         std::uniform_int_distribution<std::chrono::milliseconds::rep>(0, interval.count() / 8)(seed));
@@ -69,16 +69,17 @@ std::chrono::milliseconds first_pause(std::chrono::milliseconds interval) {
 
 Task<void> check_server(const HealthCheckOptions& options, Connector& connector, std::size_t index) {
     const base::Endpoint& server = options.servers[index];
-    const std::chrono::milliseconds limit = std::min(options.limit, options.interval);
-    Timer timer(co_await asio::this_coro::executor, first_pause(options.interval));
-    Streak streak(options, index);
+    const std::chrono::milliseconds timeout = std::min(options.timeout, options.interval);
+    Timer timer(co_await asio::this_coro::executor, initial_delay(options.interval));
+    CheckHistory history(options, index);
     for (;;) {
         co_await timer.async_wait(as_result);
         timer.expires_after(options.interval);
-        const auto result = co_await async::with_timeout(limit, check_once(connector, server, options.path, limit));
+        const auto result = co_await async::with_timeout(timeout, check_once(connector, server, options.path, timeout));
         const auto cancellation = co_await asio::this_coro::cancellation_state;
-        if (cancellation.cancelled() != asio::cancellation_type::none) co_return;  // it says nothing about the server
-        streak.note(result.value_or(Error{"the response timed out"}));
+        // A cancelled check must not count as a failure.
+        if (cancellation.cancelled() != asio::cancellation_type::none) co_return;
+        history.record(result.value_or(Error{"the response timed out"}));
     }
 }
 
@@ -86,17 +87,17 @@ Task<void> check_server(const HealthCheckOptions& options, Connector& connector,
 
 Task<void> check_health(HealthCheckOptions options) {
     const auto executor = co_await asio::this_coro::executor;
-    ConnectorOptions to;
-    to.tls = options.tls;
-    to.tls_server_name = options.tls_server_name;
-    to.look_up = options.look_up;
-    Connector connector(executor, std::move(to));
+    ConnectorOptions connector_options;
+    connector_options.tls = options.tls;
+    connector_options.tls_server_name = options.tls_server_name;
+    connector_options.lookup = options.lookup;
+    Connector connector(executor, std::move(connector_options));
 
-    std::exception_ptr escaped;
-    async::TaskSet checks(executor, [&](const std::exception_ptr& fault) { escaped = fault; });
+    std::exception_ptr check_error;
+    async::TaskSet checks(executor, [&](const std::exception_ptr& error) { check_error = error; });
     for (std::size_t server = 0; server < options.servers.size(); ++server)
         checks.spawn(check_server(options, connector, server));
-    // The checks use what lives in this frame: they end first.
+    // The checks reference local variables, so they must finish before this coroutine does.
     std::exception_ptr cancelled;
     try {
         co_await checks.wait_empty();
@@ -108,7 +109,7 @@ Task<void> check_health(HealthCheckOptions options) {
     checks.cancel_all();
     co_await checks.wait_empty();
     if (cancelled) std::rethrow_exception(cancelled);
-    if (escaped) std::rethrow_exception(escaped);
+    if (check_error) std::rethrow_exception(check_error);
 }
 
 }  // namespace oncegate::upstream

@@ -1,6 +1,6 @@
 #pragma once
-// Active health checks of one upstream: asks every server for a path now and then, and tells Health what came
-// of it. Runs once a process, whatever the number of pools.
+// Active health checks. A checker periodically sends a request to each server of an upstream and reports the results
+// to Health. The process runs one checker per upstream, regardless of the number of threads.
 
 #include <memory>
 #include <string>
@@ -16,20 +16,19 @@ namespace oncegate::upstream {
 
 struct HealthCheckOptions {
     std::vector<base::Endpoint> servers;
-    std::shared_ptr<Health> health;             ///< of these servers in this order
-    std::shared_ptr<const net::TlsClient> tls;  ///< for https servers; may be null when there are none
-    std::string tls_server_name;                ///< empty: the server's host
-    std::string path;                           ///< "/healthz", perhaps with a query
-    std::chrono::milliseconds interval{5'000};  ///< from the beginning of one check to that of the next
-    std::chrono::milliseconds limit{5'000};     ///< of a whole check; never more than the interval
-    unsigned unhealthy_after = 3;               ///< failures in a row
-    unsigned healthy_after = 2;                 ///< successes in a row
-    net::Resolver::LookUp look_up;              ///< of names; empty: the system's
+    std::shared_ptr<Health> health;             ///< Must use the same indexes as `servers`.
+    std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
+    std::string tls_server_name;                ///< If empty, the server's host name is used.
+    std::string path;                           ///< A path with an optional query, such as "/healthz".
+    std::chrono::milliseconds interval{5'000};  ///< The time between the starts of consecutive checks.
+    std::chrono::milliseconds timeout{5'000};   ///< The timeout for a whole check, capped at `interval`.
+    unsigned unhealthy_after = 3;               ///< Consecutive failures that mark a server down.
+    unsigned healthy_after = 2;                 ///< Consecutive successes that mark a server up.
+    net::Resolver::Lookup lookup;               ///< If empty, the system resolver is used.
 };
 
-/// Checks until it is cancelled (terminal); every check under way has ended when it does. A server is well when it
-/// answers `GET path` with a 2xx or 3xx and a body whose framing holds. Servers are checked independently of each
-/// other.
+/// Checks each server independently until the task is cancelled, then waits for pending checks to stop. A check
+/// succeeds if `GET path` returns a well-formed 2xx or 3xx response.
 Task<void> check_health(HealthCheckOptions options);
 
 }  // namespace oncegate::upstream

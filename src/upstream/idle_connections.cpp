@@ -11,30 +11,31 @@ IdleConnections::IdleConnections(const Executor& executor, std::size_t servers)
 IdleConnections::~IdleConnections() = default;
 
 void IdleConnections::put(std::size_t server, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
-                          clock::time_point until) {
-    servers_[server].push_back(Idle{std::move(connection), now, until});
+                          clock::time_point expires_at) {
+    servers_[server].push_back(Entry{std::move(connection), now, expires_at});
     ++size_;
-    if (until < due_) arm(until);
+    if (expires_at < next_sweep_) arm(expires_at);
 }
 
 std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, clock::time_point now) {
-    Idles& idles = servers_[server];
-    while (!idles.empty()) {
-        const auto until = idles.back().until;
-        auto connection = std::move(idles.back().connection);
-        idles.pop_back();
+    Entries& entries = servers_[server];
+    while (!entries.empty()) {
+        const auto expires_at = entries.back().expires_at;
+        auto connection = std::move(entries.back().connection);
+        entries.pop_back();
         --size_;
-        if (now < until && connection->stream().is_idle()) return connection;
+        if (now < expires_at && connection->stream().is_idle()) return connection;
         connection->stream().close();
     }
     return nullptr;
 }
 
 void IdleConnections::close_oldest() {
-    Idles* oldest = nullptr;
-    for (auto& idles : servers_) {
-        // Each list is in the order of coming back.
-        if (!idles.empty() && (oldest == nullptr || idles.front().since < oldest->front().since)) oldest = &idles;
+    Entries* oldest = nullptr;
+    for (auto& entries : servers_) {
+        // Each list is ordered by release time.
+        if (!entries.empty() && (oldest == nullptr || entries.front().released_at < oldest->front().released_at))
+            oldest = &entries;
     }
     if (oldest == nullptr) return;
     oldest->front().connection->stream().close();
@@ -42,35 +43,35 @@ void IdleConnections::close_oldest() {
     --size_;
 }
 
-void IdleConnections::close_all_of(std::size_t server) {
-    close_entries(server, [](const Idle&) { return true; });
+void IdleConnections::close_server(std::size_t server) {
+    close_entries(server, [](const Entry&) { return true; });
 }
 
 void IdleConnections::close_all() {
-    for (std::size_t server = 0; server < servers_.size(); ++server) close_all_of(server);
-    due_ = clock::time_point::max();
+    for (std::size_t server = 0; server < servers_.size(); ++server) close_server(server);
+    next_sweep_ = clock::time_point::max();
     timer_.cancel();
 }
 
-/// Moving the timer ends the earlier wait; in the common case one wait serves all that come back before it is due.
-void IdleConnections::arm(clock::time_point due) {
-    due_ = due;
-    timer_.expires_at(due);
-    timer_.async_wait([alive = std::weak_ptr<IdleConnections*>(self_)](error_code cancelled) {
-        const auto self = alive.lock();
+/// Sets the timer and cancels its previous wait. This is rare, because new entries usually expire after existing ones.
+void IdleConnections::arm(clock::time_point time) {
+    next_sweep_ = time;
+    timer_.expires_at(time);
+    timer_.async_wait([weak_self = std::weak_ptr<IdleConnections*>(self_)](error_code cancelled) {
+        const auto self = weak_self.lock();
         if (self && !cancelled) (*self)->sweep();
     });
 }
 
 void IdleConnections::sweep() {
     const auto now = clock::now();
-    if (now < due_) return;  // it has been armed anew since
+    if (now < next_sweep_) return;  // The timer was rearmed after this handler was queued.
     auto next = clock::time_point::max();
     for (std::size_t server = 0; server < servers_.size(); ++server) {
-        close_entries(server, [&](const Idle& idle) { return idle.until <= now; });
-        for (const auto& idle : servers_[server]) next = std::min(next, idle.until);
+        close_entries(server, [&](const Entry& entry) { return entry.expires_at <= now; });
+        for (const auto& entry : servers_[server]) next = std::min(next, entry.expires_at);
     }
-    due_ = clock::time_point::max();
+    next_sweep_ = clock::time_point::max();
     if (next != clock::time_point::max()) arm(next);
 }
 

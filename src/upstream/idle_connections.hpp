@@ -1,6 +1,6 @@
 #pragma once
-// The unused connections of one pool, by server: kept until their time, checked before reuse, closed by one
-// timer for all when nobody asks for them.
+// The idle connections of one pool, grouped by server. A connection is checked before reuse, and a single timer closes
+// expired connections.
 
 #include <chrono>
 #include <cstddef>
@@ -12,7 +12,7 @@
 
 namespace oncegate::upstream {
 
-/// Not thread-safe: every call on the executor's thread.
+/// Holds open connections for reuse until they expire. Use it only on the executor's thread.
 class IdleConnections {
  public:
     using clock = std::chrono::steady_clock;
@@ -22,50 +22,49 @@ class IdleConnections {
     IdleConnections(const IdleConnections&) = delete;
     IdleConnections& operator=(const IdleConnections&) = delete;
 
-    /// Keeps it until `until`. The last one put is the first taken: the others may grow old and close.
+    /// Stores `connection` until `expires_at`. Reuse is last in, first out, which lets surplus connections expire.
     void put(std::size_t server, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
-             clock::time_point until);
+             clock::time_point expires_at);
 
-    /// The youngest that is still good, or null; the others found on the way are closed.
+    /// Removes and returns the newest usable connection, or null. Closes any unusable connections that it skips.
     std::unique_ptr<net::BufferedStream> take(std::size_t server, clock::time_point now);
 
     std::size_t size() const { return size_; }
-    bool none_of(std::size_t server) const { return servers_[server].empty(); }
 
     void close_oldest();
     void close_all();
-    void close_all_of(std::size_t server);
+    void close_server(std::size_t server);
 
-    /// Closes those of `server` for which `unwanted(Connection&)` holds.
+    /// Closes the connections to `server` for which `should_close(net::BufferedStream&)` returns true.
     template <class Predicate>
-    void close_if(std::size_t server, Predicate unwanted) {
-        close_entries(server, [&](const Idle& idle) { return unwanted(*idle.connection); });
+    void close_if(std::size_t server, Predicate should_close) {
+        close_entries(server, [&](const Entry& entry) { return should_close(*entry.connection); });
     }
 
  private:
-    struct Idle {
+    struct Entry {
         std::unique_ptr<net::BufferedStream> connection;
-        clock::time_point since;
-        clock::time_point until;
+        clock::time_point released_at;
+        clock::time_point expires_at;
     };
-    using Idles = std::vector<Idle>;
+    using Entries = std::vector<Entry>;
 
     template <class Predicate>
-    void close_entries(std::size_t server, Predicate unwanted) {
-        size_ -= std::erase_if(servers_[server], [&](const Idle& idle) {
-            if (!unwanted(idle)) return false;
-            idle.connection->stream().close();
+    void close_entries(std::size_t server, Predicate should_close) {
+        size_ -= std::erase_if(servers_[server], [&](const Entry& entry) {
+            if (!should_close(entry)) return false;
+            entry.connection->stream().close();
             return true;
         });
     }
-    void arm(clock::time_point due);
+    void arm(clock::time_point time);
     void sweep();
 
-    std::vector<Idles> servers_;
+    std::vector<Entries> servers_;
     std::size_t size_ = 0;
     Timer timer_;
-    clock::time_point due_ = clock::time_point::max();  ///< of the timer; max: it is not armed
-    std::shared_ptr<IdleConnections*> self_;            ///< tells the timer's handler whether they are still there
+    clock::time_point next_sweep_ = clock::time_point::max();  ///< The maximum value if the timer is not armed.
+    std::shared_ptr<IdleConnections*> self_;                   ///< Lets the timer handler detect destruction.
 };
 
 }  // namespace oncegate::upstream

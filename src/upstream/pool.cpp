@@ -17,12 +17,13 @@ namespace {
 
 using clock = std::chrono::steady_clock;
 
-/// A connection is left before the server leaves it: its last answer and our next request must not cross.
+/// The pool closes a connection this long before the server's idle timeout, so that no request is sent just as the
+/// server closes the connection.
 constexpr std::chrono::seconds idle_margin{1};
-constexpr std::chrono::seconds longest_hint{std::chrono::hours(24)};
+constexpr std::chrono::seconds max_server_idle{std::chrono::hours(24)};
 
-AcquireError::Kind kind_of(ConnectError::Kind fault) {
-    switch (fault) {
+AcquireError::Kind to_acquire_error_kind(ConnectError::Kind kind) {
+    switch (kind) {
         case ConnectError::Kind::unresolved: return AcquireError::Kind::unresolved;
         case ConnectError::Kind::refused: return AcquireError::Kind::refused;
         case ConnectError::Kind::timed_out: return AcquireError::Kind::timed_out;
@@ -31,32 +32,34 @@ AcquireError::Kind kind_of(ConnectError::Kind fault) {
     std::abort();
 }
 
-std::string name_of(const base::Endpoint& server) {
+std::string display_name(const base::Endpoint& server) {
     return server.unix_path.empty() ? server.authority : fmt::format("unix:{}", server.unix_path);
 }
 
-AcquireError exhausted() { return {AcquireError::Kind::exhausted, {}, "every connection is in use"}; }
+AcquireError exhausted() {
+    return {AcquireError::Kind::exhausted, {}, "the connection pool is exhausted; consider raising max_connections"};
+}
 
 }  // namespace
 
 struct Pool::State {
     struct Server {
         base::Endpoint address;
-        const net::Resolver::CacheEntry* name = nullptr;  ///< null for what needs no look-up
-        std::uint64_t dns_version_seen = 0;               ///< version of the answer that idle connections agree with
+        const net::Resolver::CacheEntry* dns = nullptr;  ///< Null for an IP literal or a unix socket.
+        std::uint64_t dns_version_seen = 0;  ///< The DNS version that idle connections were checked against.
         std::uint64_t down_count_seen = 0;
     };
-    State(Executor on, PoolOptions with)
-        : executor(std::move(on)),
-          options(std::move(with)),
+    State(Executor io_executor, PoolOptions pool_options)
+        : executor(std::move(io_executor)),
+          options(std::move(pool_options)),
           connector(executor, connector_options()),
           idle(executor, options.servers.size()),
-          slots(executor, options.max_connections) {
+          permits(executor, options.max_connections) {
         if (!options.health) options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0});
         for (const auto& address : options.servers) {
             Server server;
             server.address = address;
-            if (address.unix_path.empty()) server.name = connector.resolver().cache_entry(address.host);
+            if (address.unix_path.empty()) server.dns = connector.resolver().cache_entry(address.host);
             servers.push_back(std::move(server));
         }
     }
@@ -65,13 +68,13 @@ struct Pool::State {
         ConnectorOptions result;
         result.tls = options.tls;
         result.tls_server_name = options.tls_server_name;
-        result.look_up = options.look_up;
+        result.lookup = options.lookup;
         return result;
     }
 
     int load(std::size_t server) const { return options.health->active_requests(server); }
-    /// Servers in the order in which they are to be tried.
-    std::size_t in_turn(std::size_t offset) const { return (next_server + offset) % servers.size(); }
+    /// Returns the server that is `offset` positions after the round-robin cursor.
+    std::size_t round_robin_index(std::size_t offset) const { return (next_server + offset) % servers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
     std::vector<std::size_t> by_preference() const;
 
@@ -83,18 +86,18 @@ struct Pool::State {
     PoolOptions options;
     Connector connector;
     IdleConnections idle;
-    async::Semaphore slots;  ///< of connections handed out or being made
+    async::Semaphore permits;  ///< One permit for each connection that is in use or being established.
     std::vector<Server> servers;
-    std::size_t next_server = 0;  ///< round robin
+    std::size_t next_server = 0;  ///< The round-robin cursor.
     std::uint64_t down_count_seen = 0;
-    bool shut = false;
+    bool is_shut_down = false;
 };
 
-/// The server to try first; none when no server is usable.
+/// Returns the server to try first, or nullopt if no server is usable.
 std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
     std::optional<std::size_t> best;
     for (std::size_t offset = 0; offset < servers.size(); ++offset) {
-        const std::size_t server = in_turn(offset);
+        const std::size_t server = round_robin_index(offset);
         if (!options.health->usable(server, now)) continue;
         if (options.balance == base::Balance::round_robin) return server;
         if (!best || load(server) < load(*best)) best = server;
@@ -104,7 +107,7 @@ std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
 
 std::vector<std::size_t> Pool::State::by_preference() const {
     std::vector<std::size_t> order(servers.size());
-    for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = in_turn(offset);
+    for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = round_robin_index(offset);
     if (options.balance == base::Balance::least_requests) {
         // Other threads change the counts, so the sort needs a copy.
         std::vector<int> loads;
@@ -114,38 +117,38 @@ std::vector<std::size_t> Pool::State::by_preference() const {
     return order;
 }
 
-/// Closes the idle connections of servers that went down or were ejected since the last look.
+/// Closes the idle connections of servers that were marked down or ejected since the last call.
 void Pool::State::close_unhealthy() {
     if (options.health->down_count() == down_count_seen) return;
     down_count_seen = options.health->down_count();
     for (std::size_t server = 0; server < servers.size(); ++server) {
         const auto down_count = options.health->down_count(server);
-        if (std::exchange(servers[server].down_count_seen, down_count) != down_count) idle.close_all_of(server);
+        if (std::exchange(servers[server].down_count_seen, down_count) != down_count) idle.close_server(server);
     }
 }
 
-/// Has the name looked up again when that is due, and closes idle connections to addresses that it no longer has.
+/// Starts a DNS refresh if one is due, and closes idle connections to addresses that were removed from DNS.
 void Pool::State::refresh_dns(std::size_t index, clock::time_point now) {
     Server& server = servers[index];
-    if (server.name == nullptr) return;
-    if (now - server.name->queried_at() > options.look_up_every && !shut)
+    if (server.dns == nullptr) return;
+    if (now - server.dns->queried_at() > options.dns_refresh_interval && !is_shut_down)
         connector.resolver().refresh(server.address.host);
-    if (server.name->version() == server.dns_version_seen) return;
-    server.dns_version_seen = server.name->version();
+    if (server.dns->version() == server.dns_version_seen) return;
+    server.dns_version_seen = server.dns->version();
     idle.close_if(index, [&](net::BufferedStream& connection) {
-        return !server.name->has_address(connection.stream().peer_address());
+        return !server.dns->has_address(connection.stream().peer_address());
     });
 }
 
 Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> Pool::State::connect(std::size_t index) {
     Server& server = servers[index];
-    while (slots.in_use() + idle.size() > slots.capacity()) idle.close_oldest();
+    while (permits.in_use() + idle.size() > permits.capacity()) idle.close_oldest();
     auto stream = co_await connector.connect(server.address, options.connect);
     if (stream) co_return std::make_unique<net::BufferedStream>(std::move(*stream), async::CounterGuard(options.open));
-    const auto fault = stream.error();
-    if (!fault.is_local()) options.health->report_failure(index, clock::now());
-    co_return AcquireError{kind_of(fault.kind), fault.cause,
-                           fmt::format("{}: {}", name_of(server.address), fault.text())};
+    const auto error = stream.error();
+    if (!error.is_local()) options.health->report_failure(index, clock::now());
+    co_return AcquireError{to_acquire_error_kind(error.kind), error.cause,
+                           fmt::format("{}: {}", display_name(server.address), error.text())};
 }
 
 Pool::Pool(Executor executor, PoolOptions options)
@@ -171,19 +174,19 @@ std::optional<PooledConnection> Pool::try_acquire() {
     if (state.idle.size() == 0 || in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
     state.close_unhealthy();
-    const std::size_t server = state.preferred(now).value_or(state.in_turn(0));
+    const std::size_t server = state.preferred(now).value_or(state.round_robin_index(0));
     auto acquired = check_out(server, now);
     if (!acquired.reused_) return std::nullopt;
     state.options.health->admit(server, now);
     state.next_server = server + 1;
-    acquired.permit_ = state.slots.try_acquire();
+    acquired.permit_ = state.permits.try_acquire();
     return acquired;
 }
 
 Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
     if (auto reused = try_acquire()) co_return std::move(*reused);
     State& state = *state_;
-    auto permit = co_await state.slots.acquire(state.options.connect);
+    auto permit = co_await state.permits.acquire(state.options.connect);
     if (!permit) co_return exhausted();
     state.close_unhealthy();
 
@@ -212,11 +215,11 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
 }
 
 std::size_t Pool::idle() const { return state_->idle.size(); }
-std::size_t Pool::in_use() const { return state_->slots.in_use(); }
-std::size_t Pool::capacity() const { return state_->slots.capacity(); }
+std::size_t Pool::in_use() const { return state_->permits.in_use(); }
+std::size_t Pool::capacity() const { return state_->permits.capacity(); }
 
 void Pool::shut_down() {
-    state_->shut = true;
+    state_->is_shut_down = true;
     state_->idle.close_all();
 }
 
@@ -232,23 +235,24 @@ void PooledConnection::finish() && {
 }
 
 void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) && {
-    auto used = std::move(*this);
-    auto& state = *used.pool_->state_;
-    auto keep = state.options.idle;
+    auto self = std::move(*this);
+    auto& state = *self.pool_->state_;
+    auto idle_timeout = state.options.idle;
     if (server_idle)
-        keep = std::min<std::chrono::milliseconds>(keep,
-                                                   std::clamp(*server_idle, idle_margin, longest_hint) - idle_margin);
+        idle_timeout = std::min<std::chrono::milliseconds>(
+            idle_timeout, std::clamp(*server_idle, idle_margin, max_server_idle) - idle_margin);
 
-    auto& idle = *used.connection_;
-    const auto* name = state.servers[used.index_].name;
+    auto& idle = *self.connection_;
+    const auto* dns = state.servers[self.index_].dns;
     const bool address_removed =
-        name != nullptr && name->version() != used.dns_version_ && !name->has_address(idle.stream().peer_address());
+        dns != nullptr && dns->version() != self.dns_version_ && !dns->has_address(idle.stream().peer_address());
     // Bytes after the final response would be read as the response to another client's request.
-    if (state.shut || keep.count() <= 0 || address_removed || !idle.buffered().empty()) return;
+    if (state.is_shut_down || idle_timeout.count() <= 0 || address_removed || !idle.buffered().empty()) return;
     idle.stream().no_deadline();
     idle.trim();
     const auto now = async::coarse_now();
-    state.idle.put(used.index_, std::unique_ptr<net::BufferedStream>(used.connection_.release()), now, now + keep);
+    state.idle.put(self.index_, std::unique_ptr<net::BufferedStream>(self.connection_.release()), now,
+                   now + idle_timeout);
 }
 
 }  // namespace oncegate::upstream

@@ -1,6 +1,6 @@
 #pragma once
-// Connections of one io_context to one upstream: its servers balanced, idle connections kept and checked before reuse.
-// A failed connect may try the next server (nothing was sent); a started request never moves.
+// A per-thread connection pool that balances requests across the servers of one upstream. If a connection attempt
+// fails, the pool tries the next server. It never moves a request to another server after sending has started.
 
 #include <atomic>
 #include <chrono>
@@ -24,23 +24,23 @@ namespace oncegate::upstream {
 struct PoolOptions {
     std::vector<base::Endpoint> servers;
     base::Balance balance = base::Balance::round_robin;
-    std::shared_ptr<Health> health;  ///< of these servers in this order, shared with other pools; may be null
-    std::shared_ptr<const net::TlsClient> tls;  ///< for https servers; may be null when there are none
-    std::string tls_server_name;                ///< empty: the server's host
+    std::shared_ptr<Health> health;             ///< Optional, shared between pools, and indexed like `servers`.
+    std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
+    std::string tls_server_name;                ///< If empty, the server's host name is used.
     std::chrono::milliseconds connect{2'000};
-    std::chrono::milliseconds idle{60'000};  ///< an unused pooled connection is closed after it
-    std::size_t max_connections = 256;       ///< of this pool: the caller divides the configured number by the threads
-    std::atomic<int>* open = nullptr;        ///< counts the connections that are open, idle ones included; may be null
-    net::Resolver::LookUp look_up;           ///< of names; empty: the system's
-    std::chrono::milliseconds look_up_every{10'000};  ///< a name in use is looked up again in the background after it
+    std::chrono::milliseconds idle{60'000};  ///< The idle timeout of a pooled connection.
+    std::size_t max_connections = 256;       ///< This thread's share of the configured limit.
+    std::atomic<int>* open = nullptr;        ///< An optional gauge of open connections, including idle ones.
+    net::Resolver::Lookup lookup;            ///< If empty, the system resolver is used.
+    std::chrono::milliseconds dns_refresh_interval{10'000};  ///< The interval between background DNS lookups.
 };
 
-/// Why there is no connection. Nothing was sent in any case.
+/// The reason why no connection could be acquired. No request data has been sent.
 struct AcquireError {
     enum class Kind : std::uint8_t { unresolved, refused, timed_out, tls_failed, exhausted };
     Kind kind = Kind::exhausted;
-    error_code cause;  ///< what the system, the look-up or OpenSSL said; none when exhausted
-    std::string text;  ///< for the operator's log: which server (of several the last tried), and why
+    error_code cause;  ///< The underlying socket, DNS or TLS error. Empty for `exhausted`.
+    std::string text;  ///< A message for the error log, with the last server tried and the cause.
 };
 
 class Pool;
@@ -48,7 +48,7 @@ class Pool;
 /// A connection in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
-    /// Returns the stream for the one request that this acquisition may send.
+    /// Returns the request stream. The caller may send one request each time it acquires a connection.
     codec::ClientStream& request() {
         if (!request_) request_ = codec::http1::open_request(*connection_);
         return *request_;
@@ -64,10 +64,10 @@ class PooledConnection {
     /// Stops counting this request for `least_requests`. Releasing or closing the connection does the same.
     void end_active_request() { active_ = {}; }
 
-    /// Releases the connection if request() left it reusable.
+    /// Returns the connection to the pool if the request is complete and the connection is reusable.
     void finish() &&;
-    /// Returns an idle connection to the pool. It expires one second before `server_idle`, the server's announced
-    /// timeout, or after the pool's own idle timeout.
+    /// Returns an idle connection to the pool. The connection expires after the pool's idle timeout or one second
+    /// before `server_idle`, the server's announced timeout, whichever is earlier.
     void release(std::optional<std::chrono::seconds> server_idle = std::nullopt) &&;
 
  private:
@@ -88,10 +88,11 @@ class PooledConnection {
     bool reused_ = false;
 };
 
-/// Not thread-safe; must outlive what it handed out and the takes under way.
+/// Selects a server for each request and provides a new or reused connection to it.
+/// Not thread-safe. The pool must outlive its PooledConnections and pending acquire() calls.
 ///
-/// Servers that are down or ejected are passed over, and their idle connections close at the next take. When all of
-/// them are, all are tried in turn: a proxy that refuses for fear helps nobody.
+/// The pool skips servers that are down or ejected, and closes their idle connections on the next acquisition. If no
+/// server is healthy, it tries all of them, because the request would otherwise be certain to fail.
 class Pool {
  public:
     Pool(Executor executor, PoolOptions options);
@@ -99,25 +100,25 @@ class Pool {
     Pool(const Pool&) = delete;
     Pool& operator=(const Pool&) = delete;
 
-    /// An idle connection of the server whose turn it is, if there is one that is still quiet. Cheap: to be asked
-    /// before acquire().
+    /// Returns a reusable idle connection to the selected server, or nullopt. This fast path needs no coroutine, so
+    /// callers should try it before acquire().
     std::optional<PooledConnection> try_acquire();
 
-    /// An idle connection that is still quiet, else a new one; each server is tried once, for `connect` each. With
-    /// every connection in use it waits its turn for `connect`, then `exhausted`.
+    /// Returns an idle connection or opens a new one. Each server is tried once with the `connect` timeout. If all
+    /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
     Task<Result<PooledConnection, AcquireError>> acquire();
 
     std::size_t idle() const;
     std::size_t in_use() const;
     std::size_t capacity() const;
 
-    /// Closes idle connections; those in use close when they come back.
+    /// Closes idle connections. Connections that are in use are closed when they are released.
     void shut_down();
 
  private:
     friend class PooledConnection;
     struct State;
-    /// Returns a handle for `server` that has an idle connection, or none if the caller must connect.
+    /// Returns a handle for `server`. It holds an idle connection if there is one; otherwise, the caller must connect.
     PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now);
     std::unique_ptr<State> state_;
 };

@@ -1,5 +1,5 @@
 #pragma once
-// The admin listener without sockets, on a store in memory; and another process that works on the same store.
+// An admin server without sockets, and a simulated proxy process that shares its in-memory database.
 
 #include <boost/asio/io_context.hpp>
 #include <boost/json/parse.hpp>
@@ -24,36 +24,36 @@ struct FixedStatus final : admin::Status {
     std::shared_ptr<const config::Config> config() const override { return loaded; }
 };
 
-/// A store of one io_context, as each process has it.
-struct Elsewhere {
-    explicit Elsewhere(MemoryDatabase& database) {
+/// Simulates one process, with a separate io_context and store.
+struct StoreClient {
+    explicit StoreClient(MemoryDatabase& database) {
         std::vector<std::unique_ptr<store::Backend>> backends;
         backends.push_back(database.connect(io.get_executor()));
         store = store::make_batched_store(io.get_executor(), std::move(backends), {}, observer);
     }
 
-    /// Claims a key as the proxy does, for an attempt that the caller settles.
+    /// Claims a key as the proxy does. The caller finalizes the attempt.
     store::FencingToken claim(std::uint8_t key, store::milliseconds lease = std::chrono::minutes(1)) {
-        store::Claim wanted;
-        wanted.lease = lease;
-        return claim(key, std::move(wanted));
+        store::Claim operation;
+        operation.lease = lease;
+        return claim(key, std::move(operation));
     }
     store::FencingToken claim_with_request(std::uint8_t key) {
         auto request = std::make_shared<store::StoredRequest>();
         request->body = "message";
-        store::Claim wanted;
-        wanted.request = std::move(request);
-        return claim(key, std::move(wanted));
+        store::Claim operation;
+        operation.request = std::move(request);
+        return claim(key, std::move(operation));
     }
-    store::FencingToken claim(std::uint8_t key, store::Claim wanted) {
-        wanted.id.fill(key);
-        wanted.owner = core::new_owner_token(std::chrono::system_clock::now());
-        wanted.route = "pay";
-        wanted.take_over_unknown = true;
+    store::FencingToken claim(std::uint8_t key, store::Claim operation) {
+        operation.id.fill(key);
+        operation.owner = core::new_owner_token(std::chrono::system_clock::now());
+        operation.route = "pay";
+        operation.take_over_unknown = true;
         store::FencingToken token;
-        token.id = wanted.id;
-        token.owner = wanted.owner;
-        const auto claimed = std::get<store::Claimed>(*run(io, store->claim(std::move(wanted))));
+        token.id = operation.id;
+        token.owner = operation.owner;
+        const auto claimed = std::get<store::Claimed>(*run(io, store->claim(std::move(operation))));
         token.attempt = claimed.attempt;
         token.created_ms = claimed.created_ms;
         return token;
@@ -66,8 +66,8 @@ struct Elsewhere {
         response->body = std::move(body);
         run(io, store->complete(store::Complete{token, core::State::completed, std::move(response), {}}));
     }
-    void lose(const store::FencingToken& token) {
-        run(io, store->mark_unknown(store::MarkUnknown{token, "it broke off"}));
+    void mark_unknown(const store::FencingToken& token) {
+        run(io, store->mark_unknown(store::MarkUnknown{token, "connection reset"}));
     }
 
     boost::asio::io_context io;
@@ -75,45 +75,47 @@ struct Elsewhere {
     std::unique_ptr<store::Store> store;
 };
 
-class Desk {
+class AdminFixture {
  public:
-    Desk() : here_(database) {}
+    AdminFixture() : admin_client_(database) {}
 
-    admin::Response ask(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
-        return run(here_.io, server_.respond(request(std::move(method), std::move(target), std::move(fields)),
-                                             std::move(body), "192.0.2.1"));
+    admin::Response send(std::string method, std::string target, std::string body = {}, http::Fields fields = {}) {
+        return run(admin_client_.io,
+                   server_.respond(make_request(std::move(method), std::move(target), std::move(fields)),
+                                   std::move(body), "192.0.2.1"));
     }
-    boost::json::value get(std::string target) { return boost::json::parse(ask("GET", std::move(target)).body); }
+    boost::json::value get(std::string target) { return boost::json::parse(send("GET", std::move(target)).body); }
 
-    /// Has `meanwhile` happen between the first thing that the answer asks of the store and the next.
-    template <class Meanwhile>
-    admin::Response ask_while(std::string target, std::string body, Meanwhile meanwhile) {
-        std::optional<admin::Response> answer;
-        database.hold();
+    /// Sends a POST and runs `callback` between the endpoint's first and second store operations.
+    template <class Callback>
+    admin::Response post_interleaved(std::string target, std::string body, Callback callback) {
+        std::optional<admin::Response> response;
+        database.pause();
         boost::asio::co_spawn(
-            here_.io,
-            keep_result(server_.respond(request("POST", std::move(target), {}), std::move(body), "192.0.2.1"), answer),
+            admin_client_.io,
+            capture_result(server_.respond(make_request("POST", std::move(target), {}), std::move(body), "192.0.2.1"),
+                           response),
             [](const std::exception_ptr&) {});
-        here_.io.restart();
-        here_.io.poll();  // it waits for the store
-        database.let_go();
-        database.hold();
-        here_.io.poll();  // it has had its first answer, and waits again
-        database.let_go();
-        meanwhile();
-        run_until(here_.io, [&] { return answer.has_value(); });
-        return std::move(*answer);
+        admin_client_.io.restart();
+        admin_client_.io.poll();  // the endpoint blocks on its first store operation
+        database.resume();
+        database.pause();
+        admin_client_.io.poll();  // the endpoint blocks on its second store operation
+        database.resume();
+        callback();
+        run_until(admin_client_.io, [&] { return response.has_value(); });
+        return std::move(*response);
     }
 
     MemoryDatabase database;
-    Elsewhere proxy{database};
+    StoreClient proxy{database};
     FixedStatus status;
     config::Config& config = *status.loaded;
     telemetry::Metrics metrics{"1.2.3"};
     telemetry::Logger log{config::Log()};
 
  private:
-    static http::RequestHead request(std::string method, std::string target, http::Fields fields) {
+    static http::RequestHead make_request(std::string method, std::string target, http::Fields fields) {
         http::RequestHead head;
         head.method = std::move(method);
         head.target = std::move(target);
@@ -122,14 +124,14 @@ class Desk {
         return head;
     }
 
-    Elsewhere here_;
+    StoreClient admin_client_;
     core::LogIdCodec log_ids_{"test"};
     telemetry::RecentRequests recent_;
-    admin::AdminServer server_{admin::Services{status, metrics, *here_.store, log, log_ids_, recent_}};
+    admin::AdminServer server_{admin::Services{status, metrics, *admin_client_.store, log, log_ids_, recent_}};
 };
 
-/// The id that Elsewhere::claim(key) has, in hexadecimal.
-inline std::string id_of(std::uint8_t key) {
+/// Returns the hexadecimal ID of the record that StoreClient::claim(key) creates.
+inline std::string hex_id(std::uint8_t key) {
     core::RecordId id{};
     id.fill(key);
     return base::to_hex(id);

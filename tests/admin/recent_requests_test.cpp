@@ -1,4 +1,4 @@
-// What the operator's page tells of a record's past.
+// Tests the request history that the console shows for a record.
 
 #include "telemetry/recent_requests.hpp"
 
@@ -10,38 +10,38 @@ using namespace oncegate::telemetry;
 
 namespace {
 
-RequestInfo report_of(std::string key_hash, Outcome outcome, std::uint32_t attempt = 0) {
-    RequestInfo report;
-    report.key_hash = std::move(key_hash);
-    report.outcome = outcome;
-    report.attempt = attempt;
-    return report;
+RequestInfo make_info(std::string key_hash, Outcome outcome, std::uint32_t attempt = 0) {
+    RequestInfo info;
+    info.key_hash = std::move(key_hash);
+    info.outcome = outcome;
+    info.attempt = attempt;
+    return info;
 }
 
 }  // namespace
 
-TEST_CASE("the last requests of one key are told apart from others, the oldest first") {
+TEST_CASE("recent requests are filtered by key hash and returned oldest first") {
     RecentRequests recent;
-    recent.add(report_of("a", Outcome::forwarded, 1));
-    recent.add(report_of("b", Outcome::in_flight));
-    recent.add(report_of("", Outcome::passthrough));
-    recent.add(report_of("a", Outcome::replayed, 1));
-    const auto told = recent.find("a");
-    REQUIRE(told.size() == 2);
-    CHECK(told[0].outcome == Outcome::forwarded);
-    CHECK(told[1].outcome == Outcome::replayed);
+    recent.add(make_info("a", Outcome::forwarded, 1));
+    recent.add(make_info("b", Outcome::in_flight));
+    recent.add(make_info("", Outcome::passthrough));
+    recent.add(make_info("a", Outcome::replayed, 1));
+    const auto events = recent.find("a");
+    REQUIRE(events.size() == 2);
+    CHECK(events[0].outcome == Outcome::forwarded);
+    CHECK(events[1].outcome == Outcome::replayed);
     CHECK(recent.find("").empty());
     CHECK(recent.find("c").empty());
 }
 
-TEST_CASE("however many requests come, only the last are remembered") {
+TEST_CASE("the request history retains the latest 1024 entries") {
     RecentRequests recent;
-    recent.add(report_of("first", Outcome::forwarded));
-    for (int i = 0; i < 5000; ++i) recent.add(report_of("first", i == 4999 ? Outcome::replayed : Outcome::in_flight));
-    const auto told = recent.find("first");
-    CHECK(told.size() == 1024);
-    CHECK(told.front().outcome == Outcome::in_flight);
-    CHECK(told.back().outcome == Outcome::replayed);
+    recent.add(make_info("first", Outcome::forwarded));
+    for (int i = 0; i < 5000; ++i) recent.add(make_info("first", i == 4999 ? Outcome::replayed : Outcome::in_flight));
+    const auto events = recent.find("first");
+    CHECK(events.size() == 1024);
+    CHECK(events.front().outcome == Outcome::in_flight);
+    CHECK(events.back().outcome == Outcome::replayed);
 }
 
 }  // namespace recent_requests_test

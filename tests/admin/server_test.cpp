@@ -1,4 +1,4 @@
-// What the admin listener says of the program, and to whom.
+// Tests the admin server's monitoring endpoints, routing and access control.
 
 #include "admin/fixture.hpp"
 #include "support/catch.hpp"
@@ -6,29 +6,29 @@
 namespace server_test {
 
 using namespace oncegate;
-using test::Desk;
+using test::AdminFixture;
 
-TEST_CASE("a live process is healthy, and ready only without reasons against it") {
-    Desk desk;
-    CHECK(desk.ask("GET", "/healthz").status == 200);
-    CHECK(desk.ask("HEAD", "/readyz").status == 200);
-    desk.status.reasons = {"store: away", "draining"};
-    CHECK(desk.ask("GET", "/healthz").status == 200);
-    const auto answer = desk.ask("GET", "/readyz");
-    CHECK(answer.status == 503);
-    CHECK(answer.body == R"({"ready":false,"reasons":["store: away","draining"]})");
+TEST_CASE("readyz reports why the server is not ready while healthz still succeeds") {
+    AdminFixture fixture;
+    CHECK(fixture.send("GET", "/healthz").status == 200);
+    CHECK(fixture.send("HEAD", "/readyz").status == 200);
+    fixture.status.reasons = {"store: unavailable", "draining"};
+    CHECK(fixture.send("GET", "/healthz").status == 200);
+    const auto response = fixture.send("GET", "/readyz");
+    CHECK(response.status == 503);
+    CHECK(response.body == R"({"ready":false,"reasons":["store: unavailable","draining"]})");
 }
 
-TEST_CASE("metrics are Prometheus text with the names of the contract") {
-    Desk desk;
-    auto& metrics = desk.metrics;
+TEST_CASE("metrics use the Prometheus text format and the documented names") {
+    AdminFixture fixture;
+    auto& metrics = fixture.metrics;
     metrics.upstream("target");
     metrics.route("pay").requests[telemetry::Outcome::replayed].observe(std::chrono::milliseconds(3));
     metrics.operation_done("claim", std::chrono::milliseconds(1));
     metrics.batch_done(2, {3, 1});
-    const auto answer = desk.ask("GET", "/metrics");
-    CHECK(answer.status == 200);
-    CHECK(answer.content_type == "text/plain; version=0.0.4; charset=utf-8");
+    const auto response = fixture.send("GET", "/metrics");
+    CHECK(response.status == 200);
+    CHECK(response.content_type == "text/plain; version=0.0.4; charset=utf-8");
     for (const auto* line :
          {"oncegate_requests_total{outcome=\"replayed\",route=\"pay\"} 1", "oncegate_build_info{version=\"1.2.3\"} 1",
           "oncegate_request_duration_seconds_count{outcome=\"replayed\",route=\"pay\"} 1",
@@ -40,47 +40,47 @@ TEST_CASE("metrics are Prometheus text with the names of the contract") {
           "oncegate_unrecorded_total{route=\"pay\"}", "oncegate_expired_key_retries_total{route=\"pay\"}",
           "oncegate_upstream_duration_seconds_count{upstream=\"target\"}"}) {
         INFO(line);
-        CHECK(answer.body.find(line) != std::string::npos);
+        CHECK(response.body.find(line) != std::string::npos);
     }
 }
 
-TEST_CASE("with a token everything but health, readiness and an attempt's own affairs needs it") {
-    Desk desk;
-    desk.config.admin.token = "secret";
-    CHECK(desk.ask("GET", "/healthz").status == 200);
-    CHECK(desk.ask("GET", "/readyz").status == 200);
-    CHECK(desk.ask("GET", "/v1/attempts/none").status == 409);
+TEST_CASE("the admin token is required except for health, readiness and attempt endpoints") {
+    AdminFixture fixture;
+    fixture.config.admin.token = "secret";
+    CHECK(fixture.send("GET", "/healthz").status == 200);
+    CHECK(fixture.send("GET", "/readyz").status == 200);
+    CHECK(fixture.send("GET", "/v1/attempts/none").status == 409);
     for (const auto* path : {"/metrics", "/v1/policies", "/v1/records", "/nonsense"}) {
-        const auto refused = desk.ask("GET", path);
-        CHECK(refused.status == 401);
-        CHECK(refused.fields.find("WWW-Authenticate") == "Bearer");
+        const auto rejected = fixture.send("GET", path);
+        CHECK(rejected.status == 401);
+        CHECK(rejected.fields.find("WWW-Authenticate") == "Bearer");
     }
-    CHECK(desk.ask("POST", "/v1/records/erase", R"({"route":"pay","reason":"r"})").status == 401);
-    CHECK(desk.ask("GET", "/metrics", {}, {{"Authorization", "Bearer wrong!"}}).status == 401);
-    CHECK(desk.ask("GET", "/metrics", {}, {{"Authorization", "Basic secret"}}).status == 401);
-    CHECK(desk.ask("GET", "/metrics", {}, {{"Authorization", "Bearer secret"}}).status == 200);
-    // A name of its own is fine then: no page in a browser has the token.
-    CHECK(desk.ask("GET", "/v1/records", {}, {{"Host", "oncegate.internal"}, {"Authorization", "Bearer secret"}})
+    CHECK(fixture.send("POST", "/v1/records/erase", R"({"route":"pay","reason":"r"})").status == 401);
+    CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Bearer wrong!"}}).status == 401);
+    CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Basic secret"}}).status == 401);
+    CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Bearer secret"}}).status == 200);
+    // With a token, any Host is allowed, because a DNS rebinding attacker does not have the token.
+    CHECK(fixture.send("GET", "/v1/records", {}, {{"Host", "oncegate.internal"}, {"Authorization", "Bearer secret"}})
               .status == 200);
 }
 
-TEST_CASE("a path is answered by its methods alone") {
-    Desk desk;
-    const auto refused = desk.ask("POST", "/metrics");
-    CHECK(refused.status == 405);
-    CHECK(refused.fields.find("Allow") == "GET");
-    CHECK(desk.ask("DELETE", "/v1/records/" + test::id_of(1)).status == 405);
-    CHECK(desk.ask("GET", "/nonsense").status == 404);
-    CHECK(desk.ask("GET", "/v1/policies").status == 200);
+TEST_CASE("an unsupported method returns 405 and an unknown path returns 404") {
+    AdminFixture fixture;
+    const auto rejected = fixture.send("POST", "/metrics");
+    CHECK(rejected.status == 405);
+    CHECK(rejected.fields.find("Allow") == "GET");
+    CHECK(fixture.send("DELETE", "/v1/records/" + test::hex_id(1)).status == 405);
+    CHECK(fixture.send("GET", "/nonsense").status == 404);
+    CHECK(fixture.send("GET", "/v1/policies").status == 200);
 }
 
-TEST_CASE("who opens the listener's address in a browser is led to the console") {
-    Desk desk;
-    desk.config.admin.token = "secret";
-    const auto answer = desk.ask("GET", "/");
-    CHECK(answer.status == 302);
-    CHECK(answer.fields.find("Location") == "/console");
-    CHECK(desk.ask("GET", "/console").status == 200);
+TEST_CASE("the root path redirects to the console") {
+    AdminFixture fixture;
+    fixture.config.admin.token = "secret";
+    const auto response = fixture.send("GET", "/");
+    CHECK(response.status == 302);
+    CHECK(response.fields.find("Location") == "/console");
+    CHECK(fixture.send("GET", "/console").status == 200);
 }
 
 }  // namespace server_test

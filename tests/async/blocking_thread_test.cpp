@@ -21,14 +21,14 @@ using test::run;
 
 namespace {
 
-Task<std::thread::id> thread_after(async::BlockingThread& blocking) {
+Task<std::thread::id> thread_id_after_call(async::BlockingThread& blocking) {
     auto call = [] { return 1; };
     co_await blocking.run(std::move(call));
     co_return std::this_thread::get_id();
 }
 
-/// Holds the thread until the promise is kept.
-struct Hold {
+/// Blocks the thread until `released` is ready.
+struct BlockingCall {
     std::shared_future<void> released;
     int operator()() const {
         released.wait();
@@ -38,7 +38,7 @@ struct Hold {
 
 }  // namespace
 
-TEST_CASE("a blocking call runs on the named thread and its result comes back to the caller's") {
+TEST_CASE("a blocking call runs on the named thread and the caller resumes on its own thread") {
     asio::io_context io;
     async::BlockingThread blocking("oncegate-files");
     auto name = [] {
@@ -47,17 +47,17 @@ TEST_CASE("a blocking call runs on the named thread and its result comes back to
         return std::string(text.data());
     };
     CHECK(run(io, blocking.run(name)) == "oncegate-files");
-    CHECK(run(io, thread_after(blocking)) == std::this_thread::get_id());
+    CHECK(run(io, thread_id_after_call(blocking)) == std::this_thread::get_id());
 }
 
-TEST_CASE("an exception of a blocking call reaches the caller") {
+TEST_CASE("an exception from a blocking call propagates to the caller") {
     asio::io_context io;
     async::BlockingThread blocking("blocking");
-    auto broken = []() -> int { throw std::runtime_error("disk gone"); };
-    CHECK_THROWS_WITH(run(io, blocking.run(broken)), "disk gone");
+    auto failing_call = []() -> int { throw std::runtime_error("disk error"); };
+    CHECK_THROWS_WITH(run(io, blocking.run(failing_call)), "disk error");
 }
 
-TEST_CASE("move-only calls and results pass through") {
+TEST_CASE("a blocking call and its result can be move-only") {
     asio::io_context io;
     async::BlockingThread blocking("blocking");
     auto call = [owned = std::make_unique<int>(5)]() mutable { return std::move(owned); };
@@ -70,19 +70,19 @@ TEST_CASE("a cancelled caller returns while the call is still running") {
     async::BlockingThread blocking("blocking");
     std::promise<void> release;
     asio::cancellation_signal stop;
-    bool ended = false;
-    std::exception_ptr escaped;
-    Hold hold{release.get_future().share()};
-    auto on_end = [&](std::exception_ptr error, int) {
-        escaped = error;
-        ended = true;
+    bool finished = false;
+    std::exception_ptr exception;
+    BlockingCall call{release.get_future().share()};
+    auto on_complete = [&](std::exception_ptr error, int) {
+        exception = error;
+        finished = true;
     };
-    asio::co_spawn(io, blocking.run(hold), asio::bind_cancellation_slot(stop.slot(), on_end));
+    asio::co_spawn(io, blocking.run(call), asio::bind_cancellation_slot(stop.slot(), on_complete));
     asio::post(io, [&] { stop.emit(asio::cancellation_type::terminal); });
-    test::run_until(io, [&] { return ended; });
-    CHECK(escaped != nullptr);
+    test::run_until(io, [&] { return finished; });
+    CHECK(exception != nullptr);
 
-    release.set_value();  // the late result finds nobody and does no harm
+    release.set_value();  // The result of the cancelled call is discarded.
     auto next = [] { return 3; };
     CHECK(run(io, blocking.run(next)) == 3);
 }

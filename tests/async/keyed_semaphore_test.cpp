@@ -1,4 +1,4 @@
-// Queues by name: so many at a time, the others in the order in which they came, and nobody new once the drain begins.
+// Tests the per-key capacity, first-in, first-out order and interruption of KeyedSemaphore.
 
 #include "async/keyed_semaphore.hpp"
 
@@ -21,55 +21,57 @@ namespace {
 struct Fixture {
     asio::io_context io;
     oncegate::async::Event draining;
-    KeyedSemaphore lanes{io.get_executor(), draining};
+    KeyedSemaphore semaphore{io.get_executor(), draining};
     oncegate::async::TaskSet tasks{io.get_executor(), [](std::exception_ptr) {}};
-    std::vector<std::pair<int, std::unique_ptr<KeyedSemaphore::Permit>>> inside;
-    int turned_away = 0;
+    std::vector<std::pair<int, std::unique_ptr<KeyedSemaphore::Permit>>> holders;
+    int rejected = 0;
 
-    oncegate::Task<void> visit(std::string name, std::size_t places, int number) {
-        auto place = co_await lanes.acquire(std::move(name), places);
-        if (!place) {
-            ++turned_away;
+    oncegate::Task<void> acquire(std::string key, std::size_t capacity, int id) {
+        auto permit = co_await semaphore.acquire(std::move(key), capacity);
+        if (!permit) {
+            ++rejected;
         } else {
-            inside.emplace_back(number, std::make_unique<KeyedSemaphore::Permit>(std::move(*place)));
+            holders.emplace_back(id, std::make_unique<KeyedSemaphore::Permit>(std::move(*permit)));
         }
     }
-    void send(const std::string& name, std::size_t places, int number) { tasks.spawn(visit(name, places, number)); }
-    std::vector<int> numbers() const {
-        std::vector<int> all;
-        for (const auto& [number, place] : inside) all.push_back(number);
-        return all;
+    void start_acquire(const std::string& key, std::size_t capacity, int id) {
+        tasks.spawn(acquire(key, capacity, id));
     }
-    void expect_inside(const std::vector<int>& wanted) {
-        run_until(io, [&] { return inside.size() == wanted.size(); });
-        CHECK(numbers() == wanted);
+    std::vector<int> holder_ids() const {
+        std::vector<int> result;
+        for (const auto& [id, permit] : holders) result.push_back(id);
+        return result;
+    }
+    void expect_holders(const std::vector<int>& expected) {
+        run_until(io, [&] { return holders.size() == expected.size(); });
+        CHECK(holder_ids() == expected);
     }
 };
 
 }  // namespace
 
-TEST_CASE("a lane lets so many in at a time, the next as soon as one leaves") {
-    Fixture all;
-    for (int number = 1; number <= 4; ++number) all.send("a", 2, number);
-    all.send("b", 1, 5);
-    all.expect_inside({1, 2, 5});
-    all.inside.erase(all.inside.begin() + 1);
-    all.expect_inside({1, 5, 3});
-    all.inside.clear();
-    all.expect_inside({4});
-    all.inside.clear();
-    CHECK(all.lanes.size() == 0);
+TEST_CASE("a keyed semaphore limits each key separately and grants released permits in order") {
+    Fixture fixture;
+    for (int id = 1; id <= 4; ++id) fixture.start_acquire("a", 2, id);
+    fixture.start_acquire("b", 1, 5);
+    fixture.expect_holders({1, 2, 5});
+    fixture.holders.erase(fixture.holders.begin() + 1);
+    fixture.expect_holders({1, 5, 3});
+    fixture.holders.clear();
+    fixture.expect_holders({4});
+    fixture.holders.clear();
+    CHECK(fixture.semaphore.size() == 0);
 }
 
-TEST_CASE("whoever waits when the drain begins is turned away") {
-    Fixture all;
-    all.send("a", 1, 1);
-    all.send("a", 1, 2);
-    all.expect_inside({1});
-    all.draining.set();
-    run_until(all.io, [&] { return all.turned_away == 1; });
-    all.inside.clear();
-    CHECK(all.inside.empty());
+TEST_CASE("an interrupt makes pending keyed semaphore acquisitions fail") {
+    Fixture fixture;
+    fixture.start_acquire("a", 1, 1);
+    fixture.start_acquire("a", 1, 2);
+    fixture.expect_holders({1});
+    fixture.draining.set();
+    run_until(fixture.io, [&] { return fixture.rejected == 1; });
+    fixture.holders.clear();
+    CHECK(fixture.holders.empty());
 }
 
 }  // namespace keyed_semaphore_test

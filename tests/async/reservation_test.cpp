@@ -23,7 +23,7 @@ TEST_CASE("a reservation grows up to the shared limit and is freed on destructio
     CHECK(total == 4);
 }
 
-TEST_CASE("a reservation keeps its share if the size or the limit is lowered") {
+TEST_CASE("a reservation does not shrink if the requested size or the limit is lowered") {
     std::atomic<std::uint64_t> total = 0;
     Reservation reservation(total);
     REQUIRE(reservation.grow_to(4, 10));

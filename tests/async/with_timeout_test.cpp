@@ -16,46 +16,46 @@ using test::run;
 
 namespace {
 
-Task<int> answer() {
+Task<int> quick_operation() {
     co_await asio::post(use_task);
     co_return 42;
 }
 
-Task<int> never(bool& ended) {
+Task<int> wait_forever(bool& finished) {
     Timer timer(co_await asio::this_coro::executor, Timer::time_point::max());
     co_await timer.async_wait(as_result);
-    ended = true;
+    finished = true;
     co_return 1;
 }
 
 }  // namespace
 
-TEST_CASE("an operation that ends in time gives its result") {
+TEST_CASE("with_timeout returns the result of an operation that finishes in time") {
     asio::io_context io;
-    CHECK(run(io, async::with_timeout(10s, answer())) == 42);
+    CHECK(run(io, async::with_timeout(10s, quick_operation())) == 42);
 }
 
-TEST_CASE("an operation that is too late has ended when the limit is reported") {
+TEST_CASE("with_timeout waits for the cancelled operation before it reports a timeout") {
     asio::io_context io;
-    bool ended = false;
-    CHECK(run(io, async::with_timeout(10ms, never(ended))) == std::nullopt);
-    CHECK(ended);
+    bool finished = false;
+    CHECK(run(io, async::with_timeout(10ms, wait_forever(finished))) == std::nullopt);
+    CHECK(finished);
 }
 
-TEST_CASE("a value set before the wait is there at once") {
+TEST_CASE("OneShot returns the first value that was set, without waiting") {
     asio::io_context io;
-    async::OneShot<int> shot(io.get_executor());
-    shot.set(3);
-    shot.set(4);
-    CHECK(run(io, shot.get_within(0ms)) == 3);
+    async::OneShot<int> value(io.get_executor());
+    value.set(3);
+    value.set(4);
+    CHECK(run(io, value.get_within(0ms)) == 3);
 }
 
-TEST_CASE("a value may come after a wait for it gave up") {
+TEST_CASE("OneShot can be awaited again after a timeout") {
     asio::io_context io;
-    async::OneShot<int> shot(io.get_executor());
-    CHECK(run(io, shot.get_within(5ms)) == std::nullopt);
-    asio::post(io, [&] { shot.set(5); });
-    CHECK(run(io, shot.get()) == 5);
+    async::OneShot<int> value(io.get_executor());
+    CHECK(run(io, value.get_within(5ms)) == std::nullopt);
+    asio::post(io, [&] { value.set(5); });
+    CHECK(run(io, value.get()) == 5);
 }
 
 }  // namespace with_timeout_test

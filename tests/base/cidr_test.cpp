@@ -1,4 +1,4 @@
-// Networks in CIDR notation.
+// Tests for CIDR parsing, matching and formatting.
 
 #include "base/cidr.hpp"
 
@@ -8,7 +8,7 @@ namespace cidr_test {
 
 using namespace oncegate::base;
 
-TEST_CASE("a network holds the addresses of its prefix and no others") {
+TEST_CASE("a network contains exactly the addresses that match its prefix") {
     struct Row {
         const char* network;
         const char* inside;
@@ -37,7 +37,7 @@ TEST_CASE("a network holds the addresses of its prefix and no others") {
     CHECK_FALSE(network->contains("10.0.0.1:80"));
 }
 
-TEST_CASE("what is no network is refused") {
+TEST_CASE("malformed CIDR notation is rejected") {
     for (const auto* text : {"", "10.0.0.0/", "10.0.0.0/33", "10.0.0.0/-1", "10.0.0.0/08", "10.0.0.0/8x", "10.0.0/8",
                              "::/129", "::1/", "localhost", "10.0.0.0 /8", "fe80::1%eth0", "[::1]", "/8"}) {
         INFO(text);
@@ -45,7 +45,7 @@ TEST_CASE("what is no network is refused") {
     }
 }
 
-TEST_CASE("a network is shown with the bits after its prefix at zero") {
+TEST_CASE("masking a network clears the host bits") {
     CHECK(Cidr::parse("10.1.2.3/8")->masked().text() == "10.0.0.0/8");
     CHECK(Cidr::parse("10.129.2.3/9")->masked().text() == "10.128.0.0/9");
     CHECK(Cidr::parse("10.0.0.0/8")->masked() == *Cidr::parse("10.0.0.0/8"));
@@ -56,7 +56,7 @@ TEST_CASE("a network is shown with the bits after its prefix at zero") {
     CHECK(Cidr::parse("::1/0")->masked().text() == "::/0");
 }
 
-TEST_CASE("an address has one spelling") {
+TEST_CASE("IP addresses are converted to canonical form") {
     CHECK(canonical_address("2001:DB8:0:0::0001") == "2001:db8::1");
     CHECK(canonical_address("::ffff:192.0.2.7") == "192.0.2.7");
     CHECK(canonical_address("192.0.2.7") == "192.0.2.7");
@@ -67,7 +67,7 @@ TEST_CASE("an address has one spelling") {
     CHECK_FALSE(canonical_address("_hidden"));
 }
 
-TEST_CASE("no address lies in no networks") {
+TEST_CASE("contains_address checks every network and returns false for an empty list") {
     CHECK_FALSE(contains_address("10.0.0.1", {}));
     CHECK(contains_address("10.0.0.1", {*Cidr::parse("::1"), *Cidr::parse("10.0.0.0/8")}));
 }

@@ -1,4 +1,4 @@
-"""A PostgreSQL server with its default durable settings, and pgbench driving it: what a naive use of the database costs."""
+"""A PostgreSQL server with default durability settings, and pgbench scripts for the unbatched baseline."""
 
 import glob
 import os
@@ -10,27 +10,27 @@ import subprocess
 from cpu import cpu_seconds
 from harness.postgres import Postgres
 
-# A custom script of one statement's parameters: a random key of 32 bytes, made without a look at any table.
+# pgbench script fragments that generate a random 32-byte key without reading a table.
 RANDOM_KEY = "\n".join(f"\\set k{part} random(0, 9000000000000000000)" for part in range(4))
 KEY = " || ".join(f"int8send(:k{part})" for part in range(4))
 
-# The same record as ours, in one table, with the one index that it cannot do without. The body is made in the server, so
-# that the yardstick does not pay for carrying it there.
+# The baseline stores an equivalent record in one table, with only a primary key index. The server generates the body,
+# so the baseline excludes the cost of transferring it.
 SCHEMA = """
 CREATE TABLE claims (id bytea PRIMARY KEY, state smallint NOT NULL, owner bytea NOT NULL, fingerprint bytea NOT NULL,
     created_at timestamptz NOT NULL, lease_until timestamptz NOT NULL, expires_at timestamptz NOT NULL, head bytea, body bytea);
 ALTER TABLE claims ALTER COLUMN body SET STORAGE EXTERNAL;
-CREATE TABLE answers (id bytea PRIMARY KEY, head bytea NOT NULL, body bytea NOT NULL);
-ALTER TABLE answers ALTER COLUMN body SET STORAGE EXTERNAL;
-INSERT INTO answers SELECT sha256(int8send(n)), repeat('h', 160)::bytea, repeat('x', 1024)::bytea FROM generate_series(1, 10000) n;
-VACUUM ANALYZE answers;
+CREATE TABLE responses (id bytea PRIMARY KEY, head bytea NOT NULL, body bytea NOT NULL);
+ALTER TABLE responses ALTER COLUMN body SET STORAGE EXTERNAL;
+INSERT INTO responses SELECT sha256(int8send(n)), repeat('h', 160)::bytea, repeat('x', 1024)::bytea FROM generate_series(1, 10000) n;
+VACUUM ANALYZE responses;
 """
 CLAIM_AND_COMPLETE = f"""{RANDOM_KEY}
 INSERT INTO claims VALUES ({KEY}, 0, int8send(:k0) || int8send(:k1), int8send(:k2) || int8send(:k3), now(), now() + interval '60 s', now() + interval '1 h');
 UPDATE claims SET state = 2, head = repeat('h', 160)::bytea, body = repeat('x', 1024)::bytea WHERE id = {KEY} AND state = 0;
 """
 READ = """\\set n random(1, 10000)
-SELECT head, body FROM answers WHERE id = sha256(int8send(:n));
+SELECT head, body FROM responses WHERE id = sha256(int8send(:n));
 """
 
 
@@ -46,15 +46,15 @@ class Cluster:
         return self.server.pid
 
     def new_database(self):
-        """URL of an empty database."""
+        """Creates an empty database and returns its URL."""
         return self.server.new_database()
 
     def wal_bytes(self):
-        """Position in the WAL since the beginning."""
+        """Returns the current WAL position in bytes."""
         return int(self.server.sql("postgres", "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::int8"))
 
     def naive_database(self):
-        """Name of the database with the yardstick's tables."""
+        """Returns the name of the baseline database, which is created on first use."""
         if self._naive is None:
             self._naive = self.new_database().rsplit("/", 1)[1]
             for statement in SCHEMA.split(";\n"):
@@ -62,22 +62,24 @@ class Cluster:
                     self.server.sql(self._naive, statement)
         return self._naive
 
-    def pgbench(self, script, clients, *amount):
-        """One run with prepared statements; `amount` as pgbench takes it: -T SECONDS or -t EACH. Postgres' CPU is that of the
-        whole run, its connections included."""
+    def pgbench(self, script, clients, *limit):
+        """Runs a script with prepared statements and returns its measurements.
+
+        `limit` is `-T SECONDS` or `-t TRANSACTIONS`. The server's CPU time includes connection setup.
+        """
         database, path = self.naive_database(), os.path.join(self._directory, "script.sql")
         with open(path, "w", encoding="ascii") as file:
             file.write(script)
         before = cpu_seconds(self.pid)
-        done = subprocess.run(["pgbench", "-n", "-M", "prepared", "-c", str(clients), "-j", str(min(2, clients)), *map(str, amount),
+        result = subprocess.run(["pgbench", "-n", "-M", "prepared", "-c", str(clients), "-j", str(min(2, clients)), *map(str, limit),
                                "-f", path, "-h", "127.0.0.1", "-p", str(self.server.port), "-U", "postgres", "-l", database],
                               cwd=self._logs(), capture_output=True, text=True, check=True)
 
-        def figure(pattern):
-            return float(re.search(pattern + r"\s*([0-9.]+)", done.stdout).group(1))
+        def parse_number(pattern):
+            return float(re.search(pattern + r"\s*([0-9.]+)", result.stdout).group(1))
 
         cpu, latencies = cpu_seconds(self.pid) - before, self._latencies()
-        return {"done": figure("actually processed:"), "rate": figure("tps ="), "cpu": cpu, "mean": statistics.mean(latencies),
+        return {"transactions": parse_number("actually processed:"), "rate": parse_number("tps ="), "cpu": cpu, "mean": statistics.mean(latencies),
                 "p50": statistics.median(latencies), "p99": latencies[len(latencies) * 99 // 100]}
 
     def _logs(self):
@@ -87,12 +89,12 @@ class Cluster:
         return logs
 
     def _latencies(self):
-        """Of the last run, sorted, in ms: the third word of each line of pgbench's logs is a transaction's time in microseconds."""
-        found = []
+        """Returns the sorted latencies of the last run in ms. The third log column is the latency in microseconds."""
+        latencies = []
         for path in glob.glob(os.path.join(self._directory, "pgbench", "pgbench_log.*")):
             with open(path, encoding="ascii") as log:
-                found += [int(line.split()[2]) / 1000 for line in log]
-        return sorted(found)
+                latencies += [int(line.split()[2]) / 1000 for line in log]
+        return sorted(latencies)
 
     def remove(self):
         self.server.remove()

@@ -1,4 +1,4 @@
-"""CPU time of a process and all its descendants, ended ones included; and of those that this one has waited for."""
+"""Measures the CPU time of process trees, including children that have exited."""
 
 import glob
 import os
@@ -7,8 +7,8 @@ import resource
 TICK = os.sysconf("SC_CLK_TCK")
 
 
-def _table():
-    """pid -> (parent, ticks of its own and of the children it has waited for)."""
+def _process_table():
+    """Returns {pid: (parent pid, CPU ticks)}. The ticks include those of reaped children."""
     table = {}
     for path in glob.glob("/proc/[0-9]*/stat"):
         try:
@@ -21,18 +21,19 @@ def _table():
 
 
 def cpu_seconds(root):
-    table = _table()
+    """Returns the user and system time of the process `root` and all its descendants."""
+    table = _process_table()
     total, members = 0, {root}
-    grown = True
-    while grown:
-        more = {pid for pid, (parent, _) in table.items() if parent in members} - members
-        grown = bool(more)
-        members |= more
+    changed = True
+    while changed:
+        children = {pid for pid, (parent, _) in table.items() if parent in members} - members
+        changed = bool(children)
+        members |= children
     for pid in members:
         total += table.get(pid, (0, 0))[1]
     return total / TICK
 
 
-def ended_children():
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime
+def children_cpu_seconds():
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Memory a connection: many idle keep-alive connections, each of which has made one request. See README.md beside this file."""
+"""Measures the memory used by an idle keep-alive connection. See tests/bench/README.md."""
 
 import argparse
 import os
@@ -23,11 +23,11 @@ REQUEST = b"GET /plain HTTP/1.1\r\nHost: bench.example\r\n\r\n"
 SPARE_DESCRIPTORS = 200
 
 
-def raise_descriptor_limit(wanted):
+def raise_descriptor_limit(required):
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    if hard < wanted:
-        raise SystemExit(f"{wanted} descriptors are needed, the system grants {hard}")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    if hard < required:
+        raise SystemExit(f"the benchmark needs {required} file descriptors, but the hard limit is {hard}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (required, hard))
 
 
 def self_signed(directory):
@@ -37,7 +37,7 @@ def self_signed(directory):
     return dict(zip(("certificate", "private_key"), paths))
 
 
-def one_answer(connection):
+def read_response(connection):
     received = b""
     while b"\r\n\r\n" not in received:
         received += connection.recv(65536)
@@ -46,41 +46,41 @@ def one_answer(connection):
     while len(body) < length:
         body += connection.recv(65536)
     if not head.startswith(b"HTTP/1.1 200 "):
-        raise SystemExit(f"an unexpected answer: {head!r}")
+        raise SystemExit(f"unexpected response: {head!r}")
 
 
-def open_idle(port, number, tls):
-    """Connections that have had one answer each."""
-    held = []
-    for _ in range(number):
+def open_idle(port, count, tls):
+    """Opens `count` connections, completes one request on each, and returns them."""
+    sockets = []
+    for _ in range(count):
         connection = socket.create_connection(("127.0.0.1", port))
         if tls:
             connection = tls.wrap_socket(connection)
         connection.sendall(REQUEST)
-        one_answer(connection)
-        held.append(connection)
-    return held
+        read_response(connection)
+        sockets.append(connection)
+    return sockets
 
 
 def measure(proxy, port, connections, tls):
-    for connection in open_idle(port, 100, tls):  # what is allocated once is not a connection's
+    for connection in open_idle(port, 100, tls):  # Warm up to exclude one-time allocations.
         connection.close()
     before = proxy.memory_bytes()
-    held = open_idle(port, connections, tls)
-    per_connection = (proxy.memory_bytes() - before) / len(held)
-    for connection in held:
+    sockets = open_idle(port, connections, tls)
+    per_connection = (proxy.memory_bytes() - before) / len(sockets)
+    for connection in sockets:
         connection.close()
     return per_connection
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--binary", default=os.environ.get("ONCEGATE_BIN"), help="the program (default: $ONCEGATE_BIN)")
+    parser.add_argument("--binary", default=os.environ.get("ONCEGATE_BIN"), help="path to oncegate (default: $ONCEGATE_BIN)")
     parser.add_argument("--connections", type=int, default=10_000)
-    parser.add_argument("--tls-connections", type=int, default=1_000, help="0: leave TLS out")
+    parser.add_argument("--tls-connections", type=int, default=1_000, help="0 skips the TLS measurement")
     options = parser.parse_args()
     if not options.binary or not shutil.which("nginx"):
-        parser.error("needs nginx and --binary")
+        parser.error("nginx must be on PATH and --binary must be set")
     os.environ["ONCEGATE_BIN"] = os.path.abspath(options.binary)
     raise_descriptor_limit(max(options.connections, options.tls_connections) + SPARE_DESCRIPTORS)
     directory = tempfile.mkdtemp(prefix="oncegate-bench-")
@@ -100,7 +100,7 @@ def main():
         if options.tls_connections:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-            proxy.stop()  # it keeps the memory of connections that went for those that come
+            proxy.stop()  # Without a restart, the proxy would reuse the memory of the closed connections.
             proxy.restart()
             secure = measure(proxy, tls_port, options.tls_connections, context)
             print(f"{options.tls_connections} idle TLS connections: {secure / 1024:.1f} KiB of resident memory each")

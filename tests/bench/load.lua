@@ -1,10 +1,10 @@
--- Load for wrk; prints one line of JSON at the end. Arguments:
---   get PATH             the same request again and again
---   spread PATH KEYS     GET PATH/1 to PATH/KEYS in turn
---   first PREFIX         POST with a key never used before
---   replay PREFIX KEYS   POST with one of KEYS keys in turn
---   storm PREFIX         each key ten times in a row, over all connections
---   mixed PREFIX         seven in ten fresh, the others one of the ten thousand before
+-- A wrk script that generates requests and prints a one-line JSON summary. The arguments select a mode:
+--   get PATH             Repeat the same GET request.
+--   spread PATH KEYS     Cycle through KEYS paths of the form PATH/N.
+--   first PREFIX         Send each POST with a new key.
+--   replay PREFIX KEYS   Send POST requests that cycle through KEYS keys.
+--   storm PREFIX         Send each key ten times in a row, across all connections.
+--   mixed PREFIX         Send 70% new keys and 30% retries of the last 10,000 keys.
 local counter = 0
 
 function setup(thread)
@@ -23,23 +23,23 @@ function init(args)
   plain = before_path .. after_path
 end
 
-local function own(number) return before_key .. id .. "-" .. number .. after_key end
+local function keyed_request(number) return before_key .. id .. "-" .. number .. after_key end
 
 local function mixed()
   if sent % 10 < 7 or fresh == 0 then
     fresh = fresh + 1
-    return own(fresh)
+    return keyed_request(fresh)
   end
-  return own(math.random(math.max(1, fresh - 10000), fresh))
+  return keyed_request(math.random(math.max(1, fresh - 10000), fresh))
 end
 
 function request()
   if mode == "get" then return plain end
   sent = sent + 1
   if mode == "spread" then return before_path .. "/" .. sent % count .. after_path end
-  if mode == "first" then return own(sent) end
+  if mode == "first" then return keyed_request(sent) end
   if mode == "replay" then return before_key .. sent % count .. after_key end
-  if mode == "storm" then return own(math.floor(sent / 10)) end
+  if mode == "storm" then return keyed_request(math.floor(sent / 10)) end
   return mixed()
 end
 

@@ -1,4 +1,4 @@
-"""nginx four times: as the upstream that answers 1 KiB, as a bare proxy, as a cache, and as one that does what Oncegate does on a plain route."""
+"""Runs nginx as the upstream, a bare proxy, a cache, or a proxy that does the same work as a pass-through route."""
 
 import getpass
 import os
@@ -8,7 +8,7 @@ import subprocess
 
 from harness.ports import free_port
 from harness.programs import NGINX
-from harness.waiting import dies_with_test, wait_until
+from harness.waiting import parent_death_signal, wait_until
 
 CONFIG = """\
 user {user};
@@ -28,18 +28,18 @@ http {{
   {content}
 }}
 """
-ANSWERS = 'server {{ listen 127.0.0.1:{port} backlog=1024; default_type application/json; location / {{ return 200 "{body}"; }} }}'
+UPSTREAM = 'server {{ listen 127.0.0.1:{port} backlog=1024; default_type application/json; location / {{ return 200 "{body}"; }} }}'
 BARE = """upstream app {{ server 127.0.0.1:{upstream}; keepalive 256; keepalive_requests 1000000000; }}
   server {{ listen 127.0.0.1:{port} backlog=1024;
     location / {{ proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; }} }}"""
 
-CACHE = """proxy_cache_path {directory}/{name}-cache keys_zone=kept:10m;
+CACHE = """proxy_cache_path {directory}/{name}-cache keys_zone=cached:10m;
   upstream app {{ server 127.0.0.1:{upstream}; keepalive 256; keepalive_requests 1000000000; }}
   server {{ listen 127.0.0.1:{port} backlog=1024;
     location / {{ proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection "";
-      proxy_cache kept; proxy_cache_key $request_uri; proxy_cache_valid 200 1h; }} }}"""
+      proxy_cache cached; proxy_cache_key $request_uri; proxy_cache_valid 200 1h; }} }}"""
 
-# Via, forwarding fields, trace context, and an access log in JSON that is written in blocks.
+# Adds Via, forwarding and trace context headers, and writes a buffered JSON access log.
 SAME_WORK = """log_format json escape=json '{{"time":"$time_iso8601","method":"$request_method","path":"$uri","status":$status,'
     '"bytes_in":$request_length,"bytes_out":$bytes_sent,"duration_ms":$request_time,"upstream_ms":"$upstream_response_time",'
     '"trace_id":"$request_id","client":"$remote_addr"}}';
@@ -55,14 +55,14 @@ SAME_WORK = """log_format json escape=json '{{"time":"$time_iso8601","method":"$
 class Nginx:
     def __init__(self, directory, name, upstream=None, template=None):
         self.port = free_port()
-        template = template or ANSWERS
+        template = template or UPSTREAM
         content = template.format(port=self.port, upstream=upstream, body="x" * 1024, directory=directory, name=name)
         path = os.path.join(directory, f"{name}.conf")
         with open(path, "w", encoding="ascii") as file:
             file.write(CONFIG.format(user=getpass.getuser(), directory=directory, name=name, content=content))
         self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
-                                         stderr=subprocess.DEVNULL, preexec_fn=dies_with_test(signal.SIGTERM))
-        wait_until(self._listening, f"{name} listens")
+                                         stderr=subprocess.DEVNULL, preexec_fn=parent_death_signal(signal.SIGTERM))
+        wait_until(self._listening, f"{name} is listening")
 
     @property
     def pid(self):

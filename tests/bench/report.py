@@ -1,35 +1,38 @@
-"""The tables that a run ends with: every case, and every target with what was reached."""
+"""Prints the benchmark results and targets as Markdown tables."""
 
 import os
 import platform
 import statistics
 
-COLUMNS = [("requests/s", "rate", ".0f"), ("proxy CPU us", "front", ".1f"), ("database CPU us", "store", ".1f"),
-           ("load and upstream CPU us", "around", ".1f"),
+COLUMNS = [("requests/s", "rate", ".0f"), ("proxy CPU us", "proxy", ".1f"), ("database CPU us", "store", ".1f"),
+           ("load and upstream CPU us", "harness", ".1f"),
            ("mean ms", "mean", ".2f"), ("p50 ms", "p50", ".2f"), ("p99 ms", "p99", ".2f")]
 
 
 class Target:
-    """A ratio of two cases, round by round; `bound` with `at_least` or not. `plus`: a case whose column is added to the yardstick's."""
+    """A bound on the median ratio of a case to its baseline.
 
-    def __init__(self, what, case, column, yardstick, bound, at_least=False, plus=None):
-        self.what, self.bound, self.at_least = what, bound, at_least
-        self._case, self._column, self._yardstick, self._plus = case, column, yardstick, plus
+    `bound` is a maximum, or a minimum if `at_least` is set. The values of the case `plus` are added to the baseline.
+    """
+
+    def __init__(self, name, case, column, baseline, bound, at_least=False, plus=None):
+        self.name, self.bound, self.at_least = name, bound, at_least
+        self._case, self._column, self._baseline, self._plus = case, column, baseline, plus
 
     def ratio(self):
-        against = self._yardstick.column(self._column)
+        baseline = self._baseline.column(self._column)
         if self._plus:
-            against = [one + more for one, more in zip(against, self._plus.column(self._column))]
-        return statistics.median(value / max(other, 0.01) for value, other in zip(self._case.column(self._column), against))
+            baseline = [value + extra for value, extra in zip(baseline, self._plus.column(self._column))]
+        return statistics.median(value / max(other, 0.01) for value, other in zip(self._case.column(self._column), baseline))
 
     def row(self):
         ratio = self.ratio()
-        reached = ratio >= self.bound if self.at_least else ratio <= self.bound
+        is_met = ratio >= self.bound if self.at_least else ratio <= self.bound
         missed_by = self.bound / ratio if self.at_least else ratio / self.bound
-        verdict = "reached" if reached else f"missed by {100 * (missed_by - 1):.0f} %"
-        against = self._yardstick.name + (f" + {self._plus.name}" if self._plus else "")
+        verdict = "met" if is_met else f"missed by {100 * (missed_by - 1):.0f}%"
+        baseline = self._baseline.name + (f" + {self._plus.name}" if self._plus else "")
         bound = f"{'>=' if self.at_least else '<='} {self.bound:.2g}"
-        return f"| {self.what} | {against} | {bound} | {ratio:.2f} | {verdict} |"
+        return f"| {self.name} | {baseline} | {bound} | {ratio:.2f} | {verdict} |"
 
 
 def print_cases(cases):
@@ -37,11 +40,11 @@ def print_cases(cases):
     print("| case | " + " | ".join(title for title, _, _ in COLUMNS) + " |")
     print("|---|" + "---:|" * len(COLUMNS))
     for case in cases:
-        medians = ((case.median(column), form) for _, column, form in COLUMNS)
-        print(f"| {case.name} | " + " | ".join("" if value is None else format(value, form) for value, form in medians) + " |")
+        medians = ((case.median(column), spec) for _, column, spec in COLUMNS)
+        print(f"| {case.name} | " + " | ".join("" if value is None else format(value, spec) for value, spec in medians) + " |")
 
 
 def print_targets(targets):
-    print("\n| target | against | ratio wanted | measured | |\n|---|---|---:|---:|---|")
+    print("\n| measurement | baseline | target | result | |\n|---|---|---:|---:|---|")
     for target in targets:
         print(target.row())

@@ -1,10 +1,10 @@
-"""What claim and completion cost in SQLite when each is a transaction of its own: the yardstick of the embedded store.
+"""Measures the baseline for the SQLite store: one transaction for each claim and one for each completion.
 
     python3 tests/bench/sqlite_naive.py --seconds 5 --clients 1 [--directory DIR] [--schema FILE]
 
-The same table, the same durability (WAL, synchronous=FULL) and rows of the same size, without any HTTP. One client is the
-best case: SQLite lets one writer in at a time, and more of them wait for each other by sleeping. Prints one JSON object.
-CPU is that of the clients, the interpreter's share (about 20 us a request) included.
+The table, row size and durability settings (WAL, synchronous=FULL) match Oncegate's. A single client is the best case,
+because SQLite allows one writer at a time and blocked writers sleep. The output is a JSON object. The CPU time includes
+about 20 microseconds of interpreter overhead per request.
 """
 
 import argparse
@@ -30,8 +30,8 @@ def connect(path):
     return database
 
 
-def one_request(database):
-    """Look and claim, then complete: two durable transactions."""
+def simulate_request(database):
+    """Looks up and claims a key in one durable transaction, then completes the record in a second one."""
     record, now = os.urandom(32), int(time.time() * 1000)
     database.execute("BEGIN IMMEDIATE")
     database.execute("SELECT state FROM records WHERE id = ?", (record,)).fetchone()
@@ -44,12 +44,12 @@ def one_request(database):
 
 def client(path, seconds, results):
     database = connect(path)
-    done, until = 0, time.monotonic() + seconds
-    while time.monotonic() < until:
-        one_request(database)
-        done += 1
-    used = resource.getrusage(resource.RUSAGE_SELF)
-    results.put((done, used.ru_utime + used.ru_stime))
+    completed, deadline = 0, time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        simulate_request(database)
+        completed += 1
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    results.put((completed, usage.ru_utime + usage.ru_stime))
 
 
 def measure(directory, schema, clients, seconds):
@@ -62,19 +62,19 @@ def measure(directory, schema, clients, seconds):
     workers = [multiprocessing.Process(target=client, args=(path, seconds, results)) for _ in range(clients)]
     for worker in workers:
         worker.start()
-    counted = [results.get() for _ in workers]
+    totals = [results.get() for _ in workers]
     for worker in workers:
         worker.join()
-    done = sum(count for count, _ in counted)
-    return {"clients": clients, "requests_per_second": round(done / seconds, 1),
-            "cpu_us_per_request": round(sum(cpu for _, cpu in counted) / max(done, 1) * 1e6, 1)}
+    completed = sum(count for count, _ in totals)
+    return {"clients": clients, "requests_per_second": round(completed / seconds, 1),
+            "cpu_us_per_request": round(sum(cpu for _, cpu in totals) / max(completed, 1) * 1e6, 1)}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=5)
     parser.add_argument("--clients", type=int, default=1)
-    parser.add_argument("--directory", help="where the file lies; default: a temporary one")
+    parser.add_argument("--directory", help="directory for the database (default: the system's temporary directory)")
     parser.add_argument("--schema", default=SCHEMA)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="oncegate-naive-", dir=options.directory) as directory:

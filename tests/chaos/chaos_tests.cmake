@@ -1,7 +1,7 @@
-# The chaos checker: a short run of it, its rules on histories written by hand, and faults put into the program that it must find.
-set(ONCEGATE_FAULT "" CACHE STRING "Breaks one promise of the program on purpose, see tests/chaos/faults.cpp; never for a program that is used")
+# Registers the chaos runs, the unit tests of the rules, and the test that the rules detect deliberate bugs.
+set(ONCEGATE_FAULT "" CACHE STRING "Deliberate bug to enable (see tests/chaos/faults.cpp). For testing only.")
 
-# Links `target` with faults.cpp in the place of what it replaces; the file itself says what that is.
+# Links faults.cpp into `target` and adds a --wrap option for each function that the file wraps.
 function(oncegate_with_faults target)
   set(faults ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/faults.cpp)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${faults})
@@ -18,7 +18,7 @@ if(ONCEGATE_FAULT)
   target_compile_definitions(oncegate PRIVATE "ONCEGATE_FAULT=\"${ONCEGATE_FAULT}\"")
 endif()
 
-oncegate_python_test("chaos: a short run" system chaos/run.py --seconds 15 --seed 1)
+oncegate_python_test("chaos: short run" system chaos/run.py --seconds 15 --seed 1)
 if(ONCEGATE_SANITIZE)
   return()
 endif()
@@ -26,9 +26,9 @@ endif()
 add_executable(oncegate_faulty ${PROJECT_SOURCE_DIR}/src/cli/main.cpp)
 target_link_libraries(oncegate_faulty PRIVATE oncegate_cli)
 oncegate_with_faults(oncegate_faulty)
-oncegate_python_test("chaos: the upstream is asked" system chaos/run.py --seconds 10 --seed 1 --mode ask)
+oncegate_python_test("chaos: outcome probes" system chaos/run.py --seconds 10 --seed 1 --mode ask)
 oncegate_python_test("chaos: rules" system chaos/rules_test.py)
-oncegate_python_test("chaos: faults are found" system chaos/faults_test.py PROGRAM oncegate_faulty)
+oncegate_python_test("chaos: deliberate bugs are detected" system chaos/faults_test.py PROGRAM oncegate_faulty)
 foreach(store postgres sqlite failover)
   oncegate_python_test("chaos: long run on ${store}" system chaos/run.py --seconds 180 --seed 2 --store ${store} FULL)
 endforeach()

@@ -1,8 +1,7 @@
-// Faults that are put into the program on purpose, to see that the chaos checker finds them: each breaks one promise,
-// in a way that such programs are known to break it. The linker puts the functions below in the place of those they are
-// named after
-// (--wrap, see chaos_tests.cmake), so that the program's own sources know nothing of this. The environment variable
-// ONCEGATE_FAULT chooses one by name; without it the program is as it should be.
+// Deliberate bugs that verify that the chaos checker detects violations. Each is a common mistake in idempotency
+// implementations. The linker substitutes these functions for the real ones (--wrap, see chaos_tests.cmake), so the
+// production code needs no test hooks. The environment variable ONCEGATE_FAULT selects a bug. It defaults to the CMake
+// option of the same name, and an empty value disables all bugs.
 
 #include <unistd.h>
 
@@ -29,41 +28,41 @@
 namespace oncegate {
 namespace {
 
-constexpr std::array<std::string_view, 10> names{
-    "expired-lease-runs-again",  // the key of an owner that died is taken for free
-    "unknown-is-free",           // an answer that never came is taken for a request that never arrived
-    "stale-answer-overwrites",   // who lost the key to another attempt still records its answer
-    "attempt-not-counted",       // the upstream cannot tell the second attempt from the first
-    "woken-owner-sends",         // who was stopped for longer than its lease goes on as if nothing had happened
-    "scope-forgotten",           // the record is found by its key alone
-    "fields-merged",             // repeated header fields are recorded as one
-    "failure-stays-in-flight",   // a failed attempt does not let go of its key
-    "store-down-passes",         // requests go through unprotected while the store is away
-    "descriptors-leak",          // one each request
+constexpr std::array<std::string_view, 10> fault_names{
+    "expired-lease-runs-again",   // A key with an expired lease is taken over regardless of the policy.
+    "unknown-releases-key",       // An unknown outcome releases the key.
+    "stale-response-overwrites",  // A superseded attempt can still record its response.
+    "attempt-not-counted",        // A takeover does not increment the attempt number.
+    "lease-not-checked",          // The lease is not checked before the request is sent.
+    "scope-ignored",              // The record ID does not include the scope.
+    "fields-merged",              // Repeated header fields are combined in the record.
+    "failure-stays-in-flight",    // A failed attempt leaves its key in flight.
+    "store-down-passes",          // Requests are forwarded without a claim during a store outage.
+    "descriptors-leak",           // Each attempt leaks a file descriptor.
 };
 
-std::string_view choose() {
-    const char* asked = std::getenv("ONCEGATE_FAULT");
-    const std::string_view name = asked != nullptr ? asked : ONCEGATE_FAULT;
+std::string_view select_fault() {
+    const char* from_environment = std::getenv("ONCEGATE_FAULT");
+    const std::string_view name = from_environment != nullptr ? from_environment : ONCEGATE_FAULT;
     if (name.empty()) return {};
-    const auto* known = std::find(names.begin(), names.end(), name);
-    if (known == names.end()) {
-        std::cerr << "no such fault: " << name << '\n';
+    const auto* match = std::find(fault_names.begin(), fault_names.end(), name);
+    if (match == fault_names.end()) {
+        std::cerr << "unknown ONCEGATE_FAULT value: " << name << '\n';
         std::exit(2);
     }
-    std::cerr << "this program is faulty on purpose: " << name << '\n';
-    return *known;
+    std::cerr << "deliberate bug enabled: " << name << '\n';
+    return *match;
 }
 
-const std::string_view chosen = choose();
+const std::string_view active_fault = select_fault();
 
-std::string replaced(std::string text, std::string_view from, std::string_view to) {
-    for (auto at = text.find(from); at != std::string::npos; at = text.find(from, at + to.size()))
-        text.replace(at, from.size(), to);
+std::string replace_all(std::string text, std::string_view from, std::string_view to) {
+    for (auto pos = text.find(from); pos != std::string::npos; pos = text.find(from, pos + to.size()))
+        text.replace(pos, from.size(), to);
     return text;
 }
 
-http::Fields merged(const http::Fields& fields) {
+http::Fields merge_repeated_fields(const http::Fields& fields) {
     http::Fields out;
     for (const auto field : fields) {
         if (!out.find(field.name)) out.add(field.name, fields.combined(field.name).value_or(std::string()));
@@ -75,50 +74,50 @@ http::Fields merged(const http::Fields& fields) {
 
 namespace core {
 
-Action right_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) __asm__(
+Action real_decide(const Policy& policy, const Record* existing, const DecisionInput& input) __asm__(
     "__real__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE");
-Action wrong_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) __asm__(
+Action faulty_decide(const Policy& policy, const Record* existing, const DecisionInput& input) __asm__(
     "__wrap__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE");
 
-Action wrong_decide(const Policy& policy, const Record* standing, const DecisionInput& facts) {
-    const bool abandoned = standing != nullptr && standing->state == State::unknown &&
-                           standing->reason.find("lease passed") != std::string::npos;
-    if (abandoned && chosen == "expired-lease-runs-again") return TakeOver{};
-    return right_decide(policy, standing, facts);
+Action faulty_decide(const Policy& policy, const Record* existing, const DecisionInput& input) {
+    const bool lease_expired = existing != nullptr && existing->state == State::unknown &&
+                               existing->reason.find("lease expired") != std::string::npos;
+    if (lease_expired && active_fault == "expired-lease-runs-again") return TakeOver{};
+    return real_decide(policy, existing, input);
 }
 
-Disposition right_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
+Disposition real_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
     "__real__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
-Disposition wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
+Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
     "__wrap__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
 
-Disposition wrong_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
-    const auto verdict = right_classify(policy, outcome, attempt);
-    if (verdict == Disposition::unknown && chosen == "unknown-is-free") return Disposition::release;
-    if (chosen == "descriptors-leak" && ::dup(STDERR_FILENO) < 0) std::abort();
-    return verdict;
+Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+    const auto disposition = real_classify(policy, outcome, attempt);
+    if (disposition == Disposition::unknown && active_fault == "unknown-releases-key") return Disposition::release;
+    if (active_fault == "descriptors-leak" && ::dup(STDERR_FILENO) < 0) std::abort();
+    return disposition;
 }
 
-// The names are not to be broken.
+// chaos_tests.cmake requires each mangled name to be on one line.
 // clang-format off
-RecordId right_identify(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
+RecordId real_make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
     "__real__ZN8oncegate4core14make_record_idERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
-RecordId wrong_identify(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
+RecordId faulty_make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
     "__wrap__ZN8oncegate4core14make_record_idERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");
 // clang-format on
 
-RecordId wrong_identify(const std::vector<ScopeValue>& scope, std::string_view key) {
-    return right_identify(chosen == "scope-forgotten" ? std::vector<ScopeValue>() : scope, key);
+RecordId faulty_make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) {
+    return real_make_record_id(active_fault == "scope-ignored" ? std::vector<ScopeValue>() : scope, key);
 }
 
-std::optional<Policy> right_preset(std::string_view name) __asm__(
+std::optional<Policy> real_preset(std::string_view name) __asm__(
     "__real__ZN8oncegate4core6presetESt17basic_string_viewIcSt11char_traitsIcEE");
-std::optional<Policy> wrong_preset(std::string_view name) __asm__(
+std::optional<Policy> faulty_preset(std::string_view name) __asm__(
     "__wrap__ZN8oncegate4core6presetESt17basic_string_viewIcSt11char_traitsIcEE");
 
-std::optional<Policy> wrong_preset(std::string_view name) {
-    auto policy = right_preset(name);
-    if (policy && chosen == "store-down-passes") policy->store_down = StoreDown::pass;
+std::optional<Policy> faulty_preset(std::string_view name) {
+    auto policy = real_preset(name);
+    if (policy && active_fault == "store-down-passes") policy->store_down = StoreDown::pass;
     return policy;
 }
 
@@ -126,67 +125,67 @@ std::optional<Policy> wrong_preset(std::string_view name) {
 
 namespace idempotency {
 
-bool right_stands(const LeaseRenewer* keeper,
-                  std::uint64_t number) __asm__("__real__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
-bool wrong_stands(const LeaseRenewer* keeper,
-                  std::uint64_t number) __asm__("__wrap__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
+bool real_is_valid(const LeaseRenewer* renewer,
+                   std::uint64_t lease_id) __asm__("__real__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
+bool faulty_is_valid(const LeaseRenewer* renewer,
+                     std::uint64_t lease_id) __asm__("__wrap__ZNK8oncegate11idempotency12LeaseRenewer8is_validEm");
 
-bool wrong_stands(const LeaseRenewer* keeper, std::uint64_t number) {
-    return chosen == "woken-owner-sends" || right_stands(keeper, number);
+bool faulty_is_valid(const LeaseRenewer* renewer, std::uint64_t lease_id) {
+    return active_fault == "lease-not-checked" || real_is_valid(renewer, lease_id);
 }
 
 }  // namespace idempotency
 
 namespace store {
 
-std::string right_encode_head(const core::StoredResponse& response) __asm__(
+std::string real_encode_head(const core::StoredResponse& response) __asm__(
     "__real__ZN8oncegate5store11encode_headB5cxx11ERKNS_4core14StoredResponseE");
-std::string wrong_encode_head(const core::StoredResponse& response) __asm__(
+std::string faulty_encode_head(const core::StoredResponse& response) __asm__(
     "__wrap__ZN8oncegate5store11encode_headB5cxx11ERKNS_4core14StoredResponseE");
 
-std::string wrong_encode_head(const core::StoredResponse& response) {
-    if (chosen != "fields-merged") return right_encode_head(response);
-    auto poorer = response;
-    poorer.fields = merged(response.fields);
-    return right_encode_head(poorer);
+std::string faulty_encode_head(const core::StoredResponse& response) {
+    if (active_fault != "fields-merged") return real_encode_head(response);
+    auto modified = response;
+    modified.fields = merge_repeated_fields(response.fields);
+    return real_encode_head(modified);
 }
 
-std::string right_mark_unknown_sql(const PgSql& sql, PartitionId slot) __asm__(
+std::string real_mark_unknown_sql(const PgSql& sql, PartitionId partition) __asm__(
     "__real__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
-std::string wrong_mark_unknown_sql(const PgSql& sql, PartitionId slot) __asm__(
+std::string faulty_mark_unknown_sql(const PgSql& sql, PartitionId partition) __asm__(
     "__wrap__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
 
-std::string wrong_mark_unknown_sql(const PgSql& sql, PartitionId slot) {
-    auto text = right_mark_unknown_sql(sql, slot);
-    if (chosen != "failure-stays-in-flight") return text;
-    return replaced(std::move(text), "state = 1, reason = h.reason, lease_until = h.now",
-                    "state = 0, lease_until = h.now + interval '1 hour'");
+std::string faulty_mark_unknown_sql(const PgSql& sql, PartitionId partition) {
+    auto text = real_mark_unknown_sql(sql, partition);
+    if (active_fault != "failure-stays-in-flight") return text;
+    return replace_all(std::move(text), "state = 1, reason = h.reason, lease_until = h.now",
+                       "state = 0, lease_until = h.now + interval '1 hour'");
 }
 
-std::string right_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
-    "__real__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-std::string wrong_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
-    "__wrap__ZN8oncegate5store8take_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
+std::string real_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
+    "__real__ZN8oncegate5store11reclaim_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
+std::string faulty_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
+    "__wrap__ZN8oncegate5store11reclaim_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
 
-std::string wrong_take_sql(const PgSql& sql, PartitionId slot, WithRequest beside) {
-    auto text = right_take_sql(sql, slot, beside);
-    return chosen == "attempt-not-counted" ? replaced(std::move(text), ".attempt + 1", ".attempt") : text;
+std::string faulty_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) {
+    auto text = real_reclaim_sql(sql, partition, with_request);
+    return active_fault == "attempt-not-counted" ? replace_all(std::move(text), ".attempt + 1", ".attempt") : text;
 }
 
-std::string right_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+std::string real_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
     "__real__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-std::string wrong_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) __asm__(
+std::string faulty_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
     "__wrap__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
 
-std::string wrong_complete_sql(const PgSql& sql, PartitionId slot, WithRequest beside) {
-    auto text = right_complete_sql(sql, slot, beside);
-    if (chosen != "stale-answer-overwrites") return text;
-    // The record is found by its id alone, and then belongs to whoever came last.
-    text = replaced(std::move(text), "r.owner = n.owner AND (n.attempt = 0 OR r.attempt = n.attempt) AND ", "");
-    text = replaced(std::move(text), "r.state IN (0, 1)", "r.state IN (0, 1, 2)");
-    text = replaced(std::move(text), ", ($4::int2[])[n.place] AS state",
-                    ", n.owner AS latest, ($4::int2[])[n.place] AS state");
-    return replaced(std::move(text), " r SET state = h.state,", " r SET owner = h.latest, state = h.state,");
+std::string faulty_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) {
+    auto text = real_complete_sql(sql, partition, with_request);
+    if (active_fault != "stale-response-overwrites") return text;
+    // Remove the fencing conditions, so the last writer overwrites the record.
+    text = replace_all(std::move(text), "r.owner = n.owner AND (n.attempt = 0 OR r.attempt = n.attempt) AND ", "");
+    text = replace_all(std::move(text), "r.state IN (0, 1)", "r.state IN (0, 1, 2)");
+    text = replace_all(std::move(text), ", ($4::int2[])[n.ordinal] AS state",
+                       ", n.owner AS latest, ($4::int2[])[n.ordinal] AS state");
+    return replace_all(std::move(text), " r SET state = h.state,", " r SET owner = h.latest, state = h.state,");
 }
 
 }  // namespace store

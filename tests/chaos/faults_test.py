@@ -1,71 +1,72 @@
-"""Faults that are put into the program must be found, each by the rule that it breaks: a checker that finds nothing proves nothing."""
+"""Verifies that each deliberate bug in faults.cpp is detected by the expected rule."""
 
 import concurrent.futures
 import tempfile
 import unittest
 
-import run  # finds the harness
+import run  # Adds the harness to sys.path.
 from harness.postgres import shared_postgres
 from plan import Plan
 
-# Each fault with the rule that must find it, and what a run has to stress for that.
+# Maps each bug to (rule that must detect it, plan mode, minimum duration in seconds).
 FAULTS = {
     "expired-lease-runs-again": ("executed-once", "killed", 3),
-    "stale-answer-overwrites": ("one-answer", "stopped", 4),
+    "stale-response-overwrites": ("same-response", "stopped", 4),
     "attempt-not-counted": ("attempts-counted", "upstream", 1),
-    "woken-owner-sends": ("attempts-in-order", "woken", 4),
-    "unknown-is-free": ("executed-once", "upstream", 1),
-    "scope-forgotten": ("own-answer", "calm", 1),
-    "fields-merged": ("one-answer", "calm", 1),
-    "failure-stays-in-flight": ("freed-in-time", "upstream", 1),
+    "lease-not-checked": ("attempts-in-order", "woken", 4),
+    "unknown-releases-key": ("executed-once", "upstream", 1),
+    "scope-ignored": ("correct-response", "calm", 1),
+    "fields-merged": ("same-response", "calm", 1),
+    "failure-stays-in-flight": ("released-in-time", "upstream", 1),
     "store-down-passes": ("executed-once", "store", 2),
     "descriptors-leak": ("bounded", "calm", 2),
 }
 
-AT_ONCE = 3  # runs wait for most of their time
+CONCURRENT_RUNS = 3  # A run is mostly idle.
 
 
 def violated_rules(events):
-    return {breach.rule for breach in run.rules.breaches(events)}
+    return {violation.rule for violation in run.rules.find_violations(events)}
 
 
-def rules_broken(fault, mode, seconds, until=None):
+def run_and_check(fault, mode, seconds, until=None):
     with tempfile.NamedTemporaryFile(suffix=".jsonl") as file:
-        run.play(Plan(1, mode, seconds, clients=64), file.name, {"ONCEGATE_FAULT": fault} if fault else {}, until)
+        run.run_plan(Plan(1, mode, seconds, clients=64), file.name, {"ONCEGATE_FAULT": fault} if fault else {}, until)
         return violated_rules(run.histories.read(file.name))
 
 
-def is_found(fault):
-    """Runs until the rule is violated, because the number of requests in a fixed time depends on the machine."""
+def is_detected(fault):
+    """Returns whether the expected rule detects the bug. The run is extended until the rule is violated, because
+    a slow machine sends fewer requests in a fixed time."""
     rule, mode, seconds = FAULTS[fault]
-    return rule in rules_broken(fault, mode, seconds, until=lambda events: rule in violated_rules(events))
+    return rule in run_and_check(fault, mode, seconds, until=lambda events: rule in violated_rules(events))
 
 
 class Faults(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        shared_postgres()  # by this thread: it ends with the one that started it
-        alone = [fault for fault, (_, mode, _) in FAULTS.items() if mode == "store"]  # they all have the same store
-        together = [fault for fault in FAULTS if fault not in alone]
-        with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as runs:
-            cls.found = dict(zip(together, runs.map(is_found, together)))
-        cls.found.update((fault, is_found(fault)) for fault in alone)
+        shared_postgres()  # Start PostgreSQL here, because it exits with the thread that started it.
+        # The "store" mode disrupts the shared PostgreSQL server, so it cannot overlap with other runs.
+        serial = [fault for fault, (_, mode, _) in FAULTS.items() if mode == "store"]
+        parallel = [fault for fault in FAULTS if fault not in serial]
+        with concurrent.futures.ThreadPoolExecutor(CONCURRENT_RUNS) as executor:
+            cls.detected = dict(zip(parallel, executor.map(is_detected, parallel)))
+        cls.detected.update((fault, is_detected(fault)) for fault in serial)
 
-    def test_the_program_as_it_should_be(self):
-        """The same program without a fault breaks no rule."""
-        self.assertEqual(rules_broken(None, "upstream", 1.5), set())
+    def test_no_violation_without_a_bug(self):
+        self.assertEqual(run_and_check(None, "upstream", 1.5), set())
 
 
-def finds(fault, rule):
+def make_test(fault, rule):
     def test(self):
-        self.assertTrue(self.found[fault])
+        self.assertTrue(self.detected[fault])
 
-    test.__doc__ = f"{fault} breaks {rule}"
+    test.__doc__ = f"{fault} violates {rule}"
     return test
 
 
-for name, found_by in FAULTS.items():
-    setattr(Faults, "test_" + name.replace("-", "_"), finds(name, found_by[0]))
+for name, scenario in FAULTS.items():
+    setattr(Faults, "test_" + name.replace("-", "_"), make_test(name, scenario[0]))
 
 if __name__ == "__main__":
     unittest.main(verbosity=2)

@@ -1,14 +1,23 @@
-"""The history of a run: one JSON object a line, each written when what it tells is over. Times are seconds since the run began.
+"""Reads and writes the history of a chaos run.
 
-run        lease, grace (seconds); memory_max (bytes) and descriptors_max of a proxy
-ask        from, to, client, proxy, route, tenant, key; then `lost`, or status, problem (null: an answer of the upstream's), execution (the
-           upstream's number of what brought the answer), answer and content (digests of all that is the client's to keep, and of the body),
-           replayed, recorded
-execution  from, to, number, route, tenant, key, attempt, done (false: the upstream says that it did nothing), content
-trouble    from, to, kind, target
-sample     at, proxy, memory, descriptors
-crash      text: what a proxy did that nobody told it to
-end        at: everything had its chance to come to rest"""
+Each line is a JSON object that is written when its event ends. The times `from`, `to` and `at` are in seconds since the
+start of the run. The `event` member has one of these values:
+
+run        The run's parameters, including lease and grace (seconds) and the per-proxy limits memory_max (bytes) and
+           descriptors_max.
+request    A client request: from, to, client, proxy, route, tenant, key. If no response arrived, `lost` holds the
+           error. Otherwise the event also has status, replayed, recorded and these members:
+             problem          the problem type, or null for an upstream response
+             execution        the number of the upstream execution that produced the response
+             response_digest  a digest of the status line, the end-to-end headers and the body
+             body_digest      a digest of the body
+execution  A request that reached the upstream: from, to, number, route, tenant, key, attempt, body_digest, done.
+           `done` is false if the upstream rejected the request without executing it.
+fault      An injected fault: from, to, kind, target.
+sample     The resource usage of a proxy: at, proxy, memory, descriptors.
+crash      An unexpected exit, a failed shutdown or a sanitizer report: text.
+end        The end of the final retries and deliveries: at.
+"""
 
 import hashlib
 import json
@@ -20,13 +29,13 @@ class History:
     def __init__(self, path):
         self._file = open(path, "w", encoding="ascii")  # pylint: disable=consider-using-with
         self._lock = threading.Lock()
-        self._begun = time.monotonic()
+        self._start = time.monotonic()
 
     def now(self):
-        return round(time.monotonic() - self._begun, 4)
+        return round(time.monotonic() - self._start, 4)
 
-    def note(self, event, **facts):
-        line = json.dumps({"event": event, **facts}) + "\n"
+    def record(self, event, **fields):
+        line = json.dumps({"event": event, **fields}) + "\n"
         with self._lock:
             if not self._file.closed:
                 self._file.write(line)
@@ -47,8 +56,8 @@ def read(path):
         return [json.loads(line) for line in file]
 
 
-def digest(*pieces):
-    whole = hashlib.sha256()
-    for piece in pieces:
-        whole.update(b"%d:" % len(piece) + piece)
-    return whole.hexdigest()[:24]
+def digest(*parts):
+    hasher = hashlib.sha256()
+    for part in parts:
+        hasher.update(b"%d:" % len(part) + part)
+    return hasher.hexdigest()[:24]

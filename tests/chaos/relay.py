@@ -1,4 +1,4 @@
-"""A network that can be cut: a TCP relay on loopback between a program and its peer."""
+"""A loopback TCP relay that simulates network failures between a proxy and its store or upstream."""
 
 import selectors
 import socket
@@ -9,7 +9,7 @@ from harness.ports import free_port
 
 
 class Relay:
-    """Connections to `port` lead to `target`. One thread for all of them."""
+    """Forwards connections from `port` to the port `target`, using one thread for all connections."""
 
     def __init__(self, target):
         self.port, self._target = free_port(), target
@@ -17,32 +17,32 @@ class Relay:
         self._held, self._cut = False, False
         self._lock = threading.RLock()
         self._selector = selectors.DefaultSelector()
-        self._wake, self._bell = socket.socketpair()
-        self._selector.register(self._wake, selectors.EVENT_READ, self._woken)
+        self._wakeup_reader, self._wakeup_writer = socket.socketpair()
+        self._selector.register(self._wakeup_reader, selectors.EVENT_READ, self._on_wakeup)
         self._listener = None
         self.accept()
         threading.Thread(target=self._run, daemon=True).start()
 
-    # --- what the network does
+    # --- fault injection
 
     def hold(self):
-        """Nothing passes, and nobody is told."""
+        """Stops forwarding data until release() is called. Connections stay open."""
         self._held = True
 
     def release(self):
         self._held = False
-        self._bell.send(b"x")
+        self._wakeup_writer.send(b"x")
 
     def cut(self):
-        """Every connection is reset, and so is each new one."""
+        """Resets all existing connections, and resets new connections until restore() is called."""
         self._cut = True
         self._drop_all()
 
-    def mend(self):
+    def restore(self):
         self._cut = False
 
     def refuse(self):
-        """Nobody listens any more."""
+        """Resets all existing connections and closes the listener until accept() is called."""
         with self._lock:
             self._selector.unregister(self._listener)
             self._listener.close()
@@ -53,7 +53,7 @@ class Relay:
             self._listener = socket.create_server(("127.0.0.1", self.port), backlog=512)
             self._selector.register(self._listener, selectors.EVENT_READ, self._connect)
 
-    # --- how
+    # --- event loop
 
     def _run(self):
         while True:
@@ -62,16 +62,16 @@ class Relay:
                     if key.fileobj.fileno() >= 0:
                         key.data(key.fileobj)
 
-    def _woken(self, wake):
-        wake.recv(64)
+    def _on_wakeup(self, reader):
+        reader.recv(64)
         for sock in self._peers:
             self._watch(sock)
 
     def _watch(self, sock):
         try:
-            self._selector.register(sock, selectors.EVENT_READ, self._pass)
+            self._selector.register(sock, selectors.EVENT_READ, self._forward)
         except KeyError:
-            pass  # it is watched
+            pass  # Already registered.
 
     def _connect(self, listener):
         client, _ = listener.accept()
@@ -81,15 +81,15 @@ class Relay:
             server = socket.create_connection(("127.0.0.1", self._target))
         except OSError:
             return reset(client)
-        for one, other in ((client, server), (server, client)):
-            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._peers[one] = other
-            self._watch(one)
+        for sock, peer in ((client, server), (server, client)):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._peers[sock] = peer
+            self._watch(sock)
         return None
 
-    def _pass(self, sock):
+    def _forward(self, sock):
         if self._held:
-            return self._selector.unregister(sock)  # what comes waits in the system
+            return self._selector.unregister(sock)  # The data stays in the kernel's buffer until release().
         try:
             data = sock.recv(1 << 18)
             if data:

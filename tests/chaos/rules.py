@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""What must hold of every history, whatever befell the installation. Pure: `python3 -B tests/chaos/rules.py HISTORY` judges a file by itself."""
+"""Checks a recorded history against the rules that must hold under any fault.
+
+Usage: python3 -B tests/chaos/rules.py HISTORY"""
 
 import collections
 import sys
@@ -7,192 +9,206 @@ from typing import NamedTuple
 
 import history
 
-# What the program may answer in trouble, beside what the upstream said. Each is a promise about the key.
-REFUSALS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstream-unreachable"), (502, "upstream-failed"), (504, "upstream-timeout"),
-            (503, "store-unavailable"), (503, "overloaded")}
-RECORDED_FAILURES = ("upstream-failed", "upstream-timeout")  # by `unknown_outcome: fail`
+# The (status, problem type) pairs that the proxy may generate during a run.
+DOCUMENTED_ERRORS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstream-unreachable"),
+                     (502, "upstream-failed"), (504, "upstream-timeout"), (503, "store-unavailable"),
+                     (503, "overloaded")}
+RECORDED_FAILURES = ("upstream-failed", "upstream-timeout")  # Recorded with `unknown_outcome: fail`.
 
 
-class Breach(NamedTuple):
+class Violation(NamedTuple):
     rule: str
     text: str
 
 
-class Key:
-    """All that happened to one key of one tenant on one route."""
+class KeyHistory:
+    """The client requests and upstream executions for one route, tenant and key."""
 
     def __init__(self):
-        self.asks, self.executions = [], []
+        self.requests, self.executions = [], []
 
-    def answers(self):
-        """Those that stand for work done, or for a message taken in, in the order in which they came."""
+    def successes(self):
+        """Returns the requests that got a 201 from an execution or a 202 from an inbox, in order of completion."""
         done = {execution["number"] for execution in self.executions if execution["done"]}
-        return [ask for ask in self.asks if is_accepted(ask) or ask.get("execution") in done and ask["status"] == 201]
+        return [request for request in self.requests
+                if is_accepted(request) or request.get("execution") in done and request["status"] == 201]
 
 
-class Story:
+class HistoryIndex:
+    """The events of a history, grouped by type and by key."""
+
     def __init__(self, events):
         self.events = collections.defaultdict(list)
         for event in events:
             self.events[event["event"]].append(event)
         self.run = self.events["run"][0]
-        self.keys = collections.defaultdict(Key)
-        for ask in sorted(self.events["ask"], key=lambda ask: ask["to"]):
-            self.keys[name_of(ask)].asks.append(ask)
+        self.keys = collections.defaultdict(KeyHistory)
+        for request in sorted(self.events["request"], key=lambda request: request["to"]):
+            self.keys[key_id(request)].requests.append(request)
         for execution in sorted(self.events["execution"], key=lambda execution: execution["number"]):
-            self.keys[name_of(execution)].executions.append(execution)
+            self.keys[key_id(execution)].executions.append(execution)
+
+    def near_fault(self, request, seconds):
+        """Returns whether a fault was active during the request or up to `seconds` before it."""
+        return any(fault["from"] <= request["to"] and fault["to"] + seconds >= request["from"]
+                   for fault in self.events["fault"])
 
 
-    def troubled(self, ask, seconds):
-        """Whether there was trouble during the request, or so shortly before."""
-        return any(trouble["from"] <= ask["to"] and trouble["to"] + seconds >= ask["from"] for trouble in self.events["trouble"])
-
-
-def name_of(event):
+def key_id(event):
     return event["route"], event["tenant"], event["key"]
 
 
-def is_accepted(ask):
-    """A message is acknowledged before it is delivered."""
-    return ask["route"] == "inbox" and ask.get("status") == 202
+def is_accepted(request):
+    """Returns whether the request was acknowledged for asynchronous delivery."""
+    return request["route"] == "inbox" and request.get("status") == 202
 
 
-def executed_once(story):
-    """Under `unknown_outcome: hold`, `fail` and `ask` nothing reaches the upstream any more once a request with the key was executed."""
-    for name, key in story.keys.items():
+def executed_once(index):
+    """With `unknown_outcome: hold`, `fail` or `ask`, a key is never forwarded again after it was executed."""
+    for name, key in index.keys.items():
         done = [execution for execution in key.executions if execution["done"]]
         if name[0] in ("hold", "fail", "ask") and done and key.executions[-1] is not done[0]:
-            yield f"{name}: executed as {done[0]['number']}, and sent again as {key.executions[-1]['number']}"
+            yield f"{name}: executed as upstream request {done[0]['number']}, resent as {key.executions[-1]['number']}"
 
 
-def attempts_counted(story):
-    """Under `unknown_outcome: retry`, an inbox included, each execution is an attempt of its own, and the upstream is told its number."""
-    for name, key in story.keys.items():
+def attempts_counted(index):
+    """With `unknown_outcome: retry`, which inbox routes also use, each execution has a distinct attempt number."""
+    for name, key in index.keys.items():
         done = set()
         for execution in key.executions:
             if name[0] in ("retry", "inbox") and execution["attempt"] in done:
-                yield f"{name}: attempt {execution['attempt']} was executed again, as {execution['number']}"
+                yield f"{name}: attempt {execution['attempt']} was repeated in upstream request {execution['number']}"
             if execution["done"]:
                 done.add(execution["attempt"])
 
 
-def attempts_in_order(story):
-    """Who lost a key to the next attempt sends nothing any more. A network that holds requests back may bring one late, though."""
-    held = [trouble for trouble in story.events["trouble"] if trouble["kind"] == "upstream link held"]
-    for name, key in story.keys.items():
+def attempts_in_order(index):
+    """A superseded attempt never reaches the upstream, unless a stalled network link delayed it."""
+    held = [fault for fault in index.events["fault"] if fault["kind"] == "upstream link held"]
+    for name, key in index.keys.items():
         latest = 0
         for execution in key.executions:
-            late = any(trouble["from"] <= execution["from"] <= trouble["to"] + story.run["grace"] for trouble in held)
+            late = any(fault["from"] <= execution["from"] <= fault["to"] + index.run["grace"] for fault in held)
             if execution["attempt"] < latest and not late:
                 yield f"{name}: attempt {execution['attempt']} was sent at {execution['from']}, after attempt {latest}"
             latest = max(latest, execution["attempt"])
 
 
-def one_answer(story):
-    """A recorded answer is the answer for ever: byte for byte, and never again 'unknown'. A proxy that could not yet tell the store how an
-    attempt of its own ended says 'in flight' until it can."""
-    for name, key in story.keys.items():
-        answers = key.answers()
-        lasting = [ask for ask in key.asks if ask.get("replayed") or ask in answers and (ask["recorded"] or name[0] == "hold") and not is_accepted(ask)
-                   or name[0] == "fail" and ask.get("problem") in RECORDED_FAILURES and ask["recorded"]]
-        if len({ask["answer"] for ask in lasting}) > 1:
-            yield f"{name}: answered with {[(ask['status'], ask['execution']) for ask in lasting]}, not all alike"
-        recorded = min((ask["to"] for ask in answers if ask["recorded"]), default=None)
-        for ask in key.asks if recorded is not None else ():
-            if ask["from"] <= recorded or "lost" in ask or ask in answers or ask["problem"] in ("store-unavailable", "overloaded"):
+def same_response(index):
+    """After a response is recorded, every retry gets the same bytes and the outcome never becomes unknown.
+
+    An in-flight rejection is allowed near a fault, because a proxy reports a key as in flight until it has written the
+    result of its attempt to the store."""
+    for name, key in index.keys.items():
+        successes = key.successes()
+        final = [request for request in key.requests if request.get("replayed")
+                 or request in successes and (request["recorded"] or name[0] == "hold") and not is_accepted(request)
+                 or name[0] == "fail" and request.get("problem") in RECORDED_FAILURES and request["recorded"]]
+        if len({request["response_digest"] for request in final}) > 1:
+            yield f"{name}: responses differ: {[(request['status'], request['execution']) for request in final]}"
+        recorded = min((request["to"] for request in successes if request["recorded"]), default=None)
+        for request in key.requests if recorded is not None else ():
+            if (request["from"] <= recorded or "lost" in request or request in successes
+                    or request["problem"] in ("store-unavailable", "overloaded")):
                 continue
-            if ask["problem"] != "in-flight" or not story.troubled(ask, story.run["grace"]):
-                yield f"{name}: answered at {recorded}, and then {ask['status']} {ask['problem']} at {ask['to']}"
+            if request["problem"] != "in-flight" or not index.near_fault(request, index.run["grace"]):
+                yield f"{name}: recorded at {recorded}, got {request['status']} {request['problem']} at {request['to']}"
 
 
-def own_answer(story):
-    """Nobody gets the answer to another key or another tenant, nor one that the upstream did not give."""
-    executions = {execution["number"]: execution for execution in story.events["execution"]}
-    for ask in story.events["ask"]:
-        if ask.get("execution") is None:
+def correct_response(index):
+    """A client only gets a response that the upstream produced for the same route, tenant and key."""
+    executions = {execution["number"]: execution for execution in index.events["execution"]}
+    for request in index.events["request"]:
+        if request.get("execution") is None:
             continue
-        execution = executions.get(ask["execution"])
-        if execution is None or name_of(execution) != name_of(ask):
-            yield f"{name_of(ask)} got the answer to {name_of(execution) if execution else 'nothing'}"
-        elif execution["content"] != ask["content"]:
-            yield f"{name_of(ask)} got another body than the upstream gave"
+        execution = executions.get(request["execution"])
+        if execution is None or key_id(execution) != key_id(request):
+            yield f"{key_id(request)} got the response for {key_id(execution) if execution else 'an unknown request'}"
+        elif execution["body_digest"] != request["body_digest"]:
+            yield f"{key_id(request)} got a body that differs from the upstream's"
 
 
-def freed_in_time(story):
-    """A key is in flight for as long as somebody works on it, and then for its lease at most. Trouble holds up everybody's work."""
-    patience = story.run["lease"] + story.run["grace"]
-    for name, key in story.keys.items():
-        work = [*key.executions, *(ask for ask in key.asks if ask.get("problem") != "in-flight")]
-        for ask in key.asks:
-            if ask.get("problem") != "in-flight" or story.troubled(ask, patience):
+def released_in_time(index):
+    """A key with no activity stays in flight for at most the lease plus the grace period, unless a fault occurs."""
+    max_idle = index.run["lease"] + index.run["grace"]
+    for name, key in index.keys.items():
+        activity = [*key.executions, *(request for request in key.requests if request.get("problem") != "in-flight")]
+        for request in key.requests:
+            if request.get("problem") != "in-flight" or index.near_fault(request, max_idle):
                 continue
-            if not any(part["from"] <= ask["to"] and part["to"] + patience >= ask["from"] for part in work):
-                yield f"{name}: in flight at {ask['from']}, although nobody has worked on it for {patience} seconds"
+            if not any(event["from"] <= request["to"] and event["to"] + max_idle >= request["from"]
+                       for event in activity):
+                yield f"{name}: still in flight at {request['from']} after {max_idle} seconds without activity"
                 break
 
 
-def settled_at_last(story):
-    """When all is well again every key has its answer (under `fail` that may be a failure), or under `hold` the word that nobody knows."""
-    for name, key in story.keys.items() if story.events["end"] else ():
-        last = key.asks[-1] if key.asks else None
-        if last is None or last in key.answers() or last.get("replayed") or (name[0], last.get("problem")) == ("hold", "outcome-unknown"):
+def eventually_resolved(index):
+    """After recovery, every key has a response, a recorded failure (`fail`) or an unknown outcome (`hold`)."""
+    for name, key in index.keys.items() if index.events["end"] else ():
+        last = key.requests[-1] if key.requests else None
+        if (last is None or last in key.successes() or last.get("replayed")
+                or (name[0], last.get("problem")) == ("hold", "outcome-unknown")):
             continue
-        yield f"{name}: in the end {last.get('lost') or (last['status'], last['problem'])}"
+        yield f"{name}: unresolved, last result was {last.get('lost') or (last['status'], last['problem'])}"
 
 
-def delivered_at_last(story):
-    """A message that was acknowledged reaches the upstream."""
-    for name, key in story.keys.items() if story.events["end"] else ():
-        if any(is_accepted(ask) for ask in key.asks) and not any(execution["done"] for execution in key.executions):
-            yield f"{name}: acknowledged at {key.answers()[0]['to']}, and never delivered"
+def eventually_delivered(index):
+    """Every acknowledged message is executed by the upstream."""
+    for name, key in index.keys.items() if index.events["end"] else ():
+        if (any(is_accepted(request) for request in key.requests)
+                and not any(execution["done"] for execution in key.executions)):
+            yield f"{name}: acknowledged at {key.successes()[0]['to']} but never delivered"
 
 
-def known_answers(story):
-    """Whatever the trouble, the program answers with what it documents."""
-    for ask in story.events["ask"]:
-        if "lost" not in ask and ask["execution"] is None and not is_accepted(ask) and (ask["status"], ask["problem"]) not in REFUSALS:
-            yield f"{name_of(ask)}: {ask['status']} {ask['problem']}"
+def documented_errors(index):
+    """The proxy generates only the documented error responses."""
+    for request in index.events["request"]:
+        if ("lost" not in request and request["execution"] is None and not is_accepted(request)
+                and (request["status"], request["problem"]) not in DOCUMENTED_ERRORS):
+            yield f"{key_id(request)}: {request['status']} {request['problem']}"
 
 
-def bounded(story):
-    """The programs' memory and descriptors stay within their bounds."""
-    for sample in story.events["sample"]:
-        for what in ("memory", "descriptors"):
-            if sample[what] > story.run[f"{what}_max"]:
-                yield f"proxy {sample['proxy']} has {what} {sample[what]} at {sample['at']}, more than {story.run[f'{what}_max']}"
+def bounded(index):
+    """Each proxy stays within the memory and file descriptor limits."""
+    for sample in index.events["sample"]:
+        for resource in ("memory", "descriptors"):
+            if sample[resource] > index.run[f"{resource}_max"]:
+                yield (f"proxy {sample['proxy']}: {resource} reached {sample[resource]} at {sample['at']}, "
+                       f"above the limit of {index.run[f'{resource}_max']}")
 
 
-def never_crashed(story):
-    """No program ends by itself, or later than it was told to."""
-    for crash in story.events["crash"]:
+def never_crashed(index):
+    """No proxy exits unexpectedly, hangs during shutdown or reports a sanitizer error."""
+    for crash in index.events["crash"]:
         yield crash["text"]
 
 
 RULES = {rule.__name__.replace("_", "-"): rule for rule in (
-    executed_once, attempts_counted, attempts_in_order, one_answer, own_answer, freed_in_time, settled_at_last, delivered_at_last,
-    known_answers, bounded, never_crashed)}
+    executed_once, attempts_counted, attempts_in_order, same_response, correct_response, released_in_time,
+    eventually_resolved, eventually_delivered, documented_errors, bounded, never_crashed)}
 
 
-def breaches(events):
-    """Every broken rule with each place where it is."""
-    story = Story(events)
-    return [Breach(name, text) for name, rule in RULES.items() for text in rule(story)]
+def find_violations(events):
+    """Returns every violation of every rule."""
+    index = HistoryIndex(events)
+    return [Violation(name, text) for name, rule in RULES.items() for text in rule(index)]
 
 
-def report(found):
-    """A line for each rule that is broken, and its first cases."""
+def report(violations):
+    """Formats the violation count and the first five violations of each violated rule."""
     by_rule = collections.defaultdict(list)
-    for breach in found:
-        by_rule[breach.rule].append(breach.text)
-    return "\n".join(f"{rule}: broken {len(texts)} times\n    " + "\n    ".join(texts[:5]) for rule, texts in by_rule.items())
+    for violation in violations:
+        by_rule[violation.rule].append(violation.text)
+    return "\n".join(f"{rule}: {len(texts)} violations\n    " + "\n    ".join(texts[:5])
+                     for rule, texts in by_rule.items())
 
 
 def main():
     if len(sys.argv) != 2:
         raise SystemExit(__doc__)
-    found = breaches(history.read(sys.argv[1]))
-    print(report(found) or f"all {len(RULES)} rules hold")
-    return 1 if found else 0
+    violations = find_violations(history.read(sys.argv[1]))
+    print(report(violations) or f"all {len(RULES)} rules hold")
+    return 1 if violations else 0
 
 
 if __name__ == "__main__":

@@ -1,12 +1,11 @@
-"""An upstream that needs the same time for each request, and takes any number at once: with as many connections as a pool has, that is its
-capacity."""
+"""An upstream with a fixed response time and unlimited concurrency. The proxy's pool size limits its throughput."""
 
 import asyncio
 import threading
 
 from harness.http import response_bytes
 
-ANSWER = response_bytes(201, b"x" * 1024, [("Content-Type", "text/plain")], "Created")
+RESPONSE = response_bytes(201, b"x" * 1024, [("Content-Type", "text/plain")], "Created")
 
 
 class SlowUpstream:
@@ -21,10 +20,11 @@ class SlowUpstream:
     async def _serve(self, reader, writer):
         try:
             while head := await reader.readuntil(b"\r\n\r\n"):
-                length = next((line[15:] for line in head.lower().split(b"\r\n") if line.startswith(b"content-length:")), b"0")
+                length = next((line[15:] for line in head.lower().split(b"\r\n")
+                               if line.startswith(b"content-length:")), b"0")
                 await reader.readexactly(int(length))
                 await asyncio.sleep(self._seconds)
-                writer.write(ANSWER)
+                writer.write(RESPONSE)
         except (asyncio.IncompleteReadError, OSError):
             writer.close()
 

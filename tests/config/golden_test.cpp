@@ -1,6 +1,6 @@
-// Every file of tests/data/config: a configuration, a line of dashes, and the errors it has, in order; none when it is
-// right. Adding a case is adding a file. The environment holds PORT=8080, an empty EMPTY, and FILES, the directory of
-// files that configurations may name; in the errors it is written ${FILES} again.
+// Runs every .test file in tests/data/config. A file contains a configuration, a line of 40 dashes, and the expected
+// errors in order (none for a valid configuration). To add a test case, add a file. The environment sets PORT to 8080,
+// EMPTY to an empty string and FILES to the fixture directory, which appears as ${FILES} in the expected errors.
 
 #include <filesystem>
 #include <fstream>
@@ -15,7 +15,7 @@ namespace golden_test {
 
 namespace {
 
-const std::string named_files = ONCEGATE_TEST_DATA "/config/files";
+const std::string files_directory = ONCEGATE_TEST_DATA "/config/files";
 
 struct GoldenFile {
     std::string yaml;
@@ -25,23 +25,25 @@ struct GoldenFile {
 GoldenFile read_golden(const std::filesystem::path& path) {
     std::ifstream file(path, std::ios::binary);
     REQUIRE(file);
-    const std::string whole{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-    const std::string dashes = "\n" + std::string(40, '-') + "\n";
-    const auto at = whole.find(dashes);
-    REQUIRE(at != std::string::npos);
-    return {whole.substr(0, at + 1), whole.substr(at + dashes.size())};
+    const std::string contents{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
+    const std::string separator = "\n" + std::string(40, '-') + "\n";
+    const auto position = contents.find(separator);
+    REQUIRE(position != std::string::npos);
+    return {contents.substr(0, position + 1), contents.substr(position + separator.size())};
 }
 
 std::optional<std::string> test_environment(const std::string& name) {
-    static const std::map<std::string, std::string> variables{{"PORT", "8080"}, {"EMPTY", ""}, {"FILES", named_files}};
+    static const std::map<std::string, std::string> variables{
+        {"PORT", "8080"}, {"EMPTY", ""}, {"FILES", files_directory}};
     const auto found = variables.find(name);
     if (found == variables.end()) return std::nullopt;
     return found->second;
 }
 
-std::string without_directory(std::string text) {
-    for (auto at = text.find(named_files); at != std::string::npos; at = text.find(named_files)) {
-        text.replace(at, named_files.size(), "${FILES}");
+std::string normalize_paths(std::string text) {
+    for (auto position = text.find(files_directory); position != std::string::npos;
+         position = text.find(files_directory)) {
+        text.replace(position, files_directory.size(), "${FILES}");
     }
     return text;
 }
@@ -56,17 +58,17 @@ std::set<std::filesystem::path> golden_files() {
 
 }  // namespace
 
-TEST_CASE("each golden configuration has exactly the errors written below it") {
+TEST_CASE("each golden configuration produces exactly the expected errors") {
     const auto cases = golden_files();
     REQUIRE(cases.size() >= 20);
     for (const auto& path : cases) {
         DYNAMIC_SECTION(path.stem().string()) {
             const auto golden = read_golden(path);
-            const auto loaded = oncegate::config::load_text(golden.yaml, "config.yaml", test_environment);
+            const auto result = oncegate::config::load_text(golden.yaml, "config.yaml", test_environment);
             std::string errors;
-            for (const auto& error : loaded.errors) errors += without_directory(error.text()) + "\n";
+            for (const auto& error : result.errors) errors += normalize_paths(error.text()) + "\n";
             CHECK(errors == golden.expected);
-            CHECK(loaded.config.has_value() == golden.expected.empty());
+            CHECK(result.config.has_value() == golden.expected.empty());
         }
     }
 }

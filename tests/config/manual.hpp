@@ -1,83 +1,55 @@
 #pragma once
-// The tables of config/README.md that list keys: those whose second column is called "default".
+// Parses the settings in deploy/docs/reference. Each setting has a third-level heading with its name, a line such as
+// "**Type:** integer. **Default:** `0`." and a description.
 
-#include <algorithm>
-#include <array>
 #include <sstream>
 #include <string>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "support/catch.hpp"
 
 namespace config_test {
 
-struct ManualRow {
-    std::string path;           ///< "server.limits.in_flight"
-    std::string default_value;  ///< as YAML; empty: the manual says it in words
-    bool required = false;
-    std::string text;  ///< the whole line
+struct DocumentedSetting {
+    std::string path;           ///< For example, "server.limits.in_flight".
+    std::string default_value;  ///< A YAML value. Empty if the setting is required or its default is given in prose.
 };
 
-/// Where the keys of a table belong, by the title above it.
-inline constexpr std::array<std::pair<std::string_view, std::string_view>, 11> places_of_tables{{
-    {"## server", "server."},
-    {"## admin", "admin."},
-    {"## store", "store."},
-    {"## upstreams", "upstreams.NAME."},
-    {"## routes", "routes[]."},
-    {"### Browsers of other origins", "routes[].cors."},
-    {"### Asking whether a request may pass", "routes[].authorize."},
-    {"### Tokens", "routes[].jwt."},
-    {"## The idempotency policy", "routes[].idempotency."},
-    {"### Requests that the proxy sends by itself", "routes[].idempotency.completer."},
-    {"## log, tracing", ""},
-}};
-
-/// What stands in backticks, in order.
-inline std::vector<std::string> code_in(std::string_view cell) {
-    std::vector<std::string> found;
-    for (auto begin = cell.find('`'); begin != std::string_view::npos; begin = cell.find('`')) {
-        const auto end = cell.find('`', begin + 1);
-        found.emplace_back(cell.substr(begin + 1, end - begin - 1));
-        cell.remove_prefix(end + 1);
+/// Reads the next paragraph and joins its lines with spaces. Returns an empty string at the end of the input.
+inline std::string read_paragraph(std::istream& input) {
+    std::string paragraph;
+    input >> std::ws;
+    for (std::string line; std::getline(input, line) && !line.empty();) {
+        paragraph.append(paragraph.empty() ? "" : " ").append(line);
     }
-    return found;
+    return paragraph;
 }
 
-/// A line about several keys has a default for each, or one in words for all.
-inline void add_rows(const std::string& line, std::string_view place, std::vector<ManualRow>& rows) {
-    const auto first_end = line.find(" | ");
-    const auto second_end = line.find('|', first_end + 3);
-    const std::string second = line.substr(first_end + 3, second_end - first_end - 3);
-    const auto keys = code_in(line.substr(0, first_end));
-    const auto defaults = second.starts_with('`') ? code_in(second) : std::vector<std::string>(keys.size());
-    std::string group;
-    for (std::size_t i = 0; i < keys.size(); ++i) {
-        const std::string key = keys[i].starts_with('.') ? group + keys[i] : keys[i];
-        group = key.substr(0, key.rfind('.'));
-        rows.push_back({std::string(place) + key, defaults.at(i), second == "required ", line});
-    }
+/// Returns the text between `marker` and the next backtick, or an empty string if `marker` is absent.
+inline std::string code_after(const std::string& text, std::string_view marker) {
+    const auto position = text.find(marker);
+    if (position == std::string::npos) return {};
+    const auto begin = position + marker.size();
+    return text.substr(begin, text.find('`', begin) - begin);
 }
 
-inline std::vector<ManualRow> rows_of(const std::string& manual) {
-    std::vector<ManualRow> rows;
-    std::istringstream lines(manual);
-    std::string title;
-    bool in_table = false;
-    for (std::string line; std::getline(lines, line);) {
-        if (line.starts_with('#')) title = line;
-        if (!line.starts_with("| ")) in_table = in_table && line.starts_with('|');
-        if (in_table && line.starts_with("| `")) {
-            const auto* place = std::find_if(places_of_tables.begin(), places_of_tables.end(),
-                                             [&](const auto& known) { return known.first == title; });
-            REQUIRE(place != places_of_tables.end());
-            add_rows(line, place->second, rows);
-        }
-        if (line.find(" | default | ") != std::string::npos) in_table = true;
+/// Returns the settings on a page, with `prefix` added to each name. Fails the test if an entry is incomplete.
+inline std::vector<DocumentedSetting> parse_documented_settings(const std::string& page, const std::string& prefix) {
+    std::vector<DocumentedSetting> settings;
+    std::istringstream input(page);
+    while (input) {
+        const auto name = code_after(read_paragraph(input), "### `");
+        if (name.empty()) continue;
+        const auto summary = read_paragraph(input);
+        const auto description = read_paragraph(input);
+        CAPTURE(name, summary);
+        REQUIRE(summary.starts_with("**Type:** "));
+        REQUIRE((summary.ends_with("**Required.**") || summary.find("**Default:** ") != std::string::npos));
+        REQUIRE(description.ends_with('.'));
+        settings.push_back({prefix + name, code_after(summary, "**Default:** `")});
     }
-    return rows;
+    return settings;
 }
 
 }  // namespace config_test

@@ -1,4 +1,4 @@
-// The contract's table of presets, row by row. What a row does not list has the default.
+// Checks each preset against a table of expected values. Settings that are not in the table must have their defaults.
 
 #include "core/policy/presets.hpp"
 
@@ -11,8 +11,8 @@ using namespace std::chrono_literals;
 
 namespace {
 
-StatusSet default_free() { return {307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503}; }
-StatusSet all_but_success() { return StatusSet().add(300, 599); }
+StatusSet default_free_statuses() { return {307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503}; }
+StatusSet non_success_statuses() { return StatusSet().add(300, 599); }
 KeyLocation header(const char* name) { return {KeyLocation::Kind::header, name}; }
 
 struct Row {
@@ -24,7 +24,7 @@ struct Row {
     StatusSet free_statuses;
     StatusSet unknown_statuses;
     int mismatch_status;
-    milliseconds wait;  // zero: 409 at once
+    milliseconds wait;  // Zero means that a concurrent duplicate gets 409 immediately.
     milliseconds ttl;
     milliseconds lease;
     UnknownOutcome unknown_outcome;
@@ -38,8 +38,8 @@ const std::vector<Row>& table() {
     const StatusSet gateway{502, 504};
     using Kind = KeyLocation::Kind;
     static const std::vector<Row> rows{
-        {"ietf", key, KeySyntax::string, 255, yes, default_free(), gateway, 422, 0s, 24h, 60s, UnknownOutcome::hold,
-         false},
+        {"ietf", key, KeySyntax::string, 255, yes, default_free_statuses(), gateway, 422, 0s, 24h, 60s,
+         UnknownOutcome::hold, false},
         {"stripe-v1",
          key,
          KeySyntax::bare,
@@ -58,7 +58,7 @@ const std::vector<Row>& table() {
          KeySyntax::bare,
          255,
          yes,
-         all_but_success(),
+         non_success_statuses(),
          {},
          400,
          0s,
@@ -66,16 +66,16 @@ const std::vector<Row>& table() {
          60s,
          UnknownOutcome::retry,
          false},
-        {"brandur", key, KeySyntax::any, 255, yes, default_free(), gateway, 409, 0s, 72h, 90s, UnknownOutcome::retry,
-         true},
-        {"toss", key, KeySyntax::bare, 300, yes, default_free(), gateway, 422, 0s, 15 * 24h, 60s, UnknownOutcome::hold,
-         false},
+        {"brandur", key, KeySyntax::any, 255, yes, default_free_statuses(), gateway, 409, 0s, 72h, 90s,
+         UnknownOutcome::retry, true},
+        {"toss", key, KeySyntax::bare, 300, yes, default_free_statuses(), gateway, 422, 0s, 15 * 24h, 60s,
+         UnknownOutcome::hold, false},
         {"aws-client-token",
          {{{Kind::query, "ClientToken"}}, {{Kind::form, "ClientToken"}}},
          KeySyntax::bare,
          64,
          yes,
-         all_but_success(),
+         non_success_statuses(),
          {},
          400,
          5s,
@@ -88,7 +88,7 @@ const std::vector<Row>& table() {
          KeySyntax::bare,
          255,
          no,
-         all_but_success(),
+         non_success_statuses(),
          {},
          422,
          0s,
@@ -101,7 +101,7 @@ const std::vector<Row>& table() {
          KeySyntax::bare,
          255,
          yes,
-         all_but_success(),
+         non_success_statuses(),
          {},
          422,
          0s,
@@ -115,7 +115,7 @@ const std::vector<Row>& table() {
 
 }  // namespace
 
-TEST_CASE("each preset has the values of its row in the contract", "[R109]") {
+TEST_CASE("each preset has its documented values", "[R109]") {
     for (const auto& row : table()) {
         DYNAMIC_SECTION(row.name) {
             const auto policy = preset(row.name);
@@ -138,13 +138,13 @@ TEST_CASE("each preset has the values of its row in the contract", "[R109]") {
     }
 }
 
-TEST_CASE("what no row of the contract's table lists has its default in every preset") {
+TEST_CASE("presets leave unrelated settings at their defaults") {
     for (const auto& name : preset_names()) {
         DYNAMIC_SECTION(name) {
             const auto policy = preset(name);
             REQUIRE(policy);
             CHECK(policy->mode == Mode::enforce);
-            CHECK(policy->scope.empty());  // must be written, so that nobody gets one unawares
+            CHECK(policy->scope.empty());  // The operator must choose a scope explicitly.
             CHECK(policy->key.min_length == 1);
             CHECK(policy->key.pattern == nullptr);
             CHECK(policy->key.pattern_text.empty());
@@ -168,7 +168,7 @@ TEST_CASE("what no row of the contract's table lists has its default in every pr
     }
 }
 
-TEST_CASE("every preset but those for webhooks and events compares all of a request") {
+TEST_CASE("all presets except webhook and cloudevents use the default fingerprint") {
     const std::vector<FingerprintPart> all{{FingerprintPart::Kind::method, {}, false},
                                            {FingerprintPart::Kind::path, {}, false},
                                            {FingerprintPart::Kind::query, {}, false},
@@ -181,7 +181,7 @@ TEST_CASE("every preset but those for webhooks and events compares all of a requ
     }
 }
 
-TEST_CASE("a preset names nothing but itself and the first is the default") {
+TEST_CASE("preset names must match exactly and ietf is listed first") {
     CHECK(preset_names() == std::vector<std::string>{"ietf", "stripe-v1", "stripe-v2", "brandur", "toss",
                                                      "aws-client-token", "webhook", "cloudevents"});
     CHECK_FALSE(preset("stripe"));
@@ -189,7 +189,7 @@ TEST_CASE("a preset names nothing but itself and the first is the default") {
     CHECK_FALSE(preset("IETF"));
 }
 
-TEST_CASE("webhooks are compared by their body only and events not at all", "[R109]") {
+TEST_CASE("the webhook preset fingerprints only the body and cloudevents disables the fingerprint", "[R109]") {
     CHECK(preset("webhook")->fingerprint.include ==
           std::vector<FingerprintPart>{{FingerprintPart::Kind::body, {}, false}});
     CHECK_FALSE(preset("webhook")->fingerprint.off);
@@ -197,7 +197,7 @@ TEST_CASE("webhooks are compared by their body only and events not at all", "[R1
     CHECK(preset("webhook")->ttl >= 4 * 24h);
 }
 
-TEST_CASE("only the AWS preset refreshes and sends the present date") {
+TEST_CASE("only the AWS preset refreshes replays and sends the current date") {
     for (const auto& name : preset_names()) {
         const bool aws = name == "aws-client-token";
         CHECK((preset(name)->replay.mode == ReplayRule::Content::refresh) == aws);

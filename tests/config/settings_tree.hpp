@@ -1,5 +1,5 @@
 #pragma once
-// A configuration put together from single settings: "routes[].idempotency.ttl" = "24h".
+// Builds a YAML configuration from individual settings, such as "routes[].idempotency.ttl" = "24h".
 
 #include <string>
 #include <utility>
@@ -9,13 +9,13 @@ namespace config_test {
 
 class SettingsTree {
  public:
-    /// Sets, or replaces, what `path` names. `name[]` is a list with one item. `yaml` is written as it is.
+    /// Sets or replaces the value at `path`. `name[]` denotes a list with one item. `yaml` is inserted verbatim.
     SettingsTree& set(const std::string& path, std::string yaml) {
         const auto dot = path.find('.');
-        SettingsTree& child = below(path.substr(0, dot));
+        SettingsTree& child = find_or_add_child(path.substr(0, dot));
         if (dot == std::string::npos) {
             child.value_ = std::move(yaml);
-            child.below_.clear();
+            child.children_.clear();
         } else {
             child.set(path.substr(dot + 1), std::move(yaml));
         }
@@ -23,9 +23,9 @@ class SettingsTree {
     }
 
     std::string yaml() const {
-        if (below_.empty()) return value_;
+        if (children_.empty()) return value_;
         std::string text;
-        for (const auto& [name, tree] : below_) {
+        for (const auto& [name, tree] : children_) {
             const bool list = name.ends_with("[]");
             text.append(text.empty() ? "{ " : ", ").append(name, 0, name.size() - (list ? 2 : 0));
             text.append(list ? ": [ " : ": ").append(tree.yaml()).append(list ? " ]" : "");
@@ -34,15 +34,15 @@ class SettingsTree {
     }
 
  private:
-    SettingsTree& below(const std::string& name) {
-        for (auto& [known, tree] : below_) {
-            if (known == name) return tree;
+    SettingsTree& find_or_add_child(const std::string& name) {
+        for (auto& [child_name, tree] : children_) {
+            if (child_name == name) return tree;
         }
-        return below_.emplace_back(name, SettingsTree{}).second;
+        return children_.emplace_back(name, SettingsTree{}).second;
     }
 
     std::string value_ = "{}";
-    std::vector<std::pair<std::string, SettingsTree>> below_;
+    std::vector<std::pair<std::string, SettingsTree>> children_;
 };
 
 }  // namespace config_test

@@ -1,4 +1,4 @@
-// The files under config/ are what people copy from: each must load as it is, without any environment variable.
+// Users copy the example files in config/, so each must load unmodified and without environment variables.
 
 #include <fstream>
 #include <iterator>
@@ -13,16 +13,16 @@ using namespace std::chrono_literals;
 
 namespace {
 
-std::string path_of(const std::string& name) { return std::string(ONCEGATE_SOURCE_DIR "/config/") + name; }
+std::string example_path(const std::string& name) { return std::string(ONCEGATE_SOURCE_DIR "/config/") + name; }
 
-std::string content_of(const std::string& name) {
-    std::ifstream file(path_of(name), std::ios::binary);
+std::string read_example(const std::string& name) {
+    std::ifstream file(example_path(name), std::ios::binary);
     REQUIRE(file);
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
-Config shipped(const std::string& name) {
-    const auto result = oncegate::config::load_file(path_of(name), no_variables);
+Config load_example(const std::string& name) {
+    const auto result = oncegate::config::load_file(example_path(name), no_variables);
     for (const auto& error : result.errors) UNSCOPED_INFO(error.text());
     REQUIRE(result.config);
     return *result.config;
@@ -30,8 +30,8 @@ Config shipped(const std::string& name) {
 
 }  // namespace
 
-TEST_CASE("quickstart.yaml enforces POST on payments with the embedded store and passes the rest") {
-    const auto config = shipped("quickstart.yaml");
+TEST_CASE("quickstart.yaml protects payment POSTs using SQLite and passes other requests through") {
+    const auto config = load_example("quickstart.yaml");
     REQUIRE(config.server.listeners.size() == 1);
     CHECK(config.server.listeners[0].bind == "127.0.0.1:8080");
     CHECK(config.admin.bind == "127.0.0.1:9901");
@@ -49,18 +49,18 @@ TEST_CASE("quickstart.yaml enforces POST on payments with the embedded store and
     CHECK(config.routes[1].enforced_methods.empty());
 }
 
-TEST_CASE("sidecar.yaml and edge.yaml wait five seconds for a request in flight and say why", "[R145]") {
+TEST_CASE("sidecar.yaml and edge.yaml make concurrent duplicates wait five seconds and document why", "[R145]") {
     for (const std::string name : {"sidecar.yaml", "edge.yaml"}) {
-        const auto config = shipped(name);
+        const auto config = load_example(name);
         REQUIRE(config.routes[0].policy);
         CHECK(config.routes[0].policy->in_flight.action == InFlightRule::Action::wait);
         CHECK(config.routes[0].policy->in_flight.wait == 5s);
-        CHECK(content_of(name).find("HTTP clients retry a 409") != std::string::npos);
+        CHECK(read_example(name).find("HTTP clients treat 409 as a permanent error") != std::string::npos);
     }
 }
 
-TEST_CASE("edge.yaml balances several upstreams on PostgreSQL") {
-    const auto config = shipped("edge.yaml");
+TEST_CASE("edge.yaml uses PostgreSQL and several load-balanced upstreams") {
+    const auto config = load_example("edge.yaml");
     CHECK(config.store.url.find("postgresql://") == 0);
     CHECK(config.upstreams.size() > 1);
     CHECK(config.upstreams[0].servers.size() > 1);
@@ -70,7 +70,7 @@ TEST_CASE("edge.yaml balances several upstreams on PostgreSQL") {
 }
 
 TEST_CASE("the values in oncegate.yaml are the defaults") {
-    const auto config = shipped("oncegate.yaml");
+    const auto config = load_example("oncegate.yaml");
     const oncegate::config::Config defaults;
     CHECK(config.server.limits.request_head == defaults.server.limits.request_head);
     CHECK(config.server.limits.request_body == defaults.server.limits.request_body);
@@ -96,12 +96,13 @@ TEST_CASE("the values in oncegate.yaml are the defaults") {
     CHECK(config.routes[0].retries == 0);
     CHECK(config.upstreams[0].max_connections == oncegate::config::Upstream{}.max_connections);
 
-    // Of the policy: all but what the named policy and the scope say.
-    const auto plain = loaded(with_policy("{ scope: [route, header:Authorization] }")).routes[0].policy_values;
-    for (const auto& value : plain) {
+    // The policy has default values, except for the scope and the ttl inherited from the named policy.
+    const auto default_values =
+        load_valid(with_policy("{ scope: [route, header:Authorization] }")).routes[0].policy_values;
+    for (const auto& value : default_values) {
         if (value.key == "ttl") continue;
         CAPTURE(value.key);
-        CHECK(value_of(config.routes[0], value.key).value == value.value);
+        CHECK(policy_value(config.routes[0], value.key).value == value.value);
     }
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// A whole configuration around the part a test is about.
+// Helpers that build and load complete configurations for tests.
 
 #include <string>
 
@@ -14,14 +14,15 @@ using oncegate::config::Route;
 
 inline std::optional<std::string> no_variables(const std::string&) { return std::nullopt; }
 
-inline Config loaded(const std::string& yaml) {
+/// Loads a configuration and fails the test if it has errors.
+inline Config load_valid(const std::string& yaml) {
     auto result = oncegate::config::load_text(yaml, "config.yaml", no_variables);
     for (const auto& error : result.errors) UNSCOPED_INFO(error.text());
     REQUIRE(result.config);
     return std::move(*result.config);
 }
 
-/// One route, its idempotency block and the top-level policies given in flow style: "{ scope: [route] }".
+/// Returns a configuration with one route. The arguments are flow-style YAML, such as "{ scope: [route] }".
 inline std::string with_policy(const std::string& idempotency, const std::string& policies = "{}",
                                const std::string& match = "{ path: /** }") {
     return "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
@@ -39,15 +40,16 @@ inline std::string with_policy(const std::string& idempotency, const std::string
            idempotency + "\n";
 }
 
-inline std::string errors_of(const std::string& yaml) {
+/// Loads a configuration and returns its errors, one per line.
+inline std::string load_errors(const std::string& yaml) {
     std::string out;
     for (const auto& error : oncegate::config::load_text(yaml, "config.yaml", no_variables).errors)
         out += error.text() + "\n";
     return out;
 }
 
-/// The row of `key`; fails the test when there is none.
-inline PolicyValue value_of(const Route& route, const std::string& key) {
+/// Returns the route's policy value for `key`, or fails the test if there is no such value.
+inline PolicyValue policy_value(const Route& route, const std::string& key) {
     for (const auto& value : route.policy_values) {
         if (value.key == key) return value;
     }

@@ -9,14 +9,14 @@ using namespace std::chrono_literals;
 namespace {
 
 template <class Parse>
-std::string fault(Parse parse, const char* text) {
+std::string parse_error(Parse parse, const char* text) {
     const auto result = parse(text);
     return result ? "accepted" : result.error().message;
 }
 
 }  // namespace
 
-TEST_CASE("durations are a whole number and a unit") {
+TEST_CASE("a duration requires an integer and a unit") {
     CHECK(parse_duration("200ms").value() == 200ms);
     CHECK(parse_duration("30s").value() == 30s);
     CHECK(parse_duration("5m").value() == 5min);
@@ -29,11 +29,11 @@ TEST_CASE("durations are a whole number and a unit") {
         CAPTURE(text);
         CHECK_FALSE(parse_duration(text).has_value());
     }
-    CHECK(fault(parse_duration, "60") == "60 has no unit; write 60s for seconds (units: ms, s, m, h, d)");
-    CHECK(fault(parse_duration, "0") != "accepted");
+    CHECK(parse_error(parse_duration, "60") == "60 has no unit; use 60s for seconds (units: ms, s, m, h, d)");
+    CHECK(parse_error(parse_duration, "0") != "accepted");
 }
 
-TEST_CASE("durations are shown as people write them and read back as the same") {
+TEST_CASE("durations are formatted with conventional units and round-trip") {
     CHECK(duration_text(0ms) == "0s");
     CHECK(duration_text(200ms) == "200ms");
     CHECK(duration_text(1s) == "1s");
@@ -49,7 +49,7 @@ TEST_CASE("durations are shown as people write them and read back as the same") 
     }
 }
 
-TEST_CASE("sizes are powers of 1024 and never guessed") {
+TEST_CASE("a non-zero size requires a binary unit") {
     CHECK(parse_size("0").value() == 0U);
     CHECK(parse_size("512B").value() == 512U);
     CHECK(parse_size("64KiB").value() == 65'536U);
@@ -61,14 +61,14 @@ TEST_CASE("sizes are powers of 1024 and never guessed") {
         CAPTURE(text);
         CHECK_FALSE(parse_size(text).has_value());
     }
-    CHECK(fault(parse_size, "64") == "64 has no unit; write 64B for bytes (units: B, KiB, MiB, GiB, TiB)");
+    CHECK(parse_error(parse_size, "64") == "64 has no unit; use 64B for bytes (units: B, KiB, MiB, GiB, TiB)");
     CHECK(size_text(0) == "0");
     CHECK(size_text(100) == "100B");
     CHECK(size_text(64ULL << 20) == "64MiB");
     CHECK(size_text(1025) == "1025B");
 }
 
-TEST_CASE("whole numbers have no sign or leading zero or exponent or other base") {
+TEST_CASE("integers must be decimal without a sign, leading zero or exponent") {
     CHECK(parse_integer("0").value() == 0U);
     CHECK(parse_integer("18446744073709551615").value() == 18'446'744'073'709'551'615U);
     for (const auto* text : {"", "010", "00", "-1", "+1", "1e3", "0x10", "1_000", "18446744073709551616", " 1"}) {
@@ -77,7 +77,7 @@ TEST_CASE("whole numbers have no sign or leading zero or exponent or other base"
     }
 }
 
-TEST_CASE("a status list takes numbers and ranges and classes of final statuses", "[R91]") {
+TEST_CASE("a status list accepts final status codes, ranges and classes", "[R91]") {
     oncegate::core::StatusSet set;
     CHECK(add_statuses(set, "409").has_value());
     CHECK(add_statuses(set, "420-422").has_value());
@@ -92,7 +92,7 @@ TEST_CASE("a status list takes numbers and ranges and classes of final statuses"
     }
 }
 
-TEST_CASE("dates are days that exist") {
+TEST_CASE("a date must be a valid calendar date in YYYY-MM-DD format") {
     const auto date = parse_date("2027-01-31");
     REQUIRE(date.has_value());
     CHECK(date->time_since_epoch() == std::chrono::seconds(1'801'353'600));  // date -u -d 2027-01-31 +%s

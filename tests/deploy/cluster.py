@@ -12,7 +12,7 @@ from pathlib import Path
 from documents import ROOT
 
 from harness.ports import free_port
-from harness.waiting import dies_with_test, wait_until
+from harness.waiting import parent_death_signal, wait_until
 
 TOOLS = ("helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd", "openssl")
 TIMEOUT_SECONDS = 120
@@ -82,7 +82,7 @@ class Cluster:
     def _start(self, program, *arguments):
         with open(self._directory / f"{program}.log", "wb") as log:
             process = subprocess.Popen([program, *arguments], cwd=self._directory, env=self._environment,
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=dies_with_test())
+                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=parent_death_signal())
         self._servers[program] = process
         self._cleanup.callback(process.wait)
         self._cleanup.callback(process.kill)

@@ -1,10 +1,10 @@
-"""The Compose file: valid, whole in itself, hardened; and what it starts works together, with the same configuration and secrets."""
+"""Validates the Compose file, and runs its secret generator and proxy configuration without containers."""
 
 import os
 import subprocess
 import unittest
 
-from documents import compose_schema_faults, configuration_faults, document_of, path_of, project_version, text_of
+from documents import compose_schema_errors, check_configuration, load_document, repo_path, project_version, read_text
 
 from harness.cases import SystemCase
 from harness.client import keyed
@@ -18,48 +18,47 @@ SECRETS = ("/run/secrets/admin/token", "/run/secrets/store/url")
 class ComposeFile(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.file = document_of("deploy/compose.yaml")
+        cls.file = load_document("deploy/compose.yaml")
         cls.services = cls.file["services"]
-        cls.configuration = document_of("deploy/compose/oncegate.yaml")
+        cls.configuration = load_document("deploy/compose/oncegate.yaml")
 
-    def test_the_schema_holds(self):
-        # The published schema is older than the name at the top.
-        known = {key: value for key, value in self.file.items() if key != "name"}
-        self.assertEqual(compose_schema_faults([known]), [])
+    def test_file_conforms_to_the_compose_schema(self):
+        # The published schema predates the top-level `name` key.
+        document = {key: value for key, value in self.file.items() if key != "name"}
+        self.assertEqual(compose_schema_errors([document]), [])
 
-    def test_what_is_named_is_there(self):
-        """Volumes, mounted files, and services that others wait for, with the check that they wait for."""
+    def test_referenced_volumes_files_and_services_exist(self):
         for name, service in self.services.items():
             for volume in service.get("volumes", ()):
                 source = volume.split(":")[0]
-                there = os.path.exists(path_of("deploy", source)) if source.startswith(".") else source in self.file["volumes"]
-                self.assertTrue(there, f"{name}: {volume}")
-            waits = service.get("depends_on", {})
-            for other in waits:
-                self.assertIn(other, self.services, name)
-                if isinstance(waits, dict) and waits[other]["condition"] == "service_healthy":
-                    self.assertIn("healthcheck", self.services[other], other)
+                exists = os.path.exists(repo_path("deploy", source)) if source.startswith(".") else source in self.file["volumes"]
+                self.assertTrue(exists, f"{name}: {volume}")
+            dependencies = service.get("depends_on", {})
+            for dependency in dependencies:
+                self.assertIn(dependency, self.services, name)
+                if isinstance(dependencies, dict) and dependencies[dependency]["condition"] == "service_healthy":
+                    self.assertIn("healthcheck", self.services[dependency], dependency)
             if "build" in service:
                 self.assertEqual(service["image"], f"oncegate:{project_version()}", name)
 
-    def test_everything_is_hardened_and_local(self):
+    def test_services_are_hardened_and_publish_only_on_loopback(self):
         for name, service in self.services.items():
             self.assertEqual((service["read_only"], service["cap_drop"], service["security_opt"]),
                              (True, ["ALL"], ["no-new-privileges:true"]), name)
             for port in service.get("ports", ()):
                 self.assertTrue(port.startswith("127.0.0.1:"), f"{name}: {port}")
 
-    def test_prometheus_asks_the_proxies(self):
-        scrape = document_of("deploy/monitoring/prometheus.yaml")["scrape_configs"][0]
+    def test_prometheus_scrapes_both_proxies(self):
+        scrape = load_document("deploy/monitoring/prometheus.yaml")["scrape_configs"][0]
         port = self.configuration["admin"]["bind"].rpartition(":")[2]
         self.assertEqual(scrape["static_configs"][0]["targets"], [f"{name}:{port}" for name in PROXIES])
         self.assertEqual(scrape["authorization"]["credentials_file"], SECRETS[0])
 
 
-class Together(SystemCase):
+class ComposeServices(SystemCase):
     def make_secrets(self):
-        """Runs the script of the `secrets` service, its volumes being folders here."""
-        script = document_of("deploy/compose.yaml")["services"]["secrets"]["command"][0].replace("$$", "$")
+        """Runs the `secrets` service's script with temporary folders as its volumes. Returns (store URL, token)."""
+        script = load_document("deploy/compose.yaml")["services"]["secrets"]["command"][0].replace("$$", "$")
         for name in ("admin", "store"):
             os.makedirs(f"{self.directory}/{name}", exist_ok=True)
             script = script.replace(f"/{name}/", f"{self.directory}/{name}/")
@@ -67,32 +66,32 @@ class Together(SystemCase):
         with open(f"{self.directory}/store/url", encoding="ascii") as url, open(f"{self.directory}/admin/token", encoding="ascii") as token:
             return url.read(), token.read()
 
-    def test_the_secrets_are_made_once(self):
+    def test_secrets_are_generated_only_once(self):
         url, token = self.make_secrets()
         self.assertRegex(token, r"^[0-9a-f]{48}$")
         self.assertRegex(url, r"^postgresql://oncegate:[0-9a-f]{48}@postgres/oncegate$")
         self.assertEqual(self.make_secrets(), (url, token))
 
-    def test_the_configuration_is_sound(self):
-        text = text_of("deploy/compose/oncegate.yaml")
-        self.assertEqual(configuration_faults(text, self.directory, SECRETS), "")
+    def test_proxy_configuration_is_valid(self):
+        text = read_text("deploy/compose/oncegate.yaml")
+        self.assertEqual(check_configuration(text, self.directory, SECRETS), "")
 
-    def test_either_proxy_answers_a_retry_of_the_other(self):
+    def test_retry_on_the_second_proxy_is_replayed(self):
         upstream = self.upstream(response_bytes(201, b"paid"))
         url, token = f"{self.directory}/url", f"{self.directory}/token"
         for path, content in ((url, shared_postgres().new_database()), (token, "0123456789abcdef")):
             with open(path, "w", encoding="ascii") as file:
                 file.write(content)
-        configuration = document_of("deploy/compose/oncegate.yaml")
-        configuration["server"]["listeners"] = []  # the test's own ports take their place
+        configuration = load_document("deploy/compose/oncegate.yaml")
+        configuration["server"]["listeners"] = []  # The harness adds a listener on a free port.
         configuration["admin"]["token_file"], configuration["store"]["url_file"] = token, url
         configuration["upstreams"]["demo"] = {"servers": [f"http://127.0.0.1:{upstream.port}"]}
-        one, other = (self.proxy(configuration) for _ in PROXIES)
-        first = one.ask("POST", "/v1/payments", keyed('"k"'), b"{}")
+        proxy_a, proxy_b = (self.proxy(configuration) for _ in PROXIES)
+        first = proxy_a.request("POST", "/v1/payments", keyed('"k"'), b"{}")
         self.assertEqual(first.body, b"paid")
-        self.assert_replay_of(first, other.ask("POST", "/v1/payments", keyed('"k"'), b"{}"))
+        self.assert_replay_of(first, proxy_b.request("POST", "/v1/payments", keyed('"k"'), b"{}"))
         self.assertEqual(upstream.hits(), 1)
-        self.assertEqual(other.admin("/metrics").status, 401)
+        self.assertEqual(proxy_b.admin("/metrics").status, 401)
 
 
 if __name__ == "__main__":

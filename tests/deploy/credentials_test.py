@@ -3,7 +3,7 @@
 import glob
 import unittest
 
-from documents import ROOT, text_of, yaml
+from documents import ROOT, read_text, yaml
 
 from harness.cases import SystemCase
 from harness.http import response_bytes
@@ -14,7 +14,7 @@ CREDENTIAL_HEADERS = ("Cookie", "X-Api-Key", "Api-Key", "ApiKey", "X-Auth-Token"
 def shipped_policies():
     """Yields (path, policy) for each shipped route whose scope has an optional Authorization header."""
     for path in glob.glob("config/*.yaml", root_dir=ROOT) + glob.glob("deploy/**/*.yaml", root_dir=ROOT, recursive=True):
-        text = text_of(path)
+        text = read_text(path)
         if "header:Authorization?" in text:
             if path.endswith("values.yaml"):
                 text = yaml.safe_load(text)["config"]

@@ -1,4 +1,4 @@
-# What people deploy with, held against the built program: one ctest a file. Once is enough, so the sanitizer builds leave them out.
+# Tests of the deployment files and the manual, one ctest entry per file. The sanitizer builds do not repeat them.
 if(ONCEGATE_SANITIZE)
   return()
 endif()

@@ -1,46 +1,45 @@
-"""Whoever ends the proxy leaves it the time to drain that it was told to take, whichever of the shipped configurations it runs: what is cut off
-is an outcome that nobody knows."""
+"""Checks that no deployment kills the proxy while it drains, because interrupted requests have unknown outcomes."""
 
 import glob
 import re
 import unittest
 
-from documents import ROOT, document_of, seconds, text_of
-from shown import commands_of
+from documents import ROOT, load_document, seconds, read_text
+from snippets import read_commands
 
-TO_SPARE = 5
+MARGIN_SECONDS = 5
 
 
-def drains():
-    """Of each shipped configuration for a host or a container, in seconds."""
-    written = {path: re.findall(r"\bdrain: (\w+)", text_of(path))
+def drain_timeouts():
+    """Returns the drain timeout in seconds of each shipped host or container configuration."""
+    configured = {path: re.findall(r"\bdrain: (\w+)", read_text(path))
                for path in [*glob.glob("config/*.yaml", root_dir=ROOT), "deploy/compose/oncegate.yaml"]}
-    default = written["config/oncegate.yaml"]
-    return {path: seconds(*(drain or default)) for path, drain in written.items()}
+    default = configured["config/oncegate.yaml"]
+    return {path: seconds(*(drain or default)) for path, drain in configured.items()}
 
 
-def times():
-    """What each way to run the proxy leaves it after SIGTERM, in seconds."""
+def stop_timeouts():
+    """Returns the time in seconds between SIGTERM and SIGKILL for each deployment method."""
     # kubernetes_test.py checks the manifests and the chart, because rendering them requires kubectl and Helm.
-    unit = text_of("deploy/package/oncegate.service")
-    found = {"systemd": seconds(re.search(r"^TimeoutStopSec=(\w+)$", unit, re.M).group(1))}
-    for name, service in document_of("deploy/compose.yaml")["services"].items():
+    unit = read_text("deploy/package/oncegate.service")
+    timeouts = {"systemd": seconds(re.search(r"^TimeoutStopSec=(\w+)$", unit, re.M).group(1))}
+    for name, service in load_document("deploy/compose.yaml")["services"].items():
         if "serve" in service.get("command", ()):
-            found[name] = seconds(service["stop_grace_period"])
-    for command in commands_of("deploy/docs/kubernetes.md"):
+            timeouts[name] = seconds(service["stop_grace_period"])
+    for command in read_commands("deploy/docs/how-to/install.md"):
         if command.startswith("docker run"):
-            found[command] = int(re.search(r"--stop-timeout=(\d+)", command).group(1))
-    return found
+            timeouts[command] = int(re.search(r"--stop-timeout=(\d+)", command).group(1))
+    return timeouts
 
 
 class Drain(unittest.TestCase):
-    def test_every_way_to_run_it_leaves_time_for_every_configuration(self):
-        found = times()
-        self.assertEqual(len(found), 4)
-        for way, time in found.items():
-            for path, drain in drains().items():
-                with self.subTest(way, configuration=path):
-                    self.assertGreaterEqual(time, drain + TO_SPARE)
+    def test_stop_timeouts_exceed_every_shipped_drain_timeout(self):
+        timeouts = stop_timeouts()
+        self.assertEqual(len(timeouts), 4)
+        for deployment, timeout in timeouts.items():
+            for path, drain in drain_timeouts().items():
+                with self.subTest(deployment, configuration=path):
+                    self.assertGreaterEqual(timeout, drain + MARGIN_SECONDS)
 
 
 if __name__ == "__main__":

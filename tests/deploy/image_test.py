@@ -1,19 +1,18 @@
-"""The Dockerfile agrees with the tree: what it copies is there and let through, what it runs exists, what it promises is set. Building it takes
-a whole compilation; deploy/check-image.sh does that."""
+"""Static checks of the Dockerfile. deploy/check-image.sh builds and runs the image, which takes much longer."""
 
 import glob
 import json
 import re
 import unittest
 
-from documents import path_of, project_version, text_of
+from documents import repo_path, project_version, read_text
 
 from harness.proxy import run_command
 
 
 def instructions():
-    """(word, rest) of each, continuation lines joined."""
-    lines = [line for line in text_of("Dockerfile").splitlines() if not line.startswith("#")]
+    """Returns (keyword, arguments) for each instruction, after joining continuation lines."""
+    lines = [line for line in read_text("Dockerfile").splitlines() if not line.startswith("#")]
     joined = re.sub(r"\\\n\s*", "", "\n".join(lines))
     return [tuple(line.split(None, 1)) for line in joined.splitlines() if line.strip()]
 
@@ -21,46 +20,45 @@ def instructions():
 class Dockerfile(unittest.TestCase):
     def setUp(self):
         self.all = instructions()
-        self.last_stage = self.all[max(at for at, (word, _) in enumerate(self.all) if word == "FROM"):]
+        self.last_stage = self.all[max(index for index, (word, _) in enumerate(self.all) if word == "FROM"):]
 
-    def values(self, wanted):
-        return [rest for word, rest in self.last_stage if word == wanted]
+    def values(self, keyword):
+        return [arguments for word, arguments in self.last_stage if word == keyword]
 
-    def test_what_is_copied_reaches_the_build(self):
-        """.dockerignore leaves everything out that it does not name."""
-        ignored = text_of(".dockerignore").split()
+    def test_copied_files_exist_in_the_build_context(self):
+        """.dockerignore is an allowlist, so it must include each COPY source."""
+        ignored = read_text(".dockerignore").split()
         self.assertEqual(ignored[0], "*")
-        for word, rest in self.all:
-            if word == "COPY" and not rest.startswith("--from"):
-                for source in rest.split()[:-1]:
-                    self.assertTrue(any(source == kept or source.startswith(kept + "/") for kept in self.kept(ignored)), source)
-                    self.assertTrue(glob.glob(path_of(source)), source)
+        for word, arguments in self.all:
+            if word == "COPY" and not arguments.startswith("--from"):
+                for source in arguments.split()[:-1]:
+                    self.assertTrue(any(source == path or source.startswith(path + "/")
+                                        for path in self.included_paths(ignored)), source)
+                    self.assertTrue(glob.glob(repo_path(source)), source)
 
     @staticmethod
-    def kept(ignored):
+    def included_paths(ignored):
         return [line[1:] for line in ignored if line.startswith("!")]
 
-    def test_the_packages_come_from_the_one_list(self):
-        lists = text_of("deploy/debian.sh")
+    def test_packages_are_installed_through_debian_sh(self):
+        script = read_text("deploy/debian.sh")
         for function in ("install_build_packages", "runtime_packages", "install_missing", "build_jobs"):
-            self.assertIn(function, text_of("Dockerfile"))
-            self.assertIn(f"\n{function}() {{", lists)
+            self.assertIn(function, read_text("Dockerfile"))
+            self.assertIn(f"\n{function}() {{", script)
 
-    def test_every_command_is_one_of_the_program(self):
-        """Run without a shell: in exec form."""
+    def test_commands_use_exec_form_and_valid_options(self):
         (entry,), (command,), (check,) = self.values("ENTRYPOINT"), self.values("CMD"), self.values("HEALTHCHECK")
         self.assertEqual(json.loads(entry), ["oncegate"])
-        asked = json.loads(check.partition("CMD ")[2])
-        self.assertEqual(asked[:2], ["oncegate", "health"])
-        for words in (json.loads(command), asked[1:]):
-            said = run_command(words[0], "--help")
-            self.assertEqual(said.returncode, 0, words)
+        health_command = json.loads(check.partition("CMD ")[2])
+        self.assertEqual(health_command[:2], ["oncegate", "health"])
+        for words in (json.loads(command), health_command[1:]):
+            result = run_command(words[0], "--help")
+            self.assertEqual(result.returncode, 0, words)
             for option in (word for word in words if word.startswith("-")):
-                self.assertRegex(said.stdout, rf"(^|[ ,]){option}\b")
-        self.assertRegex(text_of("config", json.loads(command)[2].rpartition("/")[2]), r"\$\{ONCEGATE_BIND:-")
+                self.assertRegex(result.stdout, rf"(^|[ ,]){option}\b")
+        self.assertRegex(read_text("config", json.loads(command)[2].rpartition("/")[2]), r"\$\{ONCEGATE_BIND:-")
 
-    def test_it_is_nobody_special(self):
-        """A numbered user, which an orchestrator can tell from root; one place to write; labels with the version."""
+    def test_image_declares_a_non_root_user_a_volume_and_labels(self):
         self.assertEqual(self.values("USER"), ["10001:10001"])
         self.assertEqual(self.values("VOLUME"), self.values("WORKDIR"))
         self.assertIn(f"VERSION={project_version()}", self.values("ARG"))

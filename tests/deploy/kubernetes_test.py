@@ -9,15 +9,15 @@ import tempfile
 import unittest
 
 from cluster import Cluster, CommandError
-from documents import configuration_faults, document_of, documents_in, project_version, text_of, yaml
-from drain_test import TO_SPARE, drains
-from pod_rules import SECRETS, Deployed, faults_of, schema_of
-from shown import blocks_of
+from documents import check_configuration, load_document, parse_documents, project_version, read_text, yaml
+from drain_test import MARGIN_SECONDS, drain_timeouts
+from pod_rules import SECRETS, ManifestSet, rule_violations, store_schema
+from snippets import read_blocks
 
 CHART = "deploy/helm/oncegate"
 EDGE, SIDECAR = OVERLAYS = ("deploy/kubernetes/edge", "deploy/kubernetes/sidecar")
-MANUAL = "deploy/docs/kubernetes.md"
-DEFAULT_CONFIG = document_of(CHART, "values.yaml")["config"]
+MANUAL = "deploy/docs/how-to/kubernetes.md"
+DEFAULT_CONFIG = load_document(CHART, "values.yaml")["config"]
 CHART_VARIANTS = {
     "chart": {},
     "minimal chart": {"autoscaling": {"enabled": False}, "networkPolicy": {"enabled": False},
@@ -32,8 +32,8 @@ POD = ["Deployment", "spec", "template", "spec"]
 CONTAINER = [*POD, "containers", 0]
 MISTAKES_FOR_RULES = [
     (["Service", "spec", "selector", "app.kubernetes.io/name"], "other", "selector"),
-    (["Service", "spec", "selector"], {"app.kubernetes.io/name": "oncegate"}, "pods of others"),
-    (["HorizontalPodAutoscaler", "spec", "scaleTargetRef", "name"], "other", "scales nothing"),
+    (["Service", "spec", "selector"], {"app.kubernetes.io/name": "oncegate"}, "pods of other deployments"),
+    (["HorizontalPodAutoscaler", "spec", "scaleTargetRef", "name"], "other", "target does not exist"),
     (["Deployment", "spec", "replicas"], 3, "replicas"),
     ([*POD, "serviceAccountName"], "other", "service account"),
     ([*POD, "volumes", 0, "configMap", "name"], "other", "ConfigMap"),
@@ -41,7 +41,7 @@ MISTAKES_FOR_RULES = [
     ([*CONTAINER, "args", 2], "/etc/other.yaml", "ConfigMap's file"),
     ([*CONTAINER, "ports", 0, "containerPort"], 8081, "listens on"),
     (["Service", "spec", "ports", 0, "targetPort"], "https", "nothing listens"),
-    (["Service", "spec", "ports", 0, "targetPort"], "admin", "offered to clients"),
+    (["Service", "spec", "ports", 0, "targetPort"], "admin", "exposed to clients"),
     (["NetworkPolicy", "spec", "egress", 2, "ports", 0, "port"], 9001, "reach"),
     ([*POD, "terminationGracePeriodSeconds"], 30, "too short"),
     ([*POD, "automountServiceAccountToken"], True, "token"),
@@ -66,7 +66,7 @@ def setUpModule():
 
 def render(*options, values=None, release="oncegate", namespace="default"):
     """Returns the objects that `helm template` produces."""
-    return documents_in(cluster.run("helm", "template", release, CHART, "-n", namespace, "-f", "-", *options,
+    return parse_documents(cluster.run("helm", "template", release, CHART, "-n", namespace, "-f", "-", *options,
                                     stdin=json.dumps(values or {})))
 
 
@@ -77,11 +77,11 @@ def install(namespace, *options, chart=CHART):
 
 def configuration_errors(objects):
     """Returns the errors that `oncegate check` reports for the pod's configuration and environment."""
-    deployed = Deployed(objects)
+    manifests = ManifestSet(objects)
     secrets = [f"/run/secrets/oncegate/{key}" for key in sorted(SECRETS)]
     with tempfile.TemporaryDirectory() as directory:
-        text = deployed.one("ConfigMap")["data"]["oncegate.yaml"]
-        return configuration_faults(text, directory, secrets, deployed.environment)
+        text = manifests.one("ConfigMap")["data"]["oncegate.yaml"]
+        return check_configuration(text, directory, secrets, manifests.environment)
 
 
 class Manifests(unittest.TestCase):
@@ -89,12 +89,12 @@ class Manifests(unittest.TestCase):
     def setUpClass(cls):
         cls.deployments = {name: render(values=values) for name, values in CHART_VARIANTS.items()}
         for overlay in OVERLAYS:
-            cls.deployments[overlay] = documents_in(cluster.run("kubectl", "kustomize", overlay, allow_warnings=False))
+            cls.deployments[overlay] = parse_documents(cluster.run("kubectl", "kustomize", overlay, allow_warnings=False))
 
     def edge_with(self, path, value):
         """Returns a copy of the edge manifests with one field changed."""
         objects = copy.deepcopy(self.deployments[EDGE])
-        parent = Deployed(objects).one(path[0])
+        parent = ManifestSet(objects).one(path[0])
         for key in path[1:-1]:
             parent = parent[key]
         parent[path[-1]] = value
@@ -115,46 +115,46 @@ class Manifests(unittest.TestCase):
     def test_rules_detect_mistakes(self):
         for path, value, message in MISTAKES_FOR_RULES:
             with self.subTest(message):
-                self.assertIn(message, "\n".join(faults_of(self.edge_with(path, value))))
+                self.assertIn(message, "\n".join(rule_violations(self.edge_with(path, value))))
         objects = copy.deepcopy(self.deployments[SIDECAR])
-        Deployed(objects).containers["application"]["lifecycle"]["preStop"]["sleep"]["seconds"] = 30
-        self.assertIn("ends before the proxy has drained", "\n".join(faults_of(objects)))
+        ManifestSet(objects).containers["application"]["lifecycle"]["preStop"]["sleep"]["seconds"] = 30
+        self.assertIn("stops before the proxy has drained", "\n".join(rule_violations(objects)))
 
     def test_rules_detect_configuration_mistakes(self):
-        text = text_of(EDGE, "oncegate.yaml")
+        text = read_text(EDGE, "oncegate.yaml")
         for old, new, message in (("schema: oncegate", "", "no store.schema"),
                                   ("upstreams:", "tracing: { otlp: http://collector:4318 }\nupstreams:", "reach"),
                                   ("routes:", "routes:\n  - { authorize: { url: https://access/ } }", "reach")):
             with self.subTest(new):
                 self.assertIn(old, text)
                 objects = self.edge_with(["ConfigMap", "data", "oncegate.yaml"], text.replace(old, new))
-                self.assertIn(message, "\n".join(faults_of(objects)))
+                self.assertIn(message, "\n".join(rule_violations(objects)))
 
     def test_objects_are_consistent_and_configurations_are_valid(self):
         for name, objects in self.deployments.items():
             with self.subTest(name):
-                self.assertEqual(faults_of(objects), [])
+                self.assertEqual(rule_violations(objects), [])
                 self.assertEqual(configuration_errors(objects), "")
 
     def test_deployments_use_different_schemas(self):
-        schemas = [schema_of(Deployed(self.deployments[name])) for name in (*OVERLAYS, "chart")]
+        schemas = [store_schema(ManifestSet(self.deployments[name])) for name in (*OVERLAYS, "chart")]
         self.assertCountEqual(schemas, set(schemas))
 
     def test_grace_period_covers_every_shipped_drain_timeout(self):
         for name in (EDGE, "chart"):
-            deployed = Deployed(self.deployments[name])
-            required = deployed.proxy["lifecycle"]["preStop"]["sleep"]["seconds"] + max(drains().values()) + TO_SPARE
-            self.assertGreaterEqual(deployed.pod["terminationGracePeriodSeconds"], required, name)
+            manifests = ManifestSet(self.deployments[name])
+            required = manifests.proxy["lifecycle"]["preStop"]["sleep"]["seconds"] + max(drain_timeouts().values()) + MARGIN_SECONDS
+            self.assertGreaterEqual(manifests.pod["terminationGracePeriodSeconds"], required, name)
 
     def test_versions_match_the_project(self):
         for name in (*OVERLAYS, "chart"):
-            images = {container["image"] for container in Deployed(self.deployments[name]).containers.values()}
+            images = {container["image"] for container in ManifestSet(self.deployments[name]).containers.values()}
             self.assertEqual(images, {f"oncegate:{project_version()}"}, name)
-        chart = document_of(CHART, "Chart.yaml")
+        chart = load_document(CHART, "Chart.yaml")
         self.assertEqual({chart["version"], chart["appVersion"]}, {project_version()})
 
     def test_manual_creates_the_required_secret(self):
-        command = re.search(r"create secret generic oncegate\b.*?(?=\n\n|\n```)", text_of(MANUAL), re.S).group()
+        command = re.search(r"create secret generic oncegate\b.*?(?=\n\n|\n```)", read_text(MANUAL), re.S).group()
         self.assertEqual(set(re.findall(r"--from-literal=([\w-]+)=", command)), SECRETS)
 
 
@@ -162,7 +162,7 @@ class SchemaNames(unittest.TestCase):
     def schema(self, namespace, release, *options):
         objects = render(*options, namespace=namespace, release=release)
         self.assertEqual(configuration_errors(objects), "")
-        return schema_of(Deployed(objects))
+        return store_schema(ManifestSet(objects))
 
     def test_names_are_stable(self):
         # A release whose schema changes loses its records and executes retries again.
@@ -180,7 +180,7 @@ class SchemaNames(unittest.TestCase):
         for namespace, release in releases:
             with self.subTest(namespace=namespace, release=release):
                 schema = self.schema(namespace, release)
-                # PostgreSQL reserves the prefix pg_, and a name with two underscores could be another release's.
+                # PostgreSQL reserves the prefix pg_. A name containing "__" could collide with another release's.
                 self.assertNotRegex(schema, "^pg_|__")
                 self.assertNotIn(schema, seen)
                 seen.add(schema)
@@ -212,16 +212,16 @@ class Values(unittest.TestCase):
             # Helm reads a number as a float from a file and as an integer from --set.
             for options in ((), (f"--set=image.tag={text},secretName={text},nodeSelector.weight={text}",)):
                 with self.subTest(text, options=options):
-                    deployed = Deployed(render(*options, values=values, release="true"))
-                    cluster.apply(cluster.create_namespace(), deployed.objects)
-                    self.assertEqual(deployed.proxy["image"], f"{text}:{text}")
-                    self.assertEqual(deployed.pod["nodeSelector"], {"weight": text})
+                    manifests = ManifestSet(render(*options, values=values, release="true"))
+                    cluster.apply(cluster.create_namespace(), manifests.objects)
+                    self.assertEqual(manifests.proxy["image"], f"{text}:{text}")
+                    self.assertEqual(manifests.pod["nodeSelector"], {"weight": text})
                     self.assertIn({"secretName": text, "defaultMode": 0o440},
-                                  [volume.get("secret") for volume in deployed.pod["volumes"]])
+                                  [volume.get("secret") for volume in manifests.pod["volumes"]])
 
     def test_strings_are_unchanged(self):
         annotations = {"json": '{"a": "<b>\\c"}', "lines": '"one"\ntwo\n', "empty": "", "version": "1.10"}
-        metadata = Deployed(render(values={"podAnnotations": annotations})).template["metadata"]
+        metadata = ManifestSet(render(values={"podAnnotations": annotations})).template["metadata"]
         self.assertLessEqual(annotations.items(), metadata["annotations"].items())
 
     def test_unknown_and_invalid_values_are_rejected(self):
@@ -292,8 +292,8 @@ class Releases(unittest.TestCase):
 
     def test_enabling_autoscaling_keeps_replicas_with_server_side_apply(self):
         self.check_switch_to_autoscaling("--server-side=true")
-        manifest = documents_in(cluster.run("helm", "get", "manifest", "oncegate", "-n", self.namespace))
-        self.assertNotIn("replicas", Deployed(manifest).workload["spec"])
+        manifest = parse_documents(cluster.run("helm", "get", "manifest", "oncegate", "-n", self.namespace))
+        self.assertNotIn("replicas", ManifestSet(manifest).workload["spec"])
         with self.assertRaisesRegex(CommandError, "conflict"):
             install(self.namespace, "--set=autoscaling.enabled=false,replicas=3")
         install(self.namespace, "--set=autoscaling.enabled=false,replicas=3", "--force-conflicts")
@@ -307,8 +307,8 @@ class Releases(unittest.TestCase):
 
 class CustomConfiguration(unittest.TestCase):
     def setUp(self):
-        self.edge = document_of("config/edge.yaml")
-        self.documented, = (yaml.safe_load(text) for language, text in blocks_of(MANUAL)
+        self.edge = load_document("config/edge.yaml")
+        self.documented, = (yaml.safe_load(text) for language, text in read_blocks(MANUAL)
                             if language == "yaml" and "server" in yaml.safe_load(text))
         self.valid = self.edge | self.documented | {"server": self.edge["server"] | self.documented["server"]}
 
@@ -322,7 +322,7 @@ class CustomConfiguration(unittest.TestCase):
     def test_manual_lists_the_settings_that_edge_yaml_needs(self):
         with self.assertRaisesRegex(CommandError, "admin.bind must be"):
             self.render_with(self.edge)
-        self.assertEqual(faults_of(self.render_with(self.valid)), [])
+        self.assertEqual(rule_violations(self.render_with(self.valid)), [])
 
     def test_each_setting_is_required(self):
         for section, key, value in (("server", "listeners", [{"bind": "127.0.0.1:8080"}]),

@@ -1,70 +1,84 @@
-"""The documentation holds: its configurations are sound, and its backups can be restored. Its other commands: commands_test, pages_test."""
+"""Validates the configuration examples in the documentation and runs its backup and restore procedures."""
 
 import glob
 import os
 import re
 import subprocess
 import tempfile
+import textwrap
 import unittest
 
-from documents import ROOT, configuration_faults, text_of, yaml
+from documents import ROOT, check_configuration, read_text, yaml
 
 from harness.cases import OnPostgres, SystemCase
-from harness.certificates import Authority
+from harness.certificates import CertificateAuthority
 from harness.http import response_bytes
 
+ROUTE_KEYS = {"idempotency", "headers", "cors", "authorize", "jwt"}
+DEFAULT_ROUTE = {"name": "example", "match": {"path": "/**"}, "upstream": "app"}
+DEFAULT_SECTIONS = {
+    "server": {"listeners": [{"bind": "127.0.0.1:8080"}]},
+    "upstreams": {"app": {"servers": ["http://127.0.0.1:9000"]}},
+    "routes": [DEFAULT_ROUTE],
+}
 
-def commands_under(title, path="deploy/docs/running.md"):
-    """The `sh` blocks below a title, in order."""
-    section = re.search(rf"^#+ {re.escape(title)}\n(.*?)(?=^#+ )", text_of(path), re.M | re.S).group(1)
+
+def section_commands(title, path="deploy/docs/how-to/operations.md"):
+    """Returns the `sh` blocks in the section with the given title."""
+    section = re.search(rf"^#+ {re.escape(title)}\n(.*?)(?=^#+ )", read_text(path), re.M | re.S).group(1)
     return re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
 
 
-def configurations_in(path):
-    """Each configuration that a document shows, made whole: blocks leave out what is not their subject."""
-    for block in re.findall(r"^```yaml\n(.*?)^```", text_of(path), re.M | re.S):
-        shown = yaml.load(block, yaml.BaseLoader)
-        if "idempotency" in shown:
-            route = {"name": "shown", "match": {"path": "/**"}, "upstream": "app", **shown}
-            block = yaml.safe_dump({"upstreams": {"app": {"servers": ["http://127.0.0.1:9000"]}}, "routes": [route]})
-        elif "routes" not in shown:
-            continue  # another program's
-        yield block if "server" in shown else "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n" + block
+def example_configurations(path):
+    """Yields each YAML example on a page, extended to a complete configuration."""
+    for block in re.findall(r"^```yaml\n(.*?)^```", read_text(path), re.M | re.S):
+        keys = set(yaml.safe_load(block))
+        if "scrape_configs" in keys:
+            continue  # This is a Prometheus configuration.
+        if keys <= ROUTE_KEYS:
+            block = yaml.safe_dump({"routes": [DEFAULT_ROUTE]}) + textwrap.indent(block, "  ")
+            keys = {"routes"}
+        missing = [yaml.safe_dump({name: section}) for name, section in DEFAULT_SECTIONS.items() if name not in keys]
+        yield "".join(missing) + block
 
 
 class Configurations(unittest.TestCase):
-    def test_every_configuration_shown_is_sound(self):
-        shown = 0
+    def test_every_example_is_valid(self):
+        count = 0
         with tempfile.TemporaryDirectory() as directory:
-            certificate, key = Authority(directory).issue("shown")
-            for path in ["README.md", *glob.glob("deploy/docs/*.md", root_dir=ROOT)]:
-                for text in configurations_in(path):
+            certificate, key = CertificateAuthority(directory).issue("example")
+            for path in ["README.md", *glob.glob("deploy/docs/**/*.md", root_dir=ROOT, recursive=True)]:
+                for text in example_configurations(path):
                     text = re.sub(r"/etc/oncegate/\w+\.crt", certificate, text)
                     text = re.sub(r"/etc/oncegate/\w+\.key", key, text)
+                    text = text.replace("${ONCEGATE_SCHEMA}", "example")
+                    secrets = re.findall(r"/run/secrets/\S+", text)
                     with self.subTest(path, text=text):
-                        self.assertEqual(configuration_faults(text, directory), "")
-                    shown += 1
-        self.assertGreater(shown, 5)
+                        self.assertEqual(check_configuration(text, directory, secrets), "")
+                    count += 1
+        self.assertGreater(count, 25)
 
 
-class WithRecord(SystemCase):
+class BackupCase(SystemCase):
     def shell(self, commands, **env):
-        done = subprocess.run(["bash", "-euo", "pipefail", "-c", commands], cwd=self.directory, env={**os.environ, **env}, text=True,
-                              capture_output=True, stdin=subprocess.DEVNULL, check=False)
-        self.assertEqual(done.returncode, 0, done.stderr)
+        result = subprocess.run(["bash", "-euo", "pipefail", "-c", commands], cwd=self.directory,
+                                env={**os.environ, **env}, text=True, capture_output=True, stdin=subprocess.DEVNULL,
+                                check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
 
-    def recorded(self):
-        """A proxy with one record, and the answer that was recorded."""
+    def start_with_record(self):
+        """Returns an upstream, a proxy with one record, and the recorded response."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"paid"))
         return upstream, proxy, proxy.post('"k"')
 
 
-class EmbeddedStore(WithRecord):
-    def test_a_backup_takes_the_place_of_a_store_that_was_killed(self):
-        """The killed one began anew after the loss of its files. It leaves a log, of which nothing may get into the restored database."""
-        _, proxy, first = self.recorded()
+class EmbeddedStore(BackupCase):
+    def test_restore_after_crash_discards_the_old_wal(self):
+        """The write-ahead log left by the killed process must not be applied to the restored database."""
+        _, proxy, first = self.start_with_record()
         path = f"{self.directory}/records{self._stores}.db"
-        _, save, restore = (text.replace("/var/lib/oncegate/oncegate.db", path) for text in commands_under("Backup and restore"))
+        _, save, restore = (text.replace("/var/lib/oncegate/oncegate.db", path)
+                            for text in section_commands("Back up and restore"))
         self.shell(save)
         self.assertTrue(proxy.running())
         proxy.stop()
@@ -74,18 +88,18 @@ class EmbeddedStore(WithRecord):
         proxy.post('"later"')
         proxy.kill()
         self.assertGreater(os.path.getsize(f"{path}-wal"), 0)
-        in_place_of_systemd = 'systemctl() { [ "$2" = oncegate ]; }\n'
-        self.shell(in_place_of_systemd + restore.replace("-o oncegate -g oncegate", f"-o {os.getuid()} -g {os.getgid()}"))
+        systemctl_stub = 'systemctl() { [ "$2" = oncegate ]; }\n'
+        self.shell(systemctl_stub + restore.replace("-o oncegate -g oncegate", f"-o {os.getuid()} -g {os.getgid()}"))
         proxy.restart()
         self.assert_replay_of(first, proxy.post('"k"'))
         self.assertFalse(proxy.post('"later"').replayed)
 
 
-class Postgres(OnPostgres, WithRecord):
-    def test_a_restore_knows_what_was_there_at_the_backup(self):
-        """And nothing else: a key that was used since is executed again, as the manual warns."""
-        _, proxy, first = self.recorded()
-        dump = commands_under("Backup and restore")[0]
+class Postgres(OnPostgres, BackupCase):
+    def test_restore_recovers_only_records_in_the_backup(self):
+        """A key first used after the backup executes again, as the manual warns."""
+        _, proxy, first = self.start_with_record()
+        dump = section_commands("Back up and restore")[0]
         save, restore = dump.splitlines()
         self.shell(save, STORE_URL=self.store_url())
         proxy.post('"later"')

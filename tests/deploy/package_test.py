@@ -1,5 +1,7 @@
-"""The Debian package: built by CPack from the build tree of the program under test, installed, run as a service, upgraded, removed and purged on a
-booted system, which is a layer over this machine's files that is thrown away. And what it brings: unit, manual page, list of parts."""
+"""Tests the Debian package, the systemd unit, the man page and the software bill of materials.
+
+CPack builds the package from the current build directory. The test installs it in a temporary overlay of the host.
+"""
 
 import glob
 import json
@@ -11,63 +13,63 @@ import sys
 import tempfile
 import unittest
 
-from documents import path_of, project_version
+from documents import repo_path, project_version
 
 from harness.programs import run
 from harness.proxy import binary, run_command
-from harness.waiting import PATIENCE
+from harness.waiting import DEFAULT_TIMEOUT
 
 BUILD = os.path.dirname(os.path.dirname(binary()))
 
-# A machine's life with the package, on a system that has booted: see booted.sh.
-LIFE = """
+# boot_overlay.sh runs this script under systemd. The lines that start with a colon label the steps in the shell trace.
+LIFECYCLE_SCRIPT = """
 state() { dpkg-query -W -f='${db:Status-Status}' oncegate 2>/dev/null || true; }
 upstream() { oncegate demo-upstream --bind "$1" & timeout 20 sh -c "until oncegate health --live --admin http://$1; do sleep 0.1; done"; }
-well() { timeout 20 sh -c 'until oncegate health; do sleep 0.1; done'; }
+wait_ready() { timeout 20 sh -c 'until oncegate health; do sleep 0.1; done'; }
 pay() { curl -fsS -i http://127.0.0.1:8080/v1/payments -H 'Idempotency-Key: "k"' -d 'amount=5&currency=eur'; }
 
-rm -rf /etc/dpkg/dpkg.cfg.d  # slim images leave documentation out
+rm -rf /etc/dpkg/dpkg.cfg.d  # slim images exclude documentation
 dpkg -i /shared/oncegate.deb
 test "$(state)" = installed
 test -f /usr/share/man/man1/oncegate.1.gz
 for file in /etc/oncegate/oncegate.yaml /usr/share/doc/oncegate/examples/*.yaml; do oncegate check -c "$file"; done
 if systemctl is-active oncegate; then exit 1; fi
 
-: it goes on trying to start while what it needs is not there, here its port, and systemd has a limit for that
+: while the port is in use, systemd restarts the service beyond the default start limit
 mkdir -p /run/systemd/system/oncegate.service.d
-printf '[Service]\nRestartSec=10ms\n' >/run/systemd/system/oncegate.service.d/soon.conf
+printf '[Service]\nRestartSec=10ms\n' >/run/systemd/system/oncegate.service.d/restart.conf
 systemctl daemon-reload
 upstream 127.0.0.1:8080
 systemctl start oncegate
 timeout 20 sh -c 'until [ "$(systemctl show -p NRestarts --value oncegate)" -gt 10 ]; do sleep 0.1; done'
 kill $!
-well
+wait_ready
 
-: it runs, hardened
+: the hardened service handles requests
 upstream 127.0.0.1:9000
 pay
 pay | grep -i '^idempotent-replayed: true'
 head -c 3000000 /dev/zero | curl -fsS http://127.0.0.1:8080/v1/echo -H 'Idempotency-Key: "large"' --data-binary @- | wc -c | grep -x 3000000
 systemctl reload oncegate
-grep -E '^(Uid|CapBnd|NoNewPrivs|Seccomp):' "/proc/$(systemctl show -p MainPID --value oncegate)/status" | tr '\t' ' ' >/shared/rights
+grep -E '^(Uid|CapBnd|NoNewPrivs|Seccomp):' "/proc/$(systemctl show -p MainPID --value oncegate)/status" | tr '\t' ' ' >/shared/privileges
 
-: the journal has every line of the access log, although it is told to take few of each service
+: the journal receives every access log line despite a low global rate limit
 mkdir -p /run/systemd/journald.conf.d
-printf '[Journal]\nRateLimitIntervalSec=1h\nRateLimitBurst=10\n' >/run/systemd/journald.conf.d/few.conf
+printf '[Journal]\nRateLimitIntervalSec=1h\nRateLimitBurst=10\n' >/run/systemd/journald.conf.d/rate-limit.conf
 systemctl restart systemd-journald
 curl -sS 'http://127.0.0.1:8080/line?[1-500]' >/dev/null
 timeout 20 sh -c 'until [ "$(journalctl -u oncegate -o cat | grep -c /line)" -eq 500 ]; do sleep 0.1; done'
 
-: an upgrade keeps configuration and records, and runs the new program
-echo '# mine' >>/etc/oncegate/oncegate.yaml
+: an upgrade restarts the service and preserves the configuration and records
+echo '# local change' >>/etc/oncegate/oncegate.yaml
 before=$(systemctl show -p MainPID --value oncegate)
 dpkg -i /shared/oncegate.deb
 test "$(systemctl show -p MainPID --value oncegate)" != "$before"
-grep -q '# mine' /etc/oncegate/oncegate.yaml
-well
+grep -q '# local change' /etc/oncegate/oncegate.yaml
+wait_ready
 pay | grep -i '^idempotent-replayed: true'
 
-: removing ends it and keeps both
+: removal stops the service and preserves the configuration and records
 dpkg -r oncegate
 test "$(state)" = config-files
 test ! -e /usr/bin/oncegate
@@ -75,7 +77,7 @@ test -e /etc/oncegate/oncegate.yaml
 test -e /var/lib/oncegate/oncegate.db
 if curl -s http://127.0.0.1:8080/; then exit 1; fi
 
-: purging leaves nothing
+: purging deletes the configuration and records
 dpkg -P oncegate
 test -z "$(state)"
 test ! -e /etc/oncegate
@@ -83,12 +85,12 @@ test ! -e /var/lib/oncegate
 """
 
 
-def commands(*above):
-    """Every command of the program, with those below it, as lists of words."""
-    listed = re.search(r"^Subcommands:\n((?:  .*\n)+)", run_command(*above, "--help").stdout, re.M)
-    for line in listed.group(1).splitlines() if listed else ():
+def commands(*parent):
+    """Yields each subcommand of `parent`, recursively, as a list of arguments."""
+    listing = re.search(r"^Subcommands:\n((?:  .*\n)+)", run_command(*parent, "--help").stdout, re.M)
+    for line in listing.group(1).splitlines() if listing else ():
         if re.match(r"  \S", line):
-            command = [*above, line.split()[0]]
+            command = [*parent, line.split()[0]]
             yield command
             yield from commands(*command)
 
@@ -104,71 +106,71 @@ class Package(unittest.TestCase):
     def field(self, name):
         return run("dpkg-deb", "-f", self.path, name).decode().strip()
 
-    def test_what_it_says_of_itself(self):
+    def test_control_file_has_name_version_and_dependencies(self):
         self.assertEqual((self.field("Package"), self.field("Version")), ("oncegate", project_version()))
         for library in ("libpq5", "libssl3", "libsqlite3-0"):
             self.assertIn(library, self.field("Depends"))
 
-    def test_it_brings_these_files(self):
-        """Owned by root, and writable by nobody else."""
-        listed = [line.split() for line in run("dpkg-deb", "-c", self.path).decode().splitlines()]
-        self.assertEqual({line[1] for line in listed}, {"root/root"})
-        self.assertEqual([line for line in listed if line[0][5] == "w" or line[0][8] == "w"], [])
-        files = {line[5].removeprefix(".") for line in listed if line[0][0] == "-"}
+    def test_package_contains_the_expected_files(self):
+        """All files must be owned by root and writable only by root."""
+        listing = [line.split() for line in run("dpkg-deb", "-c", self.path).decode().splitlines()]
+        self.assertEqual({line[1] for line in listing}, {"root/root"})
+        self.assertEqual([line for line in listing if line[0][5] == "w" or line[0][8] == "w"], [])
+        files = {line[5].removeprefix(".") for line in listing if line[0][0] == "-"}
         documents = {path for path in files if path.startswith("/usr/share/doc/oncegate/")}
         self.assertEqual(files - documents, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service", "/etc/oncegate/oncegate.yaml",
                                              "/usr/share/man/man1/oncegate.1.gz"})
 
     @unittest.skipIf(os.geteuid() != 0, "installing a package needs root")
-    def test_it_is_installed_run_upgraded_removed_and_purged(self):
+    def test_install_run_upgrade_remove_and_purge(self):
         shared = os.path.join(self.directory, "shared")
         os.mkdir(shared)
         shutil.copy(self.path, f"{shared}/oncegate.deb")
         with open(f"{shared}/script", "w", encoding="ascii") as script:
-            script.write(LIFE)
+            script.write(LIFECYCLE_SCRIPT)
         subprocess.run(["unshare", "--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup", "--fork", "--kill-child",
-                        path_of("tests/deploy/booted.sh"), shared], stdin=subprocess.DEVNULL, timeout=6 * PATIENCE, check=False)
-        self.assertEqual(self.left(shared, "code"), "0\n", self.left(shared, "output")[-3000:])
-        rights = dict(line.split(": ", 1) for line in self.left(shared, "rights").splitlines())
-        self.assertNotIn("0", rights.pop("Uid").split())
-        self.assertEqual(rights, {"CapBnd": "0" * 16, "NoNewPrivs": "1", "Seccomp": "2"})
-        self.assertFalse(os.path.exists("/usr/bin/oncegate"), "the machine itself was changed")
+                        repo_path("tests/deploy/boot_overlay.sh"), shared], stdin=subprocess.DEVNULL, timeout=6 * DEFAULT_TIMEOUT, check=False)
+        self.assertEqual(self.read_result(shared, "code"), "0\n", self.read_result(shared, "output")[-3000:])
+        privileges = dict(line.split(": ", 1) for line in self.read_result(shared, "privileges").splitlines())
+        self.assertNotIn("0", privileges.pop("Uid").split())
+        self.assertEqual(privileges, {"CapBnd": "0" * 16, "NoNewPrivs": "1", "Seccomp": "2"})
+        self.assertFalse(os.path.exists("/usr/bin/oncegate"), "the package was installed outside the overlay")
 
     @staticmethod
-    def left(shared, name):
+    def read_result(shared, name):
         with open(f"{shared}/{name}", encoding="utf-8", errors="replace") as file:
             return file.read()
 
 
 class Unit(unittest.TestCase):
-    def test_it_is_hardened(self):
-        """By systemd's own measure, of which 10 is unprotected."""
-        run("systemd-analyze", "security", "--offline=true", "--threshold=15", path_of("deploy/package/oncegate.service"))
+    def test_systemd_unit_is_hardened(self):
+        """The exposure level reported by systemd-analyze must not exceed 1.5 out of 10."""
+        run("systemd-analyze", "security", "--offline=true", "--threshold=15", repo_path("deploy/package/oncegate.service"))
 
 
 class Manual(unittest.TestCase):
-    def test_it_has_every_command_and_option(self):
-        page = run(path_of("deploy/package/manual.sh"), binary())
-        shown = run("man", "-l", "-", stdin=page, env={"MANWIDTH": "200", "LC_ALL": "C.UTF-8"}).decode()
-        every = list(commands())
-        self.assertIn(["health"], every)
-        for command in every:
-            self.assertRegex(shown, rf"(?m)^   {' '.join(command)}$")
+    def test_man_page_lists_every_command_and_option(self):
+        page = run(repo_path("deploy/package/manual.sh"), binary())
+        rendered = run("man", "-l", "-", stdin=page, env={"MANWIDTH": "200", "LC_ALL": "C.UTF-8"}).decode()
+        all_commands = list(commands())
+        self.assertIn(["health"], all_commands)
+        for command in all_commands:
+            self.assertRegex(rendered, rf"(?m)^   {' '.join(command)}$")
             for option in re.findall(r"^  (-[\w,-]+)", run_command(*command, "--help").stdout, re.M):
                 if option != "-h,--help":
-                    self.assertIn(option, shown, command)
+                    self.assertIn(option, rendered, command)
 
 
-class Parts(unittest.TestCase):
-    def test_the_list_of_parts_names_what_the_program_loads(self):
-        document = json.loads(run(path_of("deploy/sbom.sh"), binary()))
+class Sbom(unittest.TestCase):
+    def test_sbom_lists_libraries_with_versions_and_licences(self):
+        document = json.loads(run(repo_path("deploy/sbom.sh"), binary()))
         self.assertEqual((document["bomFormat"], document["metadata"]["component"]["version"]), ("CycloneDX", project_version()))
-        parts = {part["name"]: part for part in document["components"]}
+        components = {component["name"]: component for component in document["components"]}
         for name in ("libpq5", "libssl3(t64)?", "libsqlite3-0", r"libstdc\+\+6", r"libboost1\.\d+-dev"):
-            self.assertRegex("\n".join(parts), f"(?m)^{name}$")
-        for part in parts.values():
-            self.assertTrue(part["version"] and part["licenses"], part)
-            self.assertRegex(part["purl"], r"^pkg:deb/debian/[^@]+@[^?]+\?arch=")
+            self.assertRegex("\n".join(components), f"(?m)^{name}$")
+        for component in components.values():
+            self.assertTrue(component["version"] and component["licenses"], component)
+            self.assertRegex(component["purl"], r"^pkg:deb/debian/[^@]+@[^?]+\?arch=")
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ import glob
 import re
 import unittest
 
-from documents import ROOT, document_of, documents_in, text_of
+from documents import ROOT, load_document, parse_documents, read_text
 
 
 def files(*patterns):
@@ -17,18 +17,18 @@ class StandardYaml(unittest.TestCase):
         self.assertIn("config/oncegate.yaml", paths)
         for path in paths:
             with self.subTest(path):
-                self.assertIn("routes", document_of(path))
+                self.assertIn("routes", load_document(path))
 
     def test_default_configuration_of_the_chart(self):
-        self.assertIn("routes", documents_in(document_of("deploy/helm/oncegate/values.yaml")["config"])[0])
+        self.assertIn("routes", parse_documents(load_document("deploy/helm/oncegate/values.yaml")["config"])[0])
 
     def test_examples_in_the_manuals(self):
-        examples = [(path, example) for path in files("README.md", "config/*.md", "deploy/**/*.md")
-                    for example in re.findall(r"```yaml\n(.*?)```", text_of(path), re.DOTALL)]
+        examples = [(path, example) for path in files("README.md", "deploy/**/*.md")
+                    for example in re.findall(r"```yaml\n(.*?)```", read_text(path), re.DOTALL)]
         self.assertTrue(examples)
         for path, example in examples:
             with self.subTest(path, example=example):
-                documents_in(example)
+                parse_documents(example)
 
 
 if __name__ == "__main__":

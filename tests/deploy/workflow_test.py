@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import unittest
 
-from documents import ROOT, text_of
+from documents import ROOT, read_text
 
 
 def actionlint(*files, stdin=""):
@@ -24,7 +24,7 @@ class Workflows(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_an_undefined_variable_is_reported(self):
-        result = actionlint("-", stdin=text_of(".github/workflows/ci.yml").replace("matrix.debian", "matrix.missing"))
+        result = actionlint("-", stdin=read_text(".github/workflows/ci.yml").replace("matrix.debian", "matrix.missing"))
         self.assertIn('"missing" is not defined', result.stdout)
 
 

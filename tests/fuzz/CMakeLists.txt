@@ -1,4 +1,4 @@
-# Fuzz targets, one a parser, in a build of their own: libFuzzer is Clang's, and everything it runs must be compiled for it.
+# One fuzz target per parser. They need a separate build, because libFuzzer requires Clang and instrumented code.
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   message(FATAL_ERROR "libFuzzer needs Clang: cmake --preset fuzz")
 endif()
@@ -7,10 +7,10 @@ add_library(fuzzed STATIC entry.cpp)
 target_link_libraries(fuzzed PUBLIC oncegate_config oncegate_codec oncegate_store)
 target_include_directories(fuzzed PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 
-set(ONCEGATE_FUZZ_SECONDS 60 CACHE STRING "How long the suite plays each target")
+set(ONCEGATE_FUZZ_SECONDS 60 CACHE STRING "Seconds that CTest runs each fuzz target")
 
-# From the same start each time, so that a change fails for what it did; tests/fuzz/run.sh searches further.
-# Inputs come from seeds/TARGET and, after the colon, from test data that is there anyway.
+# Adds a fuzz target and its test. The test uses a fixed random seed so that failures are reproducible; use
+# tests/fuzz/run.sh for longer runs. The corpus is seeds/<name> plus any glob patterns passed as extra arguments.
 function(oncegate_fuzz_target name)
   add_executable(fuzz_${name} ${name}.cpp)
   target_link_libraries(fuzz_${name} PRIVATE fuzzed)
@@ -19,8 +19,8 @@ function(oncegate_fuzz_target name)
   list(JOIN seeds "," seeds)
   file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${name}.seeds CONTENT "@seeds@" @ONLY)
   string(REPLACE "_" " " words ${name})
-  add_test(NAME "fuzz: ${words}" COMMAND fuzz_${name} -seed=1 -max_total_time=${ONCEGATE_FUZZ_SECONDS} -timeout=10 -rss_limit_mb=1024
-      -verbosity=0 -seed_inputs=@${CMAKE_CURRENT_BINARY_DIR}/${name}.seeds)
+  add_test(NAME "fuzz: ${words}" COMMAND fuzz_${name} -seed=1 -max_total_time=${ONCEGATE_FUZZ_SECONDS} -timeout=10
+      -rss_limit_mb=1024 -verbosity=0 -seed_inputs=@${CMAKE_CURRENT_BINARY_DIR}/${name}.seeds)
   set_tests_properties("fuzz: ${words}" PROPERTIES LABELS fuzz TIMEOUT 300)
 endfunction()
 

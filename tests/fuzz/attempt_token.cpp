@@ -1,4 +1,4 @@
-// The names of attempts, as upstreams give them back: an attempt has one name, and whatever else is sent names none.
+// Fuzzes the parser for attempt tokens received from upstreams. Each attempt must have exactly one valid encoding.
 
 #include "core/record/attempt_token.hpp"
 
@@ -6,6 +6,6 @@
 
 void fuzz::run(std::string_view input) {
     using namespace oncegate::core;
-    const auto named = read_attempt_token(input);
-    if (named) expect(attempt_token(named->id, named->owner, named->attempt) == input, "an attempt has one name");
+    const auto token = read_attempt_token(input);
+    if (token) expect(attempt_token(token->id, token->owner, token->attempt) == input, "the token is canonical");
 }

@@ -1,4 +1,4 @@
-// A chunked body must decode to the same result however it is split, and in an independent parser.
+// Fuzzes chunked decoding. The result must not depend on how the input is split and must match an independent parser.
 
 #include "http1_reference.hpp"
 

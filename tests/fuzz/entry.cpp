@@ -1,8 +1,8 @@
-// What libFuzzer calls.
+// The libFuzzer entry point.
 
 #include "fuzz.hpp"
 
-// NOLINTNEXTLINE(*-naming): libFuzzer's name
+// NOLINTNEXTLINE(*-naming): libFuzzer requires this name.
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
     fuzz::run({reinterpret_cast<const char*>(data), size});
     return 0;

@@ -1,5 +1,5 @@
-// Bodies of forms. The first line is the content type, the rest the body. Written again with other escapes, or another
-// boundary, a form is the same form.
+// Fuzzes the form parsers. The first input line is the content type and the rest is the body. Re-encoding a form with
+// different escapes or another boundary must not change its digest.
 
 #include <string>
 
@@ -13,7 +13,7 @@ namespace {
 
 using namespace oncegate::http;
 
-std::string escaped(std::string_view encoded) {
+std::string escape_all(std::string_view encoded) {
     constexpr std::string_view digits = "0123456789abcdef";
     std::string out;
     for (UrlencodedBytes bytes(encoded); !bytes.at_end();) {
@@ -23,42 +23,42 @@ std::string escaped(std::string_view encoded) {
     return out;
 }
 
-void respell_pairs(std::string_view type, std::string_view body) {
-    std::string again;
+void check_reencoding(std::string_view type, std::string_view body) {
+    std::string rewritten;
     UrlencodedReader reader(body);
     for (UrlencodedPair pair; reader.next(pair);) {
-        again.append(escaped(pair.name)).append("=").append(escaped(pair.value)).append("&");
+        rewritten.append(escape_all(pair.name)).append("=").append(escape_all(pair.value)).append("&");
     }
-    if (reader.too_many() || again.size() > urlencoded_bytes_max) return;
-    fuzz::expect(form_digest(type, again) == form_digest(type, body), "escapes do not change a form");
+    if (reader.too_many() || rewritten.size() > urlencoded_bytes_max) return;
+    fuzz::expect(form_digest(type, rewritten) == form_digest(type, body), "escaping does not affect the digest");
 }
 
-/// A line that begins like a delimiter would end a part: no content may hold it.
-void change_boundary(std::string_view boundary, std::string_view body) {
-    const std::string other = "another-boundary";
-    std::string again;
+/// Re-encodes the body with a new boundary and compares the digests. Skips bodies whose parts contain that boundary.
+void check_boundary_change(std::string_view boundary, std::string_view body) {
+    const std::string new_boundary = "another-boundary";
+    std::string rewritten;
     MultipartReader reader(boundary, body);
     MultipartPart part;
-    auto step = reader.next(part);
-    for (; step == MultipartReader::PartStatus::part; step = reader.next(part)) {
-        if (part.content.find(other) != std::string_view::npos) return;
-        again.append("--" + other + "\r\nContent-Disposition: form-data");
+    auto status = reader.next(part);
+    for (; status == MultipartReader::PartStatus::part; status = reader.next(part)) {
+        if (part.content.find(new_boundary) != std::string_view::npos) return;
+        rewritten.append("--" + new_boundary + "\r\nContent-Disposition: form-data");
         for (const auto& [name, value, begin, end] : part.disposition) {
-            // Escapes of names are not written here, and a value that holds a quote needs them.
+            // Skip values that need escaping, which this encoder does not implement.
             if (value.find_first_of("\"\\\r\n%") != std::string::npos) return;
-            again.append("; " + name + "=\"" + value + "\"");
+            rewritten.append("; " + name + "=\"" + value + "\"");
         }
-        again.append("\r\n");
-        for (const auto& [name, value] : part.headers) again.append(name).append(":").append(value).append("\r\n");
-        again.append("\r\n").append(part.content).append("\r\n");
+        rewritten.append("\r\n");
+        for (const auto& [name, value] : part.headers) rewritten.append(name).append(":").append(value).append("\r\n");
+        rewritten.append("\r\n").append(part.content).append("\r\n");
     }
-    if (step != MultipartReader::PartStatus::end) return;
-    again.append("--" + other + "--");
-    const auto type = [](std::string_view written) {
-        return std::string("multipart/form-data; boundary=\"").append(written).append("\"");
+    if (status != MultipartReader::PartStatus::end) return;
+    rewritten.append("--" + new_boundary + "--");
+    const auto type = [](std::string_view value) {
+        return std::string("multipart/form-data; boundary=\"").append(value).append("\"");
     };
-    fuzz::expect(form_digest(type(other), again) == form_digest(type(boundary), body),
-                 "a boundary does not change a form");
+    fuzz::expect(form_digest(type(new_boundary), rewritten) == form_digest(type(boundary), body),
+                 "the boundary does not affect the digest");
 }
 
 }  // namespace
@@ -67,9 +67,9 @@ void fuzz::run(std::string_view input) {
     const auto type = take_until(input, '\n');
     const auto digest = form_digest(type, input);
     const auto values = form_values(type, input, "id");
-    expect(values.size() <= form_values_max && (digest || values.empty()), "only a form has fields");
+    expect(values.size() <= form_values_max && (digest || values.empty()), "only a valid form returns values");
     const auto parsed = parse_parameters(type);
     if (!digest || !parsed) return;
-    if (parsed->value == "application/x-www-form-urlencoded") return respell_pairs(type, input);
-    change_boundary(parsed->find("boundary")->value, input);
+    if (parsed->value == "application/x-www-form-urlencoded") return check_reencoding(type, input);
+    check_boundary_change(parsed->find("boundary")->value, input);
 }

@@ -1,5 +1,5 @@
-// What proxies before this one say about the client: values of field lines, below the host that was asked for. An
-// element that is added here is read behind theirs, and as it was meant.
+// Fuzzes Forwarded and X-Forwarded-For handling. The first input line is the requested host, and each remaining line is
+// a header value. An element appended by the proxy must parse back unchanged as the last element.
 
 #include "http/routing/forwarded.hpp"
 
@@ -22,19 +22,19 @@ void fuzz::run(std::string_view input) {
     peer.address = "10.0.0.1";
     peer.trust = Peer::Trust::trusted;
     const auto client = client_address(peer, fields, trusted);
-    expect(canonical_address(client) == client, "the client is an address, in its one spelling");
+    expect(canonical_address(client) == client, "the client address is canonical");
     const auto scheme = client_scheme(peer, fields, trusted);
-    expect(scheme == "http" || scheme == "https", "the scheme is one of the two");
+    expect(scheme == "http" || scheme == "https", "the scheme is http or https");
     peer.trust = Peer::Trust::none;
-    expect(client_address(peer, fields, trusted) == peer.address, "whoever is not trusted speaks for nobody");
+    expect(client_address(peer, fields, trusted) == peer.address, "headers from an untrusted peer are ignored");
 
     const auto before = parse_forwarded(fields);
-    std::string own;
-    append_forwarded(own, client, host, scheme);
-    fields.add("Forwarded", own);
+    std::string element;
+    append_forwarded(element, client, host, scheme);
+    fields.add("Forwarded", element);
     const auto after = parse_forwarded(fields);
-    if (!before) return expect(!after, "what is malformed stays so");
-    expect(after && after->size() == before->size() + 1, "an element that is added is one more");
+    if (!before) return expect(!after, "a malformed header remains malformed after appending");
+    expect(after && after->size() == before->size() + 1, "exactly one element is appended");
     const auto node = client.find(':') == std::string::npos ? client : "[" + client + "]";
-    expect(after->back().node == node && after->back().proto == scheme, "an element is read as it was meant");
+    expect(after->back().node == node && after->back().proto == scheme, "the appended element round-trips");
 }

@@ -1,6 +1,6 @@
 #pragma once
-// What the fuzz targets share. A target is one `run`: it reads the input as its parser would meet it and says by
-// `expect` what must be true of every input. Built by -DONCEGATE_FUZZ=ON; how to run them: tests/README.md.
+// Shared helpers for the fuzz targets. Each target defines run(), which passes the input to a parser and checks
+// invariants with expect(). Build with -DONCEGATE_FUZZ=ON; see tests/README.md for usage.
 
 #include <cstdint>
 #include <cstdio>
@@ -9,23 +9,23 @@
 
 namespace fuzz {
 
-/// Defined by each target.
+/// Runs the fuzz target on one input. Each target defines this function.
 void run(std::string_view input);
 
-/// Ends the program when it does not hold; libFuzzer then keeps the input.
-inline void expect(bool holds, const char* what) {
-    if (holds) return;
-    std::fprintf(stderr, "broken: %s\n", what);
+/// Aborts if `condition` is false, which makes libFuzzer save the failing input.
+inline void expect(bool condition, const char* invariant) {
+    if (condition) return;
+    std::fprintf(stderr, "invariant violated: %s\n", invariant);
     std::abort();
 }
 
-/// Takes what stands before `end` off the front, and `end` with it; all of it when there is none. So that a seed is a
-/// text with its settings in the first line.
-inline std::string_view take_until(std::string_view& input, char end) {
-    const auto at = input.find(end);
-    const auto taken = input.substr(0, at);
-    input.remove_prefix(at == std::string_view::npos ? input.size() : at + 1);
-    return taken;
+/// Returns the text before `separator` and advances `input` past the separator, or to the end if it is missing. Targets
+/// use it to read options from the first line, which keeps the seed files readable.
+inline std::string_view take_until(std::string_view& input, char separator) {
+    const auto offset = input.find(separator);
+    const auto prefix = input.substr(0, offset);
+    input.remove_prefix(offset == std::string_view::npos ? input.size() : offset + 1);
+    return prefix;
 }
 
 }  // namespace fuzz

@@ -1,4 +1,4 @@
-// Keys as clients write them. The first line of an input chooses the syntax and the place by one word.
+// Fuzzes idempotency key extraction. The first input line selects the source: "json", "form", or otherwise a header.
 
 #include "core/key/key.hpp"
 
@@ -11,7 +11,7 @@ using namespace oncegate::base;
 using namespace oncegate::core;
 using namespace oncegate::http;
 
-KeyRule rule_with(KeySyntax syntax) {
+KeyRule make_rule(KeySyntax syntax) {
     KeyRule rule;
     rule.syntax = syntax;
     rule.max_length = 64;
@@ -19,47 +19,47 @@ KeyRule rule_with(KeySyntax syntax) {
     return rule;
 }
 
-void check(const KeyRule& rule, std::string_view key) {
-    const bool controlled = std::any_of(key.begin(), key.end(), [](char c) { return c >= 0 && c < 0x20; });
-    fuzz::expect(is_utf8(key) && !controlled, "a key is text");
+void check_key(const KeyRule& rule, std::string_view key) {
+    const bool has_control = std::any_of(key.begin(), key.end(), [](char c) { return c >= 0 && c < 0x20; });
+    fuzz::expect(is_utf8(key) && !has_control, "the key is UTF-8 without control characters");
     std::size_t characters = 0;
     for (const char c : key) characters += (static_cast<unsigned char>(c) & 0xC0U) != 0x80 ? 1U : 0U;
-    fuzz::expect(characters >= 1 && characters <= rule.max_length, "a key is as long as the rule says");
+    fuzz::expect(characters >= 1 && characters <= rule.max_length, "the key length is within the limits");
 }
 
-void read_field(std::string_view value) {
-    const auto quoted = parse_key(rule_with(KeySyntax::string), value);
-    const auto bare = parse_key(rule_with(KeySyntax::bare), value);
-    const auto any = parse_key(rule_with(KeySyntax::any), value);
+void check_header(std::string_view value) {
+    const auto quoted = parse_key(make_rule(KeySyntax::string), value);
+    const auto bare = parse_key(make_rule(KeySyntax::bare), value);
+    const auto any = parse_key(make_rule(KeySyntax::any), value);
     for (const auto* key : {&quoted, &bare, &any}) {
-        if (*key) check(rule_with(KeySyntax::any), **key);
+        if (*key) check_key(make_rule(KeySyntax::any), **key);
     }
     fuzz::expect(!quoted || !bare, "no value is both quoted and bare");
-    if (quoted) fuzz::expect(any && *any == *quoted, "any takes what string takes");
-    if (bare) fuzz::expect(any && *any == *bare, "any takes what bare takes");
-    fuzz::expect(!any || quoted || bare, "any takes nothing that neither of the two takes");
+    if (quoted) fuzz::expect(any && *any == *quoted, "syntax 'any' accepts every quoted key");
+    if (bare) fuzz::expect(any && *any == *bare, "syntax 'any' accepts every bare key");
+    fuzz::expect(!any || quoted || bare, "syntax 'any' accepts only quoted or bare keys");
 }
 
-/// A compound of two places in the content, or one in the query.
-void read_content(std::string_view type, std::string_view content) {
-    KeyRule rule = rule_with(KeySyntax::any);
+/// Reads a compound key from two body fields, with a query parameter as the alternative source.
+void check_body(std::string_view type, std::string_view body) {
+    KeyRule rule = make_rule(KeySyntax::any);
     const auto kind = type == "json" ? KeyLocation::Kind::json : KeyLocation::Kind::form;
     const std::string slash = type == "json" ? "/" : "";
     rule.from = {{{kind, slash + "source"}, {kind, slash + "id"}}, {{KeyLocation::Kind::query, "id"}}};
     RequestHead head;
     head.method = "POST";
     head.target = "/?";
-    head.target.append(content.substr(0, content.find('\n')));
+    head.target.append(body.substr(0, body.find('\n')));
     head.fields.add("Content-Type", type == "json" ? "application/json" : "application/x-www-form-urlencoded");
-    const auto key = read_key(rule, head, content);
-    if (!key) return fuzz::expect(!key.error().detail.empty(), "a refused key is told why");
-    for (const auto part : key_parts(*key)) check(rule, part);
+    const auto key = read_key(rule, head, body);
+    if (!key) return fuzz::expect(!key.error().detail.empty(), "a rejection includes a reason");
+    for (const auto part : key_parts(*key)) check_key(rule, part);
 }
 
 }  // namespace
 
 void fuzz::run(std::string_view input) {
-    const auto place = take_until(input, '\n');
-    if (place == "json" || place == "form") return read_content(place, input);
-    read_field(input);
+    const auto source = take_until(input, '\n');
+    if (source == "json" || source == "form") return check_body(source, input);
+    check_header(input);
 }

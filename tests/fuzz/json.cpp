@@ -22,21 +22,21 @@ using oncegate::base::JsonText;
 using oncegate::test::roughly_equal;
 
 template <class Predicate>
-bool any_double(const json::value& value, const Predicate& wanted) {
-    const auto within = [&](const json::value& item) { return any_double(item, wanted); };
-    if (const auto* array = value.if_array()) return std::any_of(array->begin(), array->end(), within);
+bool any_double(const json::value& value, const Predicate& predicate) {
+    const auto recurse = [&](const json::value& item) { return any_double(item, predicate); };
+    if (const auto* array = value.if_array()) return std::any_of(array->begin(), array->end(), recurse);
     if (const auto* object = value.if_object()) {
-        return std::any_of(object->begin(), object->end(), [&](const auto& member) { return within(member.value()); });
+        return std::any_of(object->begin(), object->end(), [&](const auto& member) { return recurse(member.value()); });
     }
-    return value.is_double() && wanted(value.get_double());
+    return value.is_double() && predicate(value.get_double());
 }
 
 bool has_doubles(const json::value& value) {
     return any_double(value, [](double) { return true; });
 }
 
-/// Nothing when it is not JSON, or holds a number beyond what a double does.
-std::optional<json::value> opinion(std::string_view text, bool& is_json) {
+/// Parses `text` with Boost.JSON. Returns nullopt if it is invalid or contains a number outside the range of a double.
+std::optional<json::value> reference_parse(std::string_view text, bool& is_json) {
     json::parse_options options;
     options.max_depth = 1024;
     boost::system::error_code error;
@@ -46,16 +46,15 @@ std::optional<json::value> opinion(std::string_view text, bool& is_json) {
     return value;
 }
 
-void find(std::string_view text, std::string_view pointer, const json::value& value) {
+void check_pointer(std::string_view text, std::string_view pointer, const json::value& value) {
     const auto found = json_text_at(text, pointer);
-    // Boost 1.81 takes an empty token before a slash for an array's first element; RFC 6901 §4 asks for a digit.
+    // Boost 1.81 treats an empty token before a slash as array index 0, but RFC 6901, section 4 requires a digit.
     if (found.kind == JsonText::Kind::absent && pointer.find("//") != std::string_view::npos) return;
     boost::system::error_code error;
-    const auto* second = value.find_pointer({pointer.data(), pointer.size()}, error);
-    const bool is_string = second != nullptr && second->is_string();
-    fuzz::expect((found.kind == JsonText::Kind::string) == is_string, "a pointer leads to the same text or to none");
-    if (is_string)
-        fuzz::expect(found.value == std::string_view(second->get_string()), "a text has the same characters");
+    const auto* expected = value.find_pointer({pointer.data(), pointer.size()}, error);
+    const bool is_string = expected != nullptr && expected->is_string();
+    fuzz::expect((found.kind == JsonText::Kind::string) == is_string, "both lookups agree on the value type");
+    if (is_string) fuzz::expect(found.value == std::string_view(expected->get_string()), "the strings are equal");
 }
 
 }  // namespace
@@ -65,27 +64,28 @@ void fuzz::run(std::string_view input) {
     const auto second = take_until(input, '\x1E');
     const auto digest = json_digest(first);
     // A leading huge exponent forces the second parsing pass, which must not affect the rest of the document.
-    const auto after = [&](std::string number) {
+    const auto digest_with_prefix = [&](std::string number) {
         return json_digest(number.insert(0, "[").append(",").append(first).append("]"), {"/0"});
     };
-    expect(after("1e99999999999") == after("1"), "a huge exponent does not affect other values");
+    expect(digest_with_prefix("1e99999999999") == digest_with_prefix("1"),
+           "a huge exponent does not affect other values");
     if (!digest) return;
-    const auto written = oncegate::base::json_of(*oncegate::base::JsonDocument::read(first), 0);
+    const auto serialized = oncegate::base::serialize_json(*oncegate::base::JsonDocument::read(first), 0);
     bool is_json = false;
-    const auto value = opinion(first, is_json);
-    expect(is_json, "what has a value here is JSON for others");
+    const auto value = reference_parse(first, is_json);
+    expect(is_json, "Boost.JSON accepts every document that has a digest");
     if (!value) return;
 
-    expect(opinion(written, is_json) == value, "the document holds the same values as boost::json::value");
-    find(first, input, *value);
+    expect(reference_parse(serialized, is_json) == value, "the document holds the same values as boost::json::value");
+    check_pointer(first, input, *value);
     if (!has_doubles(*value)) {
-        expect(json_digest(json::serialize(*value)) == digest, "a value that another program wrote is the same value");
+        expect(json_digest(json::serialize(*value)) == digest, "a Boost.JSON round trip preserves the digest");
     }
     const auto other_digest = json_digest(second);
-    const auto other = other_digest ? opinion(second, is_json) : std::nullopt;
+    const auto other = other_digest ? reference_parse(second, is_json) : std::nullopt;
     if (!other) return;
     const bool equal = digest == other_digest;
-    if (equal) expect(roughly_equal(*value, *other), "equal values are equal for others");
+    if (equal) expect(roughly_equal(*value, *other), "equal digests imply equal values");
     const bool exact = !has_doubles(*value) && !has_doubles(*other);
-    if (exact && !equal) expect(!(*value == *other), "values that are equal for others are equal");
+    if (exact && !equal) expect(!(*value == *other), "different digests imply different values");
 }

@@ -1,5 +1,5 @@
-// An accepted request or response must be the same however it is split, and in an independent parser. The request that
-// is forwarded to the upstream must be valid too.
+// Fuzzes the HTTP/1 request and response parsers. The result must not depend on how the input is split and must match
+// an independent parser. The request that is forwarded to the upstream must also be valid.
 
 #include "codec/http1/serializer.hpp"
 #include "codec/http1/validate.hpp"
@@ -35,18 +35,19 @@ void check_forwarding(const http::RequestHead& head, codec::BodyLength length) {
 }
 
 void check_request(std::string_view input) {
-    const auto ours = fuzz::parse<true>(input);
-    if (ours.state == test::ParseState::bad_head) expect(ours.error_status >= 400, "a rejection has an error status");
-    if (ours.head_bytes == 0) return;
-    const http::RequestHead head{ours.method, ours.target, ours.version, ours.fields};
+    const auto actual = fuzz::parse<true>(input);
+    if (actual.state == test::ParseState::bad_head)
+        expect(actual.error_status >= 400, "a rejection has an error status");
+    if (actual.head_bytes == 0) return;
+    const http::RequestHead head{actual.method, actual.target, actual.version, actual.fields};
     const auto parts = http::split_target(head.target);
     expect(!parts.path.empty() && parts.path.size() + parts.query.size() <= head.target.size() + 1,
            "the path and query come from the target");
     http::effective_host(head);
     codec::http1::keeps_alive(head.version, head.fields);
-    if (head.method != "CONNECT") check_forwarding(head, ours.length);
+    if (head.method != "CONNECT") check_forwarding(head, actual.length);
 
-    // http-parser knows only a fixed list of methods and some forms of authority, so these are replaced.
+    // http-parser supports only a fixed list of methods and some forms of authority, so these are replaced.
     const auto start = head.method + " " + head.target;
     input.remove_prefix(input.find_first_not_of("\r\n"));
     expect(input.starts_with(start), "the method and target are unchanged");
@@ -54,21 +55,23 @@ void check_request(std::string_view input) {
     const fuzz::ReferenceMessage reference(HTTP_REQUEST,
                                            "POST " + target + fuzz::without_tabs(input.substr(start.size())));
     expect(reference.target == target, "the targets are equal");
-    fuzz::compare(ours, reference);
+    fuzz::compare(actual, reference);
 }
 
 void check_response(std::string_view input) {
-    const auto ours = fuzz::parse<false>(input);
-    const auto to_head = fuzz::parse<false>(input, {.responds_to_head = true});
-    if (ours.head_bytes == 0) return;
-    expect(to_head.state == test::ParseState::complete && to_head.body.empty(), "a response to HEAD has no body");
-    http::for_client({ours.version, ours.status, ours.reason, ours.fields}, "Sun, 06 Nov 1994 08:49:37 GMT");
+    const auto actual = fuzz::parse<false>(input);
+    const auto head_response = fuzz::parse<false>(input, {.responds_to_head = true});
+    if (actual.head_bytes == 0) return;
+    expect(head_response.state == test::ParseState::complete && head_response.body.empty(),
+           "a response to HEAD has no body");
+    http::for_client({actual.version, actual.status, actual.reason, actual.fields}, "Sun, 06 Nov 1994 08:49:37 GMT");
     // http-parser obeys framing fields even if the status forbids a body.
-    if (!http::response_has_body("GET", ours.status)) return expect(ours == to_head, "the response has no body");
+    if (!http::response_has_body("GET", actual.status))
+        return expect(actual == head_response, "the response has no body");
 
     const fuzz::ReferenceMessage reference(HTTP_RESPONSE, fuzz::without_tabs(input));
-    expect(static_cast<int>(reference.parser.status_code) == ours.status, "the statuses are equal");
-    fuzz::compare(ours, reference);
+    expect(static_cast<int>(reference.parser.status_code) == actual.status, "the statuses are equal");
+    fuzz::compare(actual, reference);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Numbers and moments as bytes that compare as they do. An input is two lines, the two that are compared.
+// Fuzzes the order-preserving encodings of numbers and timestamps. The input has two lines, one for each value.
 
 #include <cstdlib>
 #include <string>
@@ -19,20 +19,20 @@ bool is_number(std::string_view text) {
 }  // namespace
 
 void fuzz::run(std::string_view input) {
-    using oncegate::core::ordered_number;
-    using oncegate::core::ordered_time;
+    using oncegate::core::number_sort_key;
+    using oncegate::core::timestamp_sort_key;
     const std::string first(take_until(input, '\n'));
     const std::string second(input);
     if (is_number(first) && is_number(second)) {
-        // Rounding to doubles can make two numbers equal, but never turn them round.
+        // Rounding to double can make two numbers equal but cannot reverse their order.
         const double a = std::strtod(first.c_str(), nullptr);
         const double b = std::strtod(second.c_str(), nullptr);
-        if (a < b) expect(ordered_number(first) < ordered_number(second), "a smaller number comes first");
-        if (a > b) expect(ordered_number(first) > ordered_number(second), "a larger number comes behind");
+        if (a < b) expect(number_sort_key(first) < number_sort_key(second), "the smaller number sorts first");
+        if (a > b) expect(number_sort_key(first) > number_sort_key(second), "the larger number sorts last");
     }
-    const auto moment = ordered_time(first);
-    if (moment && first.ends_with('Z')) {
-        const auto elsewhere = first.substr(0, first.size() - 1) + "+00:00";
-        expect(ordered_time(elsewhere) == moment, "a moment is the same in another spelling");
+    const auto key = timestamp_sort_key(first);
+    if (key && first.ends_with('Z')) {
+        const auto with_offset = first.substr(0, first.size() - 1) + "+00:00";
+        expect(timestamp_sort_key(with_offset) == key, "Z and +00:00 produce the same sort key");
     }
 }

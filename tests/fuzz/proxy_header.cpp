@@ -1,4 +1,4 @@
-// The PROXY header of a balancer, read as from a socket: never a byte more than the header asks for.
+// Fuzzes the PROXY protocol parser. As on a real connection, the parser receives only as many bytes as it requests.
 
 #include "base/cidr.hpp"
 #include "fuzz.hpp"
@@ -6,15 +6,15 @@
 
 void fuzz::run(std::string_view input) {
     using oncegate::net::ProxyHeader;
-    std::size_t taken = 0;
+    std::size_t consumed = 0;
     auto header = oncegate::net::parse_proxy_header({});
     while (header.status == ProxyHeader::Status::incomplete) {
-        expect(header.missing > 0, "an incomplete header asks for more");
-        taken += header.missing;
-        expect(taken <= oncegate::net::longest_proxy_header, "a header is no longer than the longest");
-        if (taken > input.size()) return;
-        header = oncegate::net::parse_proxy_header(input.substr(0, taken));
+        expect(header.missing > 0, "an incomplete header needs more bytes");
+        consumed += header.missing;
+        expect(consumed <= oncegate::net::max_proxy_header_bytes, "the header size is within the limit");
+        if (consumed > input.size()) return;
+        header = oncegate::net::parse_proxy_header(input.substr(0, consumed));
     }
     if (header.status != ProxyHeader::Status::complete || !header.client) return;
-    expect(oncegate::base::canonical_address(*header.client).has_value(), "the client that is named is an address");
+    expect(oncegate::base::canonical_address(*header.client).has_value(), "the client address is valid");
 }

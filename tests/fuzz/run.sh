@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Searches with the fuzz targets for as long as wanted. What leads further is kept in build/fuzz/found, so that the next run goes on
-# from there; an input that breaks a promise is kept beside it and named.
+# Runs the fuzz targets for a given time. The corpus is saved in build/fuzz/found and reused by the next run. Failing
+# inputs are saved in the same directory, prefixed with the target name.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/debian.sh
@@ -10,8 +10,8 @@ usage() {
     cat <<'TEXT'
 usage: tests/fuzz/run.sh [--seconds N] [TARGET...]
 
-  --seconds N   for each target, 60 without it
-  TARGET        a file of tests/fuzz without its ending; all without one
+  --seconds N   run time per target (default: 60)
+  TARGET        name of a source file in tests/fuzz, without the extension (default: all targets)
 TEXT
 }
 
@@ -34,16 +34,17 @@ done
 install_build_packages clang-19 libclang-rt-19-dev libhttp-parser-dev
 cmake --preset fuzz >/dev/null
 cmake --build build/fuzz -j "$(build_jobs)" </dev/null
-built=build/fuzz/tests/fuzz
-if [ ${#targets[@]} -eq 0 ]; then mapfile -t targets < <(basename -s .seeds "$built"/*.seeds); fi
+bin_dir=build/fuzz/tests/fuzz
+if [ ${#targets[@]} -eq 0 ]; then mapfile -t targets < <(basename -s .seeds "$bin_dir"/*.seeds); fi
 
 failed=()
 for target in "${targets[@]}"; do
-    [ -x "$built/fuzz_$target" ] || fail "there is no target $target"
-    found=build/fuzz/found/$target
-    mkdir -p "$found"
+    [ -x "$bin_dir/fuzz_$target" ] || fail "unknown fuzz target '$target'"
+    corpus=build/fuzz/found/$target
+    mkdir -p "$corpus"
     say "$target, $seconds s"
-    "$built/fuzz_$target" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 -verbosity=0 \
-        -artifact_prefix="build/fuzz/found/$target-" -seed_inputs="@$built/$target.seeds" "$found" </dev/null || failed+=("$target")
+    "$bin_dir/fuzz_$target" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 \
+        -verbosity=0 -artifact_prefix="build/fuzz/found/$target-" -seed_inputs="@$bin_dir/$target.seeds" \
+        "$corpus" </dev/null || failed+=("$target")
 done
-if [ ${#failed[@]} -gt 0 ]; then fail "broken: ${failed[*]}; the inputs are in build/fuzz/found"; fi
+if [ ${#failed[@]} -gt 0 ]; then fail "failed targets: ${failed[*]}; the failing inputs are in build/fuzz/found"; fi

@@ -1,6 +1,6 @@
-// What the store gives back may be damaged, or not ours: it is read whole or refused, and what was altered is noticed.
-// The first byte chooses: a head, a kept request's, a fingerprint, a sealed value as it lies there, a value that is
-// sealed and then altered, a file of keys.
+// Fuzzes the decoders for stored data, which may be corrupt or forged. The first input byte selects the test: response
+// head (h), stored request head (r), fingerprint (f), tampered ciphertext (a), arbitrary ciphertext (s) or key file
+// (k).
 
 #include <string>
 
@@ -12,67 +12,68 @@ namespace {
 
 using namespace oncegate;
 
-std::shared_ptr<const base::KeyRing> ring() {
-    // Any 32 bytes will do; nothing is kept that they seal.
+std::shared_ptr<const base::KeyRing> key_ring() {
+    // A fixed key is sufficient, because the ciphertext is never stored.
     static const auto keys = *base::KeyRing::parse("one:" + std::string(43, 'A') + "=\n", "keys");
     return keys;
 }
 
-void read_head(std::string_view bytes) {
+void check_response_head(std::string_view bytes) {
     const auto response = store::decode_head(bytes);
-    if (response) fuzz::expect(store::encode_head(*response) == bytes, "a head is what it was written as");
+    if (response) fuzz::expect(store::encode_head(*response) == bytes, "the response head round-trips");
 }
 
-void read_request(std::string_view bytes) {
+void check_request_head(std::string_view bytes) {
     const auto head = store::decode_request_head(bytes);
-    if (head) fuzz::expect(store::encode_request_head(*head) == bytes, "a kept request is what it was written as");
+    if (head) fuzz::expect(store::encode_request_head(*head) == bytes, "the stored request head round-trips");
 }
 
-void read_fingerprint(std::string_view bytes) {
+void check_fingerprint(std::string_view bytes) {
     const auto fingerprint = store::decode_fingerprint(bytes);
     if (!fingerprint) return;
-    fuzz::expect(store::encode_fingerprint(*fingerprint) == bytes, "a fingerprint is what it was written as");
+    fuzz::expect(store::encode_fingerprint(*fingerprint) == bytes, "the fingerprint round-trips");
     const auto rule = core::parse_fingerprint_spec(fingerprint->spec);
     if (rule)
         fuzz::expect(core::parse_fingerprint_spec(core::fingerprint_spec(*rule)).has_value(),
-                     "a recipe that is known can be written");
+                     "a formatted fingerprint spec can be parsed");
 }
 
-/// Byte `at` of the sealed value is changed by `by`.
-void seal_and_alter(std::string_view input) {
-    static store::RecordCipher sealer(ring());
-    const auto by = fuzz::take_until(input, ' ');
-    store::AssociatedData part;
-    part.number = static_cast<std::uint32_t>(by.size());
-    auto sealed = *sealer.seal(part, input);
-    const auto opened = sealer.open(part, sealed);
-    fuzz::expect(opened && *opened == input, "what was sealed is opened as it was");
-    if (by.empty()) return;
-    std::size_t at = 0;
-    for (const char c : by) at = at * 31 + static_cast<unsigned char>(c);
-    sealed[at % sealed.size()] = static_cast<char>(sealed[at % sealed.size()] ^ (by.front() | 1));
-    fuzz::expect(!sealer.open(part, sealed), "what was altered is not opened");
+/// Encrypts the input, then corrupts one byte. The text before the first space selects the byte and the bits to flip.
+void check_tampering(std::string_view input) {
+    static store::RecordCipher cipher(key_ring());
+    const auto mutation = fuzz::take_until(input, ' ');
+    store::AssociatedData associated;
+    associated.number = static_cast<std::uint32_t>(mutation.size());
+    auto ciphertext = *cipher.seal(associated, input);
+    const auto plaintext = cipher.open(associated, ciphertext);
+    fuzz::expect(plaintext && *plaintext == input, "decryption returns the original plaintext");
+    if (mutation.empty()) return;
+    std::size_t index = 0;
+    for (const char c : mutation) index = index * 31 + static_cast<unsigned char>(c);
+    ciphertext[index % ciphertext.size()] =
+        static_cast<char>(ciphertext[index % ciphertext.size()] ^ (mutation.front() | 1));
+    fuzz::expect(!cipher.open(associated, ciphertext), "tampered ciphertext is rejected");
 }
 
 }  // namespace
 
 void fuzz::run(std::string_view input) {
     if (input.empty()) return;
-    const char choice = input.front();
+    const char mode = input.front();
     input.remove_prefix(1);
-    switch (choice) {
-        case 'h': return read_head(input);
-        case 'r': return read_request(input);
-        case 'f': return read_fingerprint(input);
-        case 'a': return seal_and_alter(input);
+    switch (mode) {
+        case 'h': return check_response_head(input);
+        case 'r': return check_request_head(input);
+        case 'f': return check_fingerprint(input);
+        case 'a': return check_tampering(input);
         case 's': {
-            store::RecordCipher sealer(ring());
-            return expect(!sealer.open({}, input), "nobody else can seal");
+            store::RecordCipher cipher(key_ring());
+            return expect(!cipher.open({}, input), "forged ciphertext is rejected");
         }
         case 'k': {
             const auto keys = base::KeyRing::parse(input, "keys");
             return expect(keys ? !(*keys)->empty() : !keys.error().message.empty(),
-                          "a file has keys, or something is wrong");
+                          "parsing returns at least one key or an error message");
         }
         default: return;
     }

@@ -1,4 +1,4 @@
-// An Item that was read is written again by the serialisation of RFC 9651 §4.1, and must read as the same.
+// Fuzzes the Structured Field parser. Each parsed Item is serialised (RFC 9651, section 4.1) and must round-trip.
 
 #include "http/structured_field.hpp"
 
@@ -19,12 +19,12 @@ std::string base64(std::string_view bytes) {
     return out;
 }
 
-struct Written {
+struct Serializer {
     std::string operator()(std::int64_t number) const { return std::to_string(number); }
     std::string operator()(const sf::Decimal& decimal) const {
-        const auto size = decimal.thousandths < 0 ? -decimal.thousandths : decimal.thousandths;
-        const auto fraction = std::to_string(1000 + size % 1000).substr(1);
-        return (decimal.thousandths < 0 ? "-" : "") + std::to_string(size / 1000) + "." + fraction;
+        const auto magnitude = decimal.thousandths < 0 ? -decimal.thousandths : decimal.thousandths;
+        const auto fraction = std::to_string(1000 + magnitude % 1000).substr(1);
+        return (decimal.thousandths < 0 ? "-" : "") + std::to_string(magnitude / 1000) + "." + fraction;
     }
     std::string operator()(const std::string& text) const {
         std::string out = "\"";
@@ -33,7 +33,7 @@ struct Written {
     }
     std::string operator()(const sf::Token& token) const { return token.text; }
     std::string operator()(const sf::Bytes& bytes) const { return ":" + base64(bytes.data) + ":"; }
-    std::string operator()(bool truth) const { return truth ? "?1" : "?0"; }
+    std::string operator()(bool value) const { return value ? "?1" : "?0"; }
     std::string operator()(const sf::Date& date) const { return "@" + std::to_string(date.seconds); }
     std::string operator()(const sf::DisplayString& text) const {
         constexpr std::string_view digits = "0123456789abcdef";
@@ -50,9 +50,9 @@ struct Written {
     }
 };
 
-std::string written(const sf::Item& item) {
-    std::string out = std::visit(Written(), item.value);
-    for (const auto& [name, value] : item.parameters) out.append(";" + name + "=" + std::visit(Written(), value));
+std::string serialize(const sf::Item& item) {
+    std::string out = std::visit(Serializer(), item.value);
+    for (const auto& [name, value] : item.parameters) out.append(";" + name + "=" + std::visit(Serializer(), value));
     return out;
 }
 
@@ -61,11 +61,11 @@ std::string written(const sf::Item& item) {
 void fuzz::run(std::string_view input) {
     const auto item = sf::parse_item(input);
     if (!item) {
-        expect(item.error().position <= input.size(), "a failure lies within the input");
+        expect(item.error().position <= input.size(), "the error position is within the input");
         return;
     }
-    const auto again = sf::parse_item(written(*item));
-    expect(again.has_value(), "what was read can be written");
-    expect(again->value == item->value, "a value is read as it was written");
-    expect(again->parameters == item->parameters, "parameters are read as they were written");
+    const auto reparsed = sf::parse_item(serialize(*item));
+    expect(reparsed.has_value(), "the serialised item can be parsed");
+    expect(reparsed->value == item->value, "the value round-trips");
+    expect(reparsed->parameters == item->parameters, "the parameters round-trip");
 }

@@ -1,4 +1,4 @@
-// Files of keys that tokens are verified with: PEM, or a JWK Set.
+// Fuzzes the parser for JWT verification keys in PEM and JWK Set format.
 
 #include "base/jwt/key_set.hpp"
 #include "fuzz.hpp"
@@ -6,13 +6,13 @@
 void fuzz::run(std::string_view input) {
     using namespace oncegate::base;
     const auto keys = parse_token_keys(input);
-    if (!keys) return expect(!keys.error().message.empty(), "what is wrong with a file is told");
-    expect(!keys->empty(), "a file that is taken has keys");
+    if (!keys) return expect(!keys.error().message.empty(), "a rejection includes an error message");
+    expect(!keys->empty(), "an accepted file has at least one key");
     for (const auto& key : *keys) {
         const bool secret = key.type == TokenKey::Type::secret;
         expect(secret == (key.key == nullptr) && secret == !key.secret.empty(), "a key is a secret or a public key");
         if (secret) continue;
         const auto type = token_key_type(key.key.get());
-        expect(type && *type == key.type, "a public key is of the type that it is taken for");
+        expect(type && *type == key.type, "the reported type matches the public key");
     }
 }

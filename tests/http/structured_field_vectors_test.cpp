@@ -1,5 +1,4 @@
-// Every Item vector of the HTTP working group's test suite (tests/data/structured-fields), accepted or refused as it
-// says (R28).
+// Runs the Item test vectors from the HTTP working group's suite in tests/data/structured-fields.
 
 #include <boost/json.hpp>
 #include <cmath>
@@ -17,19 +16,19 @@ namespace json = boost::json;
 
 namespace {
 
-/// The suite writes Byte Sequences in base32 (RFC 4648 §6).
+/// Decodes base32 (RFC 4648, section 6), which the suite uses for Byte Sequences.
 std::string from_base32(std::string_view text) {
     std::string out;
     std::uint32_t bits = 0;
-    int held = 0;
+    int bit_count = 0;
     for (const char c : text) {
         if (c == '=') break;
         const int value = c >= 'A' && c <= 'Z' ? c - 'A' : c - '2' + 26;
         bits = (bits << 5 | static_cast<std::uint32_t>(value)) & 0xFFFF;
-        held += 5;
-        if (held < 8) continue;
-        held -= 8;
-        out += static_cast<char>(bits >> held & 0xFF);
+        bit_count += 5;
+        if (bit_count < 8) continue;
+        bit_count -= 8;
+        out += static_cast<char>(bits >> bit_count & 0xFF);
     }
     return out;
 }
@@ -56,7 +55,7 @@ sf::BareItem expected_item(const json::value& value) {
         case json::kind::uint64:
         case json::kind::array: break;
     }
-    FAIL("a vector holds a value of no known type");
+    FAIL("unsupported value type in test vector");
     return {};
 }
 
@@ -101,7 +100,7 @@ void check_vector(const json::object& vector) {
 
 }  // namespace
 
-TEST_CASE("every Item vector of the structured field suite is read or refused as the suite says", "[R28]") {
+TEST_CASE("the parser passes every Item vector in the structured field test suite", "[R28]") {
     std::size_t vectors = 0;
     for (const auto& file : std::filesystem::directory_iterator(ONCEGATE_TEST_DATA "/structured-fields")) {
         if (file.path().extension() != ".json") continue;

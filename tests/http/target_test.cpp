@@ -6,7 +6,7 @@ namespace target_test {
 
 using namespace oncegate::http;
 
-TEST_CASE("the authority of an absolute-form target wins over Host", "[R118]") {
+TEST_CASE("the authority of an absolute-form target takes precedence over Host", "[R118]") {
     const auto host = [](const char* method, const char* target) {
         return std::string(effective_host({method, target, HttpVersion::http11, {{"Host", "two.example"}}}));
     };
@@ -18,7 +18,7 @@ TEST_CASE("the authority of an absolute-form target wins over Host", "[R118]") {
     CHECK(effective_host({"GET", "/", HttpVersion::http10, {}}).empty());
 }
 
-TEST_CASE("a target splits into path and query byte for byte", "[R126]") {
+TEST_CASE("a target is split into path and query without decoding", "[R126]") {
     struct Split {
         std::string_view target, path, query;
     };
@@ -42,17 +42,17 @@ TEST_CASE("a target splits into path and query byte for byte", "[R126]") {
     CHECK(parts.query == row.query);
 }
 
-TEST_CASE("a method is another one's misspelling only where it is none itself") {
+TEST_CASE("a method is reported as having the wrong case only if there is no exact match") {
     const std::vector<std::string> known{"POST", "PATCH", "purge", "Purge"};
-    const auto meant = [&](std::string_view method) { return find_miscased_method(method, known); };
-    CHECK(meant("patch") == "PATCH");
-    CHECK(meant("Post") == "POST");
-    CHECK(meant("POST").empty());
-    CHECK(meant("purge").empty());
-    CHECK(meant("Purge").empty());
-    CHECK_FALSE(meant("PURGE").empty());
-    CHECK(meant("POS").empty());
-    CHECK(meant("brew").empty());
+    const auto lookup = [&](std::string_view method) { return find_miscased_method(method, known); };
+    CHECK(lookup("patch") == "PATCH");
+    CHECK(lookup("Post") == "POST");
+    CHECK(lookup("POST").empty());
+    CHECK(lookup("purge").empty());
+    CHECK(lookup("Purge").empty());
+    CHECK_FALSE(lookup("PURGE").empty());
+    CHECK(lookup("POS").empty());
+    CHECK(lookup("brew").empty());
 }
 
 }  // namespace target_test

@@ -1,5 +1,5 @@
-// Replays from memory are what replays from the store are: the same bytes, the same refusals, the same end, and silence
-// when the store has been out of reach for longer than store.cache.max_age.
+// The response cache must produce the same replays, rejections and expiry as the store. It must stop serving records
+// when the store has been unavailable for longer than store.cache.max_age.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -15,7 +15,7 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 using Clock = std::chrono::steady_clock;
 
 namespace {
@@ -38,28 +38,28 @@ struct CountingUpstream {
     }};
 };
 
-ProxyUnderTest::Adjust remembering(std::chrono::milliseconds max_age, const ProxyUnderTest::Adjust& more = {}) {
+ProxyUnderTest::Adjust with_cache(std::chrono::milliseconds max_age, const ProxyUnderTest::Adjust& adjust = {}) {
     return [=](config::Config& config) {
         config.store.cache.bytes = 1U << 20;
         config.store.cache.max_age = max_age;
-        if (more) more(config);
+        if (adjust) adjust(config);
     };
 }
 
-/// Asks until the answer is replayed without the store having been asked for it.
-RawSocket::Message replayed_from_memory(ProxyUnderTest& proxy, std::string_view request) {
-    const auto limit = Clock::now() + 20s;
-    while (Clock::now() < limit) {
-        const auto claims = proxy.store().tried("claim");
-        auto answer = proxy.ask(request);
-        if (proxy.store().tried("claim") == claims) return answer;
+/// Repeats the request until the proxy handles it without querying the store, and returns that response.
+RawSocket::Message send_until_cache_hit(ProxyUnderTest& proxy, std::string_view request) {
+    const auto deadline = Clock::now() + 20s;
+    while (Clock::now() < deadline) {
+        const auto claims = proxy.store().call_count("claim");
+        auto response = proxy.send(request);
+        if (proxy.store().call_count("claim") == claims) return response;
     }
-    FAIL("memory never answered");
+    FAIL("timed out waiting for a cache hit");
     return {};
 }
 
-/// As another replica of the same store: every record there is.
-void withdraw_elsewhere(ProxyUnderTest& proxy) {
+/// Deletes every record directly in the store, as another instance would.
+void delete_all_records(ProxyUnderTest& proxy) {
     boost::asio::io_context io;
     const auto backend = proxy.store().connect(io.get_executor());
     for (const auto& id : proxy.store().ids()) {
@@ -71,16 +71,16 @@ void withdraw_elsewhere(ProxyUnderTest& proxy) {
 
 }  // namespace
 
-TEST_CASE("a replay from memory is a replay from the store byte for byte", "[R84][R85]") {
+TEST_CASE("a replay from the cache is byte-identical to a replay from the store", "[R84][R85]") {
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(10s));
-    proxy.ask(pay("k"));
-    const auto from_store = proxy.ask(pay("k"));
-    const auto from_memory = replayed_from_memory(proxy, pay("k"));
-    CHECK(from_memory.head == from_store.head);
-    CHECK(from_memory.body == from_store.body);
-    CHECK(has_line(from_memory.head, "Idempotent-Replayed: true"));
-    CHECK(has_line(from_memory.head, "X-Run: 1"));
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s));
+    proxy.send(pay("k"));
+    const auto from_store = proxy.send(pay("k"));
+    const auto from_cache = send_until_cache_hit(proxy, pay("k"));
+    CHECK(from_cache.head == from_store.head);
+    CHECK(from_cache.body == from_store.body);
+    CHECK(has_line(from_cache.head, "Idempotent-Replayed: true"));
+    CHECK(has_line(from_cache.head, "X-Run: 1"));
     CHECK(upstream.executions == 1);
     const auto metrics = proxy.metrics();
     CHECK(metrics.find("oncegate_cache_records 1") != std::string::npos);
@@ -89,109 +89,109 @@ TEST_CASE("a replay from memory is a replay from the store byte for byte", "[R84
     CHECK(metrics.find("outcome=\"replayed\",route=\"pay\"") != std::string::npos);
 }
 
-TEST_CASE("another request with the key is refused from memory as from the store", "[R41]") {
+TEST_CASE("a fingerprint mismatch gets the same 422 from the cache and from the store", "[R41]") {
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(10s));
-    proxy.ask(pay("k"));
-    const auto from_store = proxy.ask(pay("k", "{\"another\":1}"));
-    replayed_from_memory(proxy, pay("k"));
-    const auto from_memory = replayed_from_memory(proxy, pay("k", "{\"another\":1}"));
-    CHECK(status_of(from_memory.head) == 422);
-    CHECK(from_memory.body == from_store.body);
-    CHECK(from_memory.body.find("#key-reused") != std::string::npos);
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s));
+    proxy.send(pay("k"));
+    const auto from_store = proxy.send(pay("k", "{\"another\":1}"));
+    send_until_cache_hit(proxy, pay("k"));
+    const auto from_cache = send_until_cache_hit(proxy, pay("k", "{\"another\":1}"));
+    CHECK(status_code(from_cache.head) == 422);
+    CHECK(from_cache.body == from_store.body);
+    CHECK(from_cache.body.find("#key-reused") != std::string::npos);
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("an answer that is not kept is refused from memory as from the store") {
+TEST_CASE("a record that is not replayable gets the same 409 from the cache and from the store") {
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(10s, [](config::Config& config) {
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s, [](config::Config& config) {
                              config.routes[0].policy->record.body_limit = 3;
                          }));
-    CHECK(status_of(proxy.ask(pay("k")).head) == 201);
-    const auto from_store = proxy.ask(pay("k"));
-    const auto from_memory = replayed_from_memory(proxy, pay("k"));
-    CHECK(status_of(from_memory.head) == 409);
-    CHECK(from_memory.body == from_store.body);
-    CHECK(from_memory.body.find("#not-replayable") != std::string::npos);
+    CHECK(status_code(proxy.send(pay("k")).head) == 201);
+    const auto from_store = proxy.send(pay("k"));
+    const auto from_cache = send_until_cache_hit(proxy, pay("k"));
+    CHECK(status_code(from_cache.head) == 409);
+    CHECK(from_cache.body == from_store.body);
+    CHECK(from_cache.body.find("#not-replayable") != std::string::npos);
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("shadow mode forwards what memory would have replayed") {
+TEST_CASE("shadow mode forwards the request on a cache hit") {
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(10s, [](config::Config& config) {
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s, [](config::Config& config) {
                              config.routes[0].policy->mode = core::Mode::shadow;
                          }));
-    proxy.ask(pay("k"));
-    proxy.ask(pay("k"));
-    const auto answer = replayed_from_memory(proxy, pay("k"));
-    CHECK_FALSE(has_line(answer.head, "Idempotent-Replayed: true"));
-    CHECK(status_of(answer.head) == 201);
+    proxy.send(pay("k"));
+    proxy.send(pay("k"));
+    const auto response = send_until_cache_hit(proxy, pay("k"));
+    CHECK_FALSE(has_line(response.head, "Idempotent-Replayed: true"));
+    CHECK(status_code(response.head) == 201);
     CHECK(proxy.metrics().find("oncegate_shadow_total{route=\"pay\",would_be=\"replayed\"} 0") == std::string::npos);
 }
 
-TEST_CASE("memory does not keep a key beyond its life", "[R105][R106]") {
-    const auto after = GENERATE(core::AfterTtl::execute, core::AfterTtl::reject);
+TEST_CASE("a cached record expires with its TTL", "[R105][R106]") {
+    const auto after_ttl = GENERATE(core::AfterTtl::execute, core::AfterTtl::reject);
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(10s, [&](config::Config& config) {
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s, [&](config::Config& config) {
                              config.routes[0].policy->ttl = 2s;
-                             config.routes[0].policy->after_ttl = after;
+                             config.routes[0].policy->after_ttl = after_ttl;
                              config.routes[0].policy->tombstone = 1h;
                          }));
-    proxy.ask(pay("k"));
-    replayed_from_memory(proxy, pay("k"));
-    const auto began = Clock::now();  // the record was read before, by a clock that stood still until now
-    proxy.store().advance(2s);  // the store's clock is moved by hand: from now on it says that the key is past its ttl
-    const auto limit = Clock::now() + 20s;
-    RawSocket::Message answer;
+    proxy.send(pay("k"));
+    send_until_cache_hit(proxy, pay("k"));
+    const auto start = Clock::now();  // The record is already cached, so its cache entry expires within 2 s.
+    proxy.store().advance(2s);        // Expires the record in the store, which has a manual clock.
+    const auto deadline = Clock::now() + 20s;
+    RawSocket::Message response;
     do {
-        const bool late = Clock::now() >= began + 2s;
-        answer = proxy.ask(pay("k"));
-        if (late) CHECK_FALSE(has_line(answer.head, "X-Run: 1"));
-    } while (has_line(answer.head, "X-Run: 1") && Clock::now() < limit);
-    if (after == core::AfterTtl::execute) CHECK(has_line(answer.head, "X-Run: 2"));
-    if (after == core::AfterTtl::reject) CHECK(status_of(answer.head) == 412);
+        const bool is_stale = Clock::now() >= start + 2s;
+        response = proxy.send(pay("k"));
+        if (is_stale) CHECK_FALSE(has_line(response.head, "X-Run: 1"));
+    } while (has_line(response.head, "X-Run: 1") && Clock::now() < deadline);
+    if (after_ttl == core::AfterTtl::execute) CHECK(has_line(response.head, "X-Run: 2"));
+    if (after_ttl == core::AfterTtl::reject) CHECK(status_code(response.head) == 412);
 }
 
-TEST_CASE("with the store down memory answers within max_age and never later", "[R70]") {
+TEST_CASE("the cache serves replays for at most max_age during a store outage", "[R70]") {
     constexpr auto max_age = 300ms;
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(max_age));
-    proxy.ask(pay("k"));
-    replayed_from_memory(proxy, pay("k"));
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(max_age));
+    proxy.send(pay("k"));
+    send_until_cache_hit(proxy, pay("k"));
     proxy.store().fail_always(
-        {store::StoreError::Kind::unreachable, store::StoreError::Certainty::not_applied, "the test says so"});
-    const auto down = Clock::now();
-    const auto limit = down + 20s;
-    RawSocket::Message answer;
+        {store::StoreError::Kind::unreachable, store::StoreError::Certainty::not_applied, "injected failure"});
+    const auto outage_start = Clock::now();
+    const auto deadline = outage_start + 20s;
+    RawSocket::Message response;
     do {
-        const bool late = Clock::now() >= down + max_age;
-        answer = proxy.ask(pay("k"));
-        if (late) CHECK(status_of(answer.head) == 503);
-    } while (status_of(answer.head) != 503 && Clock::now() < limit);
-    CHECK(answer.body.find("#store-unavailable") != std::string::npos);
-    CHECK(status_of(proxy.ask(pay("k")).head) == 503);
+        const bool is_stale = Clock::now() >= outage_start + max_age;
+        response = proxy.send(pay("k"));
+        if (is_stale) CHECK(status_code(response.head) == 503);
+    } while (status_code(response.head) != 503 && Clock::now() < deadline);
+    CHECK(response.body.find("#store-unavailable") != std::string::npos);
+    CHECK(status_code(proxy.send(pay("k")).head) == 503);
     proxy.store().recover();
-    CHECK(has_line(replayed_from_memory(proxy, pay("k")).head, "X-Run: 1"));
+    CHECK(has_line(send_until_cache_hit(proxy, pay("k")).head, "X-Run: 1"));
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("a record that another replica withdrew is executed anew within max_age") {
+TEST_CASE("a record deleted by another instance leaves the cache within max_age") {
     constexpr auto max_age = 300ms;
     CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), remembering(max_age));
-    proxy.ask(pay("k"));
-    replayed_from_memory(proxy, pay("k"));
-    withdraw_elsewhere(proxy);
-    const auto withdrawn = Clock::now();
-    const auto limit = withdrawn + 20s;
-    RawSocket::Message answer;
+    ProxyUnderTest proxy(upstream.peer.port(), with_cache(max_age));
+    proxy.send(pay("k"));
+    send_until_cache_hit(proxy, pay("k"));
+    delete_all_records(proxy);
+    const auto deleted_at = Clock::now();
+    const auto deadline = deleted_at + 20s;
+    RawSocket::Message response;
     do {
-        const bool late = Clock::now() >= withdrawn + max_age;
-        answer = proxy.ask(pay("k"));
-        if (late) CHECK_FALSE(has_line(answer.head, "X-Run: 1"));
-    } while (has_line(answer.head, "X-Run: 1") && Clock::now() < limit);
-    CHECK(has_line(answer.head, "X-Run: 2"));
-    CHECK_FALSE(has_line(answer.head, "Idempotent-Replayed: true"));
+        const bool is_stale = Clock::now() >= deleted_at + max_age;
+        response = proxy.send(pay("k"));
+        if (is_stale) CHECK_FALSE(has_line(response.head, "X-Run: 1"));
+    } while (has_line(response.head, "X-Run: 1") && Clock::now() < deadline);
+    CHECK(has_line(response.head, "X-Run: 2"));
+    CHECK_FALSE(has_line(response.head, "Idempotent-Replayed: true"));
 }
 
 }  // namespace cached_replay_test

@@ -1,4 +1,4 @@
-// An owner whose lease passed before it sent anything: the key may be in other hands, so nothing is sent any more.
+// A request must not be sent after its lease has expired, because another attempt may have taken over the key.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -13,16 +13,16 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
-TEST_CASE("an attempt that waited for a connection longer than its lease stood sends nothing", "[R57][R62][R66]") {
-    Gate taken;
-    Gate end;
+TEST_CASE("a request is not sent if its lease expires while it waits for a connection", "[R57][R62][R66]") {
+    Gate arrived;
+    Gate resume;
     std::atomic<int> executions = 0;
     ScriptedPeer upstream({[&](RawSocket& proxy) {
                                proxy.read_head();
-                               taken.open();
-                               end.wait();
+                               arrived.open();
+                               resume.wait();
                                proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
                                proxy.close();
                            },
@@ -30,7 +30,7 @@ TEST_CASE("an attempt that waited for a connection longer than its lease stood s
                                try {
                                    proxy.read_message();
                                } catch (const test::PeerFailure&) {
-                                   return;  // closed without a byte
+                                   return;  // The proxy closed the connection without sending a request.
                                }
                                ++executions;
                                proxy.send("HTTP/1.1 201 Created\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -41,28 +41,28 @@ TEST_CASE("an attempt that waited for a connection longer than its lease stood s
         config.upstreams[0].max_connections = 1;
         config.upstreams[0].timeouts.connect = std::chrono::seconds(30);
     });
-    auto holder = proxy.connect();
-    holder.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    taken.wait();
+    auto blocker = proxy.connect();
+    blocker.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    arrived.wait();
 
-    store::StoreError cut_off;
-    cut_off.certainty = store::StoreError::Certainty::not_applied;
-    proxy.store().fail_next(cut_off, MemoryDatabase::When::before_applying, "renew", 1'000'000);
+    store::StoreError error;
+    error.certainty = store::StoreError::Certainty::not_applied;
+    proxy.store().fail_next(error, MemoryDatabase::When::before_applying, "renew", 1'000'000);
     auto owner = proxy.connect();
     owner.send(pay("k"));
-    // Renewals are tried each tenth of the lease: after so many of them it has passed.
-    const auto limit = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-    while (proxy.store().tried("renew") < 15) {
-        if (std::chrono::steady_clock::now() > limit) FAIL("not in time");
+    // A failed renewal is retried after a tenth of the lease, so the lease has expired after 15 failures.
+    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+    while (proxy.store().call_count("renew") < 15) {
+        if (std::chrono::steady_clock::now() > deadline) FAIL("timed out waiting for lease renewals");
         std::this_thread::yield();
     }
-    end.open();
+    resume.open();
 
-    const auto answer = owner.read_message();
-    CHECK(status_of(answer.head) == 503);
-    CHECK(test::has_line(answer.head, "Retry-After: 1"));
+    const auto response = owner.read_message();
+    CHECK(status_code(response.head) == 503);
+    CHECK(test::has_line(response.head, "Retry-After: 1"));
     CHECK(executions == 0);
-    CHECK(proxy.store().records() == 0);  // let go: nothing was sent
+    CHECK(proxy.store().records() == 0);  // The key was released because the request was not sent.
 }
 
 }  // namespace lost_lease_test

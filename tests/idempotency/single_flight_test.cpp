@@ -1,4 +1,4 @@
-// The registry of keys in flight: one leader a key, followers woken by what happens to it.
+// SingleFlight elects one leader for each key and notifies the followers when the leader's state changes.
 
 #include "idempotency/single_flight.hpp"
 
@@ -15,46 +15,46 @@ using std::chrono::milliseconds;
 
 namespace {
 
-core::RecordId id_of(std::uint8_t number) {
+core::RecordId make_id(std::uint8_t number) {
     core::RecordId id{};
     id[0] = number;
     return id;
 }
 
-core::Fingerprint some_fingerprint() {
-    core::Fingerprint made;
-    made.spec = "1 bytes body";
-    return made;
+core::Fingerprint test_fingerprint() {
+    core::Fingerprint fingerprint;
+    fingerprint.spec = "1 bytes body";
+    return fingerprint;
 }
 
 struct Registry {
     SingleFlight keys;
     boost::asio::io_context io{1};
 
-    auto join(std::uint8_t number) { return keys.join(id_of(number), some_fingerprint(), io.get_executor()); }
+    auto join(std::uint8_t number) { return keys.join(make_id(number), test_fingerprint(), io.get_executor()); }
     SingleFlight::Leader leader(std::uint8_t number) { return std::get<SingleFlight::Leader>(join(number)); }
     SingleFlight::Follower follower(std::uint8_t number) { return std::get<SingleFlight::Follower>(join(number)); }
 
-    /// Throws if the follower is not notified, because the wait outlasts the timeout of run().
+    /// Waits for the follower's notification and returns its record. Throws if run() times out first.
     SingleFlight::RecordPtr notification(SingleFlight::Follower& follower) {
-        return test::run(io, follower.wait(test::patience * 3));
+        return test::run(io, follower.wait(test::test_timeout * 3));
     }
 };
 
 }  // namespace
 
-TEST_CASE("the first to come leads and the next ones follow", "[R56]") {
+TEST_CASE("the first request for a key becomes the leader and later requests become followers", "[R56]") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto follower = registry.follower(1);
     CHECK(follower.phase() == SingleFlight::Phase::claiming);
-    CHECK(follower.fingerprint() == some_fingerprint());
+    CHECK(follower.fingerprint() == test_fingerprint());
     CHECK(registry.keys.size() == 1);
     const auto other = registry.leader(2);
     CHECK(registry.keys.size() == 2);
 }
 
-TEST_CASE("a leader tells whether anybody waits for its key", "[R59]") {
+TEST_CASE("a leader reports whether its key has followers", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto other = registry.leader(2);
@@ -69,11 +69,11 @@ TEST_CASE("a leader tells whether anybody waits for its key", "[R59]") {
     CHECK_FALSE(leader.has_followers());
 }
 
-TEST_CASE("so many may wait, and only those who wait have a place", "[R58][R59]") {
+TEST_CASE("the waiter limit counts only followers that reserved a slot", "[R58][R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     leader.mark_running();
-    const auto refused_for_its_content = registry.follower(1);
+    const auto non_waiting_follower = registry.follower(1);
     auto second = registry.follower(1);
     {
         auto first = registry.follower(1);
@@ -85,10 +85,10 @@ TEST_CASE("so many may wait, and only those who wait have a place", "[R58][R59]"
     CHECK(registry.follower(1).reserve(2));
     CHECK_FALSE(registry.follower(1).reserve(1));
     leader.finish(nullptr);
-    CHECK(second.reserve(0));  // it has its news already
+    CHECK(second.reserve(0));  // The limit does not apply to a follower that was already notified.
 }
 
-TEST_CASE("a follower is woken with the finished record", "[R59]") {
+TEST_CASE("a follower receives the completed record", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -99,7 +99,7 @@ TEST_CASE("a follower is woken with the finished record", "[R59]") {
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("a leader that is dropped tells its followers to look again", "[R59]") {
+TEST_CASE("destroying a leader wakes its followers without a record", "[R59]") {
     Registry registry;
     std::optional<SingleFlight::Leader> leader(registry.leader(1));
     auto follower = registry.follower(1);
@@ -109,7 +109,7 @@ TEST_CASE("a leader that is dropped tells its followers to look again", "[R59]")
     CHECK_FALSE(result);
 }
 
-TEST_CASE("those who came during the look-up hear that the key runs", "[R56]") {
+TEST_CASE("followers that joined during the claim are notified when the request starts", "[R56]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -120,14 +120,14 @@ TEST_CASE("those who came during the look-up hear that the key runs", "[R56]") {
     CHECK(registry.follower(1).phase() == SingleFlight::Phase::running);
 }
 
-TEST_CASE("a wait ends by its limit and leaves nothing behind", "[R59]") {
+TEST_CASE("a follower can time out and be destroyed before the leader finishes", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     {
         auto follower = registry.follower(1);
         CHECK_FALSE(test::run(registry.io, follower.wait(milliseconds(1))));
     }
-    leader.finish(nullptr);  // must not wake the follower that is gone
+    leader.finish(nullptr);  // Must not notify the destroyed follower.
     registry.io.restart();
     registry.io.poll();
 }
@@ -136,34 +136,34 @@ TEST_CASE("a follower on one thread is woken by a leader on another", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
-    std::thread other([held = std::move(leader)]() mutable { held.finish(nullptr); });
+    std::thread other([owner = std::move(leader)]() mutable { owner.finish(nullptr); });
     const auto result = registry.notification(follower);
     other.join();
     CHECK_FALSE(result);
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("many threads never hold one key at once", "[R56]") {
+TEST_CASE("a key never has two leaders under concurrent joins", "[R56]") {
     SingleFlight keys;
-    std::atomic<int> holding = 0;
-    std::atomic<bool> shared = false;
+    std::atomic<int> leaders = 0;
+    std::atomic<bool> overlapped = false;
     std::vector<std::thread> threads;
     for (int thread = 0; thread < 4; ++thread) {
         threads.emplace_back([&] {
             boost::asio::io_context io(1);
             for (int round = 0; round < 2'000; ++round) {
-                auto entered =
-                    keys.join(id_of(static_cast<std::uint8_t>(round % 3)), some_fingerprint(), io.get_executor());
-                auto* leader = std::get_if<SingleFlight::Leader>(&entered);
+                auto role =
+                    keys.join(make_id(static_cast<std::uint8_t>(round % 3)), test_fingerprint(), io.get_executor());
+                auto* leader = std::get_if<SingleFlight::Leader>(&role);
                 if (leader == nullptr || round % 3 != 0) continue;
-                if (holding.fetch_add(1) != 0) shared = true;
-                holding.fetch_sub(1);
+                if (leaders.fetch_add(1) != 0) overlapped = true;
+                leaders.fetch_sub(1);
                 leader->finish(nullptr);
             }
         });
     }
     for (auto& thread : threads) thread.join();
-    CHECK_FALSE(shared);
+    CHECK_FALSE(overlapped);
     CHECK(keys.size() == 0);
 }
 

@@ -1,4 +1,4 @@
-// An upstream that records the answer of its attempt itself: that answer is the client's, whatever came over HTTP.
+// A response that the upstream commits directly to the store takes precedence over its HTTP response.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -13,31 +13,31 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
 namespace {
 
-std::string field(std::string_view head, std::string_view name) {
+std::string header_value(std::string_view head, std::string_view name) {
     const std::string line = "\r\n" + std::string(name) + ": ";
-    const auto at = head.find(line);
-    if (at == std::string_view::npos) return {};
-    const auto from = at + line.size();
-    return std::string(head.substr(from, head.find("\r\n", from) - from));
+    const auto pos = head.find(line);
+    if (pos == std::string_view::npos) return {};
+    const auto start = pos + line.size();
+    return std::string(head.substr(start, head.find("\r\n", start) - start));
 }
 
-/// Commits 201 "paid" and then does what `after` says.
-struct Committing {
-    explicit Committing(std::function<void(RawSocket&)> after, const ProxyUnderTest::Adjust& more = {})
-        : peer([this, after = std::move(after)](RawSocket& connection) {
+/// A proxy and an upstream. The upstream commits a 201 response with the body "paid" and then runs `after_commit`.
+struct CommitFixture {
+    explicit CommitFixture(std::function<void(RawSocket&)> after_commit, const ProxyUnderTest::Adjust& adjust = {})
+        : peer([this, after_commit = std::move(after_commit)](RawSocket& connection) {
               const auto head = connection.read_message().head;
               ++executions;
-              proxy.commit_as_upstream(field(head, "Idempotency-Token"), 201, "paid");
-              after(connection);
+              proxy.commit_as_upstream(header_value(head, "Idempotency-Token"), 201, "paid");
+              after_commit(connection);
               connection.wait_end();
           }),
-          proxy(peer.port(), [&more](config::Config& config) {
+          proxy(peer.port(), [&adjust](config::Config& config) {
               config.routes[0].policy->expose_token = true;
-              if (more) more(config);
+              if (adjust) adjust(config);
           }) {}
 
     std::atomic<int> executions = 0;
@@ -45,118 +45,121 @@ struct Committing {
     ProxyUnderTest proxy;
 };
 
-ScriptedPeer::Script answers(std::string response) {
+ScriptedPeer::Script respond_with(std::string response) {
     return [response = std::move(response)](RawSocket& connection) { connection.send(response); };
 }
 
-void check_recorded(const RawSocket::Message& answer, bool replayed) {
-    CHECK(answer.head.starts_with("HTTP/1.1 201 Created\r\n"));  // committed without a reason phrase
-    CHECK(has_line(answer.head, "X-By: upstream"));
-    CHECK(answer.body == "paid");
-    CHECK(has_line(answer.head, "Idempotent-Replayed: true") == replayed);
+void check_recorded(const RawSocket::Message& response, bool replayed) {
+    CHECK(response.head.starts_with("HTTP/1.1 201 Created\r\n"));  // The proxy adds the reason phrase.
+    CHECK(has_line(response.head, "X-By: upstream"));
+    CHECK(response.body == "paid");
+    CHECK(has_line(response.head, "Idempotent-Replayed: true") == replayed);
 }
 
 }  // namespace
 
-TEST_CASE("the client gets the committed answer when the upstream then breaks off, fails or refuses",
+TEST_CASE("the client gets the committed response if the upstream then disconnects or returns an error",
           "[R62][R68][R74]") {
-    const auto after = GENERATE(as<std::string>{}, "", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n",
-                                "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
-                                "HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npa");
-    INFO(after);
-    Committing upstream([&after](RawSocket& connection) {
-        if (!after.empty()) connection.send(after);
+    const auto after_commit = GENERATE(as<std::string>{}, "", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n",
+                                       "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
+                                       "HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npa");
+    INFO(after_commit);
+    CommitFixture fixture([&after_commit](RawSocket& connection) {
+        if (!after_commit.empty()) connection.send(after_commit);
         connection.half_close();
     });
-    check_recorded(upstream.proxy.ask(pay("k")), false);
-    check_recorded(upstream.proxy.ask(pay("k")), true);
-    CHECK(upstream.executions == 1);
+    check_recorded(fixture.proxy.send(pay("k")), false);
+    check_recorded(fixture.proxy.send(pay("k")), true);
+    CHECK(fixture.executions == 1);
 }
 
-TEST_CASE("an answer that differs from the committed one is overruled and counted") {
-    const auto [response, overruled] = GENERATE(
+TEST_CASE("an HTTP response that differs from the committed response is replaced and counted") {
+    const auto [response, mismatches] = GENERATE(
         table<std::string, std::string>({{"HTTP/1.1 201 Made\r\nServer: s\r\nContent-Length: 4\r\n\r\npaid", "0"},
                                          {"HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\nPAID", "1"},
                                          {"HTTP/1.1 500 Oh\r\nContent-Length: 4\r\n\r\npaid", "1"}}));
     INFO(response);
-    Committing upstream(answers(response));
-    check_recorded(upstream.proxy.ask(pay("k")), false);
-    upstream.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} " + overruled);
+    CommitFixture fixture(respond_with(response));
+    check_recorded(fixture.proxy.send(pay("k")), false);
+    fixture.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} " + mismatches);
 }
 
-TEST_CASE("a large answer is checked against the record before its head goes out") {
+TEST_CASE("a large response is compared with the record before its head is sent") {
     const std::string large(1'000'000, 'x');
-    Committing upstream(answers("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + large));
-    check_recorded(upstream.proxy.ask(pay("k")), false);
-    upstream.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} 1");
+    CommitFixture fixture(respond_with("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + large));
+    check_recorded(fixture.proxy.send(pay("k")), false);
+    fixture.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} 1");
 }
 
-TEST_CASE("an answer that is committed while it streams ends as it began, or is cut off when it is another", "[R147]") {
-    const std::string whole(1'000'000, 'x');
-    const auto committed = GENERATE_COPY(as<std::string>{}, whole, "another");
-    test::Gate begun;
-    std::function<void(const std::string&, const std::string&)> note;
+TEST_CASE("a streaming response is aborted only if the upstream commits a different response", "[R147]") {
+    const std::string streamed(1'000'000, 'x');
+    const auto committed = GENERATE_COPY(as<std::string>{}, streamed, "another");
+    test::Gate head_received;
+    std::function<void(const std::string&, const std::string&)> commit;
     ScriptedPeer upstream([&](RawSocket& connection) {
         const auto head = connection.read_message().head;
-        connection.send("HTTP/1.1 201 Created\r\nContent-Length: 1000000\r\n\r\n" + whole.substr(0, 600'000));
-        begun.wait();
-        note(field(head, "Idempotency-Token"), committed);
-        connection.send(whole.substr(600'000));
+        connection.send("HTTP/1.1 201 Created\r\nContent-Length: 1000000\r\n\r\n" + streamed.substr(0, 600'000));
+        head_received.wait();
+        commit(header_value(head, "Idempotency-Token"), committed);
+        connection.send(streamed.substr(600'000));
         connection.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) { config.routes[0].policy->expose_token = true; });
-    note = [&proxy](const std::string& token, const std::string& body) { proxy.commit_as_upstream(token, 201, body); };
+    commit = [&proxy](const std::string& token, const std::string& body) {
+        proxy.commit_as_upstream(token, 201, body);
+    };
     auto client = proxy.connect();
     client.send(pay("k"));
-    CHECK(status_of(client.read_head()) == 201);
-    begun.open();
-    if (committed == whole) {
-        CHECK(client.read(whole.size()) == whole);
+    CHECK(status_code(client.read_head()) == 201);
+    head_received.open();
+    if (committed == streamed) {
+        CHECK(client.read(streamed.size()) == streamed);
     } else {
-        CHECK_THROWS_AS(client.read(whole.size()), test::PeerFailure);
+        CHECK_THROWS_AS(client.read(streamed.size()), test::PeerFailure);
     }
-    CHECK(proxy.ask(pay("k")).body == committed);
+    CHECK(proxy.send(pay("k")).body == committed);
 }
 
-TEST_CASE("a committed answer that cannot be read is 503, and the retry gets it", "[R72]") {
-    // Also where a failure would be the result: it is not, for the upstream has recorded another one.
-    const auto after =
-        GENERATE(as<ScriptedPeer::Script>{}, answers("HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npaid"),
+TEST_CASE("a committed response that cannot be read yields 503 and is replayed on retry", "[R72]") {
+    // Even `unknown_outcome: fail` must not return a 502 here, because the upstream has completed the record.
+    const auto after_commit =
+        GENERATE(as<ScriptedPeer::Script>{}, respond_with("HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npaid"),
                  [](RawSocket& connection) { connection.half_close(); });
-    Committing upstream(
-        after, [](config::Config& config) { config.routes[0].policy->unknown_outcome = core::UnknownOutcome::fail; });
-    store::StoreError away;
-    away.certainty = store::StoreError::Certainty::not_applied;
-    upstream.proxy.store().fail_next(away, MemoryDatabase::When::before_applying, "lookup");
-    const auto first = upstream.proxy.ask(pay("k"));
-    CHECK(status_of(first.head) == 503);
+    CommitFixture fixture(after_commit, [](config::Config& config) {
+        config.routes[0].policy->unknown_outcome = core::UnknownOutcome::fail;
+    });
+    store::StoreError error;
+    error.certainty = store::StoreError::Certainty::not_applied;
+    fixture.proxy.store().fail_next(error, MemoryDatabase::When::before_applying, "lookup");
+    const auto first = fixture.proxy.send(pay("k"));
+    CHECK(status_code(first.head) == 503);
     CHECK(has_line(first.head, "Retry-After: 1"));
-    check_recorded(upstream.proxy.ask(pay("k")), true);
-    CHECK(upstream.executions == 1);
+    check_recorded(fixture.proxy.send(pay("k")), true);
+    CHECK(fixture.executions == 1);
 }
 
-TEST_CASE("those who wait get the committed answer too", "[R59]") {
+TEST_CASE("a waiting duplicate gets the committed response", "[R59]") {
     test::Gate arrived;
-    test::Gate go;
-    Committing upstream(
+    test::Gate resume;
+    CommitFixture fixture(
         [&](RawSocket& connection) {
             arrived.open();
-            go.wait();
+            resume.wait();
             connection.half_close();
         },
         [](config::Config& config) {
             config.routes[0].policy->in_flight.action = core::InFlightRule::Action::wait;
             config.routes[0].policy->in_flight.wait = std::chrono::seconds(20);
         });
-    auto first = upstream.proxy.connect();
+    auto first = fixture.proxy.connect();
     first.send(pay("k"));
     arrived.wait();
-    auto waiter = upstream.proxy.connect();
+    auto waiter = fixture.proxy.connect();
     waiter.send(pay("k"));
-    go.open();
+    resume.open();
     check_recorded(first.read_message(), false);
     check_recorded(waiter.read_message(), true);
-    CHECK(upstream.executions == 1);
+    CHECK(fixture.executions == 1);
 }
 
 }  // namespace upstream_commit_test

@@ -18,46 +18,46 @@ using test::run;
 
 namespace {
 
-constexpr net::Lingering patiently{10s, 10s};
+constexpr net::LingerTimeouts long_timeouts{10s, 10s};
 
 }  // namespace
 
-TEST_CASE("a peer that is still sending reads the response before the end, however much it sends", "[R128]") {
+TEST_CASE("a lingering close delivers the response to a peer that is still sending a large body", "[R128]") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::string received;
     std::thread peer([&] {
-        pair.theirs.send(std::string(20U << 20, 'x'));
-        received = pair.theirs.read_all();
-        pair.theirs.half_close();
+        pair.remote.send(std::string(20U << 20, 'x'));
+        received = pair.remote.read_all();
+        pair.remote.half_close();
     });
     const std::string response = "HTTP/1.1 413 Content Too Large\r\n\r\n";
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(response)};
-    run(io, pair.ours.stream().write(pieces));
-    run(io, net::lingering_close(pair.ours, patiently));
+    const std::array<asio::const_buffer, 1> buffers{asio::buffer(response)};
+    run(io, pair.local.stream().write(buffers));
+    run(io, net::lingering_close(pair.local, long_timeouts));
     peer.join();
     CHECK(received == response);
 }
 
-TEST_CASE("a peer that says nothing is left soon, and one that never ends in the end", "[R128]") {
+TEST_CASE("a lingering close enforces its idle timeout and its total timeout", "[R128]") {
     asio::io_context io;
     ConnectedPair silent(io);
-    constexpr net::Lingering while_it_talks{10ms, 1h};
-    run(io, net::lingering_close(silent.ours, while_it_talks));
-    CHECK(silent.theirs.read_all().empty());
+    constexpr net::LingerTimeouts short_idle_timeout{10ms, 1h};
+    run(io, net::lingering_close(silent.local, short_idle_timeout));
+    CHECK(silent.remote.read_all().empty());
 
-    ConnectedPair talking(io);
-    Timer tick(io);
-    std::function<void(error_code)> drip = [&](error_code stopped) {
-        if (stopped) return;
-        talking.theirs.send("x");
-        tick.expires_after(1ms);
-        tick.async_wait(drip);
+    ConnectedPair active(io);
+    Timer timer(io);
+    std::function<void(error_code)> send_byte = [&](error_code error) {
+        if (error) return;
+        active.remote.send("x");
+        timer.expires_after(1ms);
+        timer.async_wait(send_byte);
     };
-    drip({});
-    constexpr net::Lingering for_a_while{1h, 50ms};
-    run(io, net::lingering_close(talking.ours, for_a_while));
-    tick.cancel();
+    send_byte({});
+    constexpr net::LingerTimeouts short_total_timeout{1h, 50ms};
+    run(io, net::lingering_close(active.local, short_total_timeout));
+    timer.cancel();
     SUCCEED("returned although the peer never closed");
 }
 

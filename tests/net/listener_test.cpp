@@ -21,13 +21,14 @@ using test::RawSocket;
 
 namespace {
 
-/// Runs a listener in the test's loop and keeps what it accepts.
-struct Accepting {
-    Accepting(asio::io_context& loop, const BindAddress& address) : io(loop), listener(io.get_executor(), address) {
-        auto keep = [this](std::unique_ptr<net::Stream> stream) { streams.push_back(std::move(stream)); };
-        asio::co_spawn(io, listener.run(keep), [this](const std::exception_ptr& error) {
-            escaped = error;
-            ended = true;
+/// Runs a listener on the test's event loop and collects the accepted streams.
+struct RunningListener {
+    RunningListener(asio::io_context& loop, const BindAddress& address)
+        : io(loop), listener(io.get_executor(), address) {
+        auto on_accept = [this](std::unique_ptr<net::Stream> stream) { streams.push_back(std::move(stream)); };
+        asio::co_spawn(io, listener.run(on_accept), [this](const std::exception_ptr& error) {
+            exception = error;
+            finished = true;
         });
     }
     void wait_for(std::size_t count) {
@@ -37,140 +38,140 @@ struct Accepting {
     asio::io_context& io;
     Listener listener;
     std::vector<std::unique_ptr<net::Stream>> streams;
-    std::exception_ptr escaped;
-    bool ended = false;
+    std::exception_ptr exception;
+    bool finished = false;
 };
 
-/// The lowest free descriptor is the limit as long as this lives: nothing more can be opened.
-class NoMoreDescriptors {
+/// Lowers RLIMIT_NOFILE for the lifetime of the object, so that no file descriptor can be opened.
+class DescriptorExhaustion {
  public:
-    NoMoreDescriptors() {
-        rehearse();
-        ::getrlimit(RLIMIT_NOFILE, &before_);
-        const int lowest = ::dup(0);
-        ::close(lowest);
-        rlimit none = before_;
-        none.rlim_cur = static_cast<rlim_t>(lowest);
-        ::setrlimit(RLIMIT_NOFILE, &none);
+    DescriptorExhaustion() {
+        warm_up_sanitizer();
+        ::getrlimit(RLIMIT_NOFILE, &original_);
+        const int first_free = ::dup(0);
+        ::close(first_free);
+        rlimit limit = original_;
+        limit.rlim_cur = static_cast<rlim_t>(first_free);
+        ::setrlimit(RLIMIT_NOFILE, &limit);
     }
-    ~NoMoreDescriptors() { ::setrlimit(RLIMIT_NOFILE, &before_); }
+    ~DescriptorExhaustion() { ::setrlimit(RLIMIT_NOFILE, &original_); }
 
  private:
-    /// The undefined-behaviour sanitizer looks at an object's type through a pipe when it meets that type for the first
-    /// time, and takes one that it cannot look at for none.
-    static void rehearse() {
+    /// UBSan opens a pipe the first time it checks a dynamic type, and reports a false error if that fails. This
+    /// function uses the relevant types while descriptors are still available.
+    static void warm_up_sanitizer() {
         asio::io_context io;
-        Accepting accepting(io, {"127.0.0.1", 0});
-        const RawSocket client = RawSocket::connect(accepting.listener.port());
-        accepting.wait_for(1);
+        RunningListener server(io, {"127.0.0.1", 0});
+        const RawSocket client = RawSocket::connect(server.listener.port());
+        server.wait_for(1);
         Timer timer(io, std::chrono::milliseconds(1));
-        bool passed = false;
-        timer.async_wait([&](auto) { passed = true; });
-        test::run_until(io, [&] { return passed; });
+        bool expired = false;
+        timer.async_wait([&](auto) { expired = true; });
+        test::run_until(io, [&] { return expired; });
         io.poll();
     }
 
-    rlimit before_{};
+    rlimit original_{};
 };
 
-std::string described(std::string_view text) {
+std::string parse_and_format(std::string_view text) {
     const auto address = net::parse_bind(text);
     return address ? address->host + " " + std::to_string(address->port) : "none";
 }
 
 }  // namespace
 
-TEST_CASE("bind addresses are read as people write them") {
-    CHECK(described("0.0.0.0:8080") == "0.0.0.0 8080");
-    CHECK(described("127.0.0.1:0") == "127.0.0.1 0");
-    CHECK(described("[::1]:65535") == "::1 65535");
-    CHECK(described(":8080") == " 8080");
-    CHECK(described("*:8080") == "* 8080");
-    for (const char* bad : {"", ":", "8080", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:80x",
-                            "127.0.0.1:65536", "127.0.0.1:-1", "127.0.0.1:+1", "::1:80", "[::1]", "[::1:80",
-                            "[127.0.0.1]:80", "[]:80", "[*]:80", "host:80", "127.0.0.1.5:80", " 127.0.0.1:80"}) {
-        INFO(bad);
-        CHECK(described(bad) == "none");
+TEST_CASE("parse_bind accepts IP and wildcard addresses with a port and rejects other input") {
+    CHECK(parse_and_format("0.0.0.0:8080") == "0.0.0.0 8080");
+    CHECK(parse_and_format("127.0.0.1:0") == "127.0.0.1 0");
+    CHECK(parse_and_format("[::1]:65535") == "::1 65535");
+    CHECK(parse_and_format(":8080") == " 8080");
+    CHECK(parse_and_format("*:8080") == "* 8080");
+    for (const char* invalid : {"", ":", "8080", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:80x",
+                                "127.0.0.1:65536", "127.0.0.1:-1", "127.0.0.1:+1", "::1:80", "[::1]", "[::1:80",
+                                "[127.0.0.1]:80", "[]:80", "[*]:80", "host:80", "127.0.0.1.5:80", " 127.0.0.1:80"}) {
+        INFO(invalid);
+        CHECK(parse_and_format(invalid) == "none");
     }
 }
 
 TEST_CASE("a listener accepts until it is closed") {
     asio::io_context io;
-    Accepting accepting(io, {"127.0.0.1", 0});
-    REQUIRE(accepting.listener.port() != 0);
-    const RawSocket first = RawSocket::connect(accepting.listener.port());
-    const RawSocket second = RawSocket::connect(accepting.listener.port());
-    accepting.wait_for(2);
-    CHECK(accepting.streams[0]->peer_address() == "127.0.0.1");
+    RunningListener server(io, {"127.0.0.1", 0});
+    REQUIRE(server.listener.port() != 0);
+    const RawSocket first = RawSocket::connect(server.listener.port());
+    const RawSocket second = RawSocket::connect(server.listener.port());
+    server.wait_for(2);
+    CHECK(server.streams[0]->peer_address() == "127.0.0.1");
 
-    accepting.listener.close();
-    test::run_until(io, [&] { return accepting.ended; });
-    CHECK_FALSE(accepting.escaped);
+    server.listener.close();
+    test::run_until(io, [&] { return server.finished; });
+    CHECK_FALSE(server.exception);
 }
 
-TEST_CASE("closing before the first connection ends the listener") {
+TEST_CASE("a listener can be closed before its first connection") {
     asio::io_context io;
-    Accepting accepting(io, {"127.0.0.1", 0});
+    RunningListener server(io, {"127.0.0.1", 0});
     io.poll();
-    accepting.listener.close();
-    test::run_until(io, [&] { return accepting.ended; });
-    CHECK_FALSE(accepting.escaped);
+    server.listener.close();
+    test::run_until(io, [&] { return server.finished; });
+    CHECK_FALSE(server.exception);
 }
 
-TEST_CASE("two listeners share a port, as threads do") {
+TEST_CASE("two listeners can share a port") {
     asio::io_context io;
     const Listener first(io.get_executor(), {"127.0.0.1", 0});
     const Listener second(io.get_executor(), {"127.0.0.1", first.port()});
     CHECK(second.port() == first.port());
 }
 
-TEST_CASE("any address takes IPv4 clients and shows them as such") {
+TEST_CASE("a wildcard listener accepts IPv4 clients and reports their IPv4 address") {
     asio::io_context io;
     const std::string host = GENERATE("", "*", "0.0.0.0");
-    Accepting accepting(io, {host, 0});
-    const RawSocket client = RawSocket::connect(accepting.listener.port());
-    accepting.wait_for(1);
-    CHECK(accepting.streams[0]->peer_address() == "127.0.0.1");
+    RunningListener server(io, {host, 0});
+    const RawSocket client = RawSocket::connect(server.listener.port());
+    server.wait_for(1);
+    CHECK(server.streams[0]->peer_address() == "127.0.0.1");
 }
 
-TEST_CASE("a port that another program holds is told before it is shared") {
+TEST_CASE("probe_bind detects a port that another listener is using") {
     asio::io_context io;
     const Listener other(io.get_executor(), {"127.0.0.1", 0});
     CHECK(net::probe_bind({"127.0.0.1", other.port()}) == asio::error::address_in_use);
     CHECK_FALSE(net::probe_bind({"127.0.0.1", 0}));
 }
 
-TEST_CASE("an address that is not this machine's cannot be bound") {
+TEST_CASE("binding a non-local address throws") {
     asio::io_context io;
     CHECK_THROWS_AS(Listener(io.get_executor(), {"192.0.2.1", 0}), boost::system::system_error);
 }
 
-TEST_CASE("a listener short of descriptors pauses and goes on when there are some", "[R148]") {
+TEST_CASE("a listener pauses when file descriptors are exhausted and resumes afterwards", "[R148]") {
     asio::io_context io;
-    Accepting accepting(io, {"127.0.0.1", 0});
-    const RawSocket client = RawSocket::connect(accepting.listener.port());
-    bool waits = false;
+    RunningListener server(io, {"127.0.0.1", 0});
+    const RawSocket client = RawSocket::connect(server.listener.port());
+    bool is_paused = false;
     {
-        const NoMoreDescriptors none;
-        for (int turn = 0; turn < 20; ++turn) io.poll();
-        waits = accepting.streams.empty() && !accepting.ended;
+        const DescriptorExhaustion exhaustion;
+        for (int i = 0; i < 20; ++i) io.poll();
+        is_paused = server.streams.empty() && !server.finished;
     }
-    CHECK(waits);
-    accepting.wait_for(1);
-    CHECK_FALSE(accepting.ended);
+    CHECK(is_paused);
+    server.wait_for(1);
+    CHECK_FALSE(server.finished);
 }
 
-TEST_CASE("a pausing listener can be closed") {
+TEST_CASE("a paused listener can be closed") {
     asio::io_context io;
-    Accepting accepting(io, {"127.0.0.1", 0});
-    const RawSocket client = RawSocket::connect(accepting.listener.port());
+    RunningListener server(io, {"127.0.0.1", 0});
+    const RawSocket client = RawSocket::connect(server.listener.port());
     {
-        const NoMoreDescriptors none;
-        for (int turn = 0; turn < 20; ++turn) io.poll();
-        accepting.listener.close();
+        const DescriptorExhaustion exhaustion;
+        for (int i = 0; i < 20; ++i) io.poll();
+        server.listener.close();
     }
-    test::run_until(io, [&] { return accepting.ended; });
-    CHECK(accepting.streams.empty());
+    test::run_until(io, [&] { return server.finished; });
+    CHECK(server.streams.empty());
 }
 
 }  // namespace listener_test

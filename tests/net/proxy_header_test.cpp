@@ -25,7 +25,7 @@ namespace {
 
 const std::string version_2 = "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c"s + "\xcb\0\x71\x07\x0a\0\0\x01\xdc\x04\x01\xbb"s;
 
-std::string rest_of(asio::io_context& io, net::Stream& stream) {
+std::string read_remaining(asio::io_context& io, net::Stream& stream) {
     std::string text(100, '\0');
     const auto read = run(io, stream.read_some(asio::buffer(text)));
     text.resize(read.bytes);
@@ -34,61 +34,61 @@ std::string rest_of(asio::io_context& io, net::Stream& stream) {
 
 }  // namespace
 
-TEST_CASE("a PROXY header is taken off exactly and names the client") {
+TEST_CASE("read_proxy_header sets the peer address and consumes only the header") {
     const std::string header = GENERATE("PROXY TCP4 203.0.113.7 10.0.0.1 56324 443\r\n"s, version_2);
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().deadline(10s);
-    pair.theirs.send(header + "GET");
-    CHECK_FALSE(run(io, net::read_proxy_header(pair.ours.stream())));
-    CHECK(pair.ours.stream().peer_address() == "203.0.113.7");
-    CHECK(rest_of(io, pair.ours.stream()) == "GET");
+    pair.local.stream().deadline(10s);
+    pair.remote.send(header + "GET");
+    CHECK_FALSE(run(io, net::read_proxy_header(pair.local.stream())));
+    CHECK(pair.local.stream().peer_address() == "203.0.113.7");
+    CHECK(read_remaining(io, pair.local.stream()) == "GET");
 }
 
-TEST_CASE("a PROXY header may come a byte at a time") {
+TEST_CASE("a PROXY header can arrive one byte at a time") {
     const std::string header = GENERATE("PROXY TCP6 2001:db8::5 2001:db8::6 1 1\r\n"s, version_2);
     asio::io_context io;
     ConnectedPair pair(io);
-    auto sending = test::in_background([&] { pair.theirs.send_slowly(header); });
-    CHECK_FALSE(run(io, net::read_proxy_header(pair.ours.stream())));
-    sending.get();
-    CHECK(pair.ours.stream().peer_address() == (header == version_2 ? "203.0.113.7" : "2001:db8::5"));
+    auto sender = test::in_background([&] { pair.remote.send_slowly(header); });
+    CHECK_FALSE(run(io, net::read_proxy_header(pair.local.stream())));
+    sender.get();
+    CHECK(pair.local.stream().peer_address() == (header == version_2 ? "203.0.113.7" : "2001:db8::5"));
 }
 
-TEST_CASE("a balancer that speaks for itself leaves the address as it is") {
+TEST_CASE("LOCAL and UNKNOWN headers leave the peer address unchanged") {
     const std::string header = GENERATE("PROXY UNKNOWN\r\n"s, "\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"s);
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.send(header);
-    CHECK_FALSE(run(io, net::read_proxy_header(pair.ours.stream())));
-    CHECK(pair.ours.stream().peer_address() == "127.0.0.1");
+    pair.remote.send(header);
+    CHECK_FALSE(run(io, net::read_proxy_header(pair.local.stream())));
+    CHECK(pair.local.stream().peer_address() == "127.0.0.1");
 }
 
-TEST_CASE("without a PROXY header the connection cannot be used") {
+TEST_CASE("read_proxy_header fails if the header is missing, truncated or too slow") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.send("GET / HTTP/1.1\r\n\r\n");
-    CHECK(run(io, net::read_proxy_header(pair.ours.stream())) == asio::error::invalid_argument);
+    pair.remote.send("GET / HTTP/1.1\r\n\r\n");
+    CHECK(run(io, net::read_proxy_header(pair.local.stream())) == asio::error::invalid_argument);
 
-    ConnectedPair ended(io);
-    ended.theirs.send("PROXY TCP4 203.0.113.7");
-    ended.theirs.half_close();
-    CHECK(run(io, net::read_proxy_header(ended.ours.stream())) == asio::error::eof);
+    ConnectedPair truncated(io);
+    truncated.remote.send("PROXY TCP4 203.0.113.7");
+    truncated.remote.half_close();
+    CHECK(run(io, net::read_proxy_header(truncated.local.stream())) == asio::error::eof);
 
     ConnectedPair silent(io);
-    silent.ours.stream().deadline(20ms);
-    silent.theirs.send("PROXY TCP4 203.0.113.7");
-    CHECK(run(io, net::read_proxy_header(silent.ours.stream())) == asio::error::timed_out);
-    CHECK(silent.ours.stream().peer_address() == "127.0.0.1");
+    silent.local.stream().deadline(20ms);
+    silent.remote.send("PROXY TCP4 203.0.113.7");
+    CHECK(run(io, net::read_proxy_header(silent.local.stream())) == asio::error::timed_out);
+    CHECK(silent.local.stream().peer_address() == "127.0.0.1");
 }
 
-TEST_CASE("a TLS handshake follows a PROXY header in the same packet") {
+TEST_CASE("a TLS handshake can directly follow a PROXY header") {
     const std::string header = GENERATE("PROXY TCP4 203.0.113.7 10.0.0.1 56324 443\r\n"s, version_2);
     asio::io_context io;
     const test::TestAuthority authority;
-    test::CertificateWish wish;
-    wish.common_name = "a.example";
-    const auto files = authority.issue(wish);
+    test::CertificateSpec spec;
+    spec.common_name = "a.example";
+    const auto files = authority.issue(spec);
     net::TlsServerOptions options;
     options.certificates.push_back({files.certificate, files.private_key});
     const auto server = net::TlsServer::load(options);
@@ -96,10 +96,10 @@ TEST_CASE("a TLS handshake follows a PROXY header in the same packet") {
     test::Loopback loopback(io);
     test::TlsPeer peer(loopback.descriptor, {});
     REQUIRE(::write(loopback.descriptor, header.data(), header.size()) == static_cast<ssize_t>(header.size()));
-    auto shaken = test::in_background([&] { return peer.handshake(); });
+    auto handshake = test::in_background([&] { return peer.handshake(); });
     CHECK_FALSE(run(io, net::read_proxy_header(*loopback.stream)));
     auto stream = run(io, (*server)->accept(std::move(loopback.stream), 10s));
-    CHECK(shaken.get().empty());
+    CHECK(handshake.get().empty());
     REQUIRE(stream);
     CHECK((*stream)->peer_address() == "203.0.113.7");
 }

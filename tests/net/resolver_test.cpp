@@ -6,7 +6,7 @@
 
 #include "async/task.hpp"
 #include "support/catch.hpp"
-#include "support/net/fake_names.hpp"
+#include "support/net/fake_dns.hpp"
 #include "support/run.hpp"
 
 namespace resolver_test {
@@ -15,175 +15,176 @@ using namespace oncegate;
 namespace asio = boost::asio;
 using namespace std::chrono_literals;
 using net::Resolver;
-using test::FakeNames;
+using test::FakeDns;
 using test::run;
 
 namespace {
 
-std::string text(const Result<Resolver::Addresses, error_code>& answer) {
-    if (!answer.has_value()) return answer.error() == asio::error::timed_out ? "timed out" : "failed";
+std::string text(const Result<Resolver::Addresses, error_code>& result) {
+    if (!result.has_value()) return result.error() == asio::error::timed_out ? "timed out" : "failed";
     std::string text;
-    for (const auto& address : *answer) text += (text.empty() ? "" : " ") + address.to_string();
+    for (const auto& address : *result) text += (text.empty() ? "" : " ") + address.to_string();
     return text;
 }
 
 }  // namespace
 
-TEST_CASE("a literal address needs no look-up") {
+TEST_CASE("an IP literal is resolved without a lookup") {
     asio::io_context io;
-    FakeNames names(io);
-    Resolver resolver(io.get_executor(), 5s, names.look_up());
+    FakeDns dns(io);
+    Resolver resolver(io.get_executor(), 5s, dns.lookup());
     CHECK(text(run(io, resolver.resolve("127.0.0.1", 0ms))) == "127.0.0.1");
     CHECK(text(run(io, resolver.resolve("::1", 0ms))) == "::1");
     CHECK(resolver.cache_entry("127.0.0.1") == nullptr);
     CHECK(resolver.cache_entry("::1") == nullptr);
-    CHECK(names.asked() == 0);
+    CHECK(dns.lookup_count() == 0);
 }
 
-TEST_CASE("the system is asked unless a test answers") {
+TEST_CASE("the system resolver is used by default") {
     asio::io_context io;
     Resolver resolver(io.get_executor());
-    const auto answer = run(io, resolver.resolve("localhost", 10s));
-    REQUIRE(answer.has_value());
-    CHECK(answer->at(0).is_loopback());
+    const auto result = run(io, resolver.resolve("localhost", 10s));
+    REQUIRE(result.has_value());
+    CHECK(result->at(0).is_loopback());
 }
 
-TEST_CASE("a name is looked up once while its answer is fresh, and again afterwards") {
+TEST_CASE("a DNS result is cached until its TTL expires") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1"});
-    Resolver lasting(io.get_executor(), 1h, names.look_up());
-    CHECK(text(run(io, lasting.resolve("app", 10s))) == "127.0.0.1");
-    CHECK(text(run(io, lasting.resolve("app", 0ms))) == "127.0.0.1");
-    CHECK(names.asked() == 1);
+    FakeDns dns(io, {"127.0.0.1"});
+    Resolver cached(io.get_executor(), 1h, dns.lookup());
+    CHECK(text(run(io, cached.resolve("app", 10s))) == "127.0.0.1");
+    CHECK(text(run(io, cached.resolve("app", 0ms))) == "127.0.0.1");
+    CHECK(dns.lookup_count() == 1);
 
-    Resolver fleeting(io.get_executor(), 0ms, names.look_up());
-    CHECK(text(run(io, fleeting.resolve("app", 10s))) == "127.0.0.1");
-    names.answer({"127.0.0.2"});
-    CHECK(text(run(io, fleeting.resolve("app", 10s))) == "127.0.0.2");
+    Resolver uncached(io.get_executor(), 0ms, dns.lookup());
+    CHECK(text(run(io, uncached.resolve("app", 10s))) == "127.0.0.1");
+    dns.set_addresses({"127.0.0.2"});
+    CHECK(text(run(io, uncached.resolve("app", 10s))) == "127.0.0.2");
 }
 
-TEST_CASE("several askers of one name get the same answer from one look-up") {
+TEST_CASE("concurrent requests for a name share one lookup") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1"});
-    Resolver resolver(io.get_executor(), 5s, names.look_up());
-    int answered = 0;
-    const auto ask = [&]() -> Task<void> {
-        const auto answer = co_await resolver.resolve("app", 10s);
-        if (answer.has_value()) ++answered;
+    FakeDns dns(io, {"127.0.0.1"});
+    Resolver resolver(io.get_executor(), 5s, dns.lookup());
+    int resolved = 0;
+    const auto resolve = [&]() -> Task<void> {
+        const auto result = co_await resolver.resolve("app", 10s);
+        if (result.has_value()) ++resolved;
     };
-    std::exception_ptr escaped;
-    for (int i = 0; i < 5; ++i) asio::co_spawn(io, ask(), [&](const std::exception_ptr& error) { escaped = error; });
-    test::run_until(io, [&] { return answered == 5; });
-    CHECK_FALSE(escaped);
-    CHECK(names.asked() == 1);
+    std::exception_ptr exception;
+    for (int i = 0; i < 5; ++i)
+        asio::co_spawn(io, resolve(), [&](const std::exception_ptr& error) { exception = error; });
+    test::run_until(io, [&] { return resolved == 5; });
+    CHECK_FALSE(exception);
+    CHECK(dns.lookup_count() == 1);
 }
 
-TEST_CASE("an asker who gives up leaves the look-up to the next") {
+TEST_CASE("a lookup continues after a timeout and serves the next caller") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1"});
-    names.hold();
-    Resolver resolver(io.get_executor(), 1h, names.look_up());
+    FakeDns dns(io, {"127.0.0.1"});
+    dns.pause();
+    Resolver resolver(io.get_executor(), 1h, dns.lookup());
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "timed out");
-    names.release();
+    dns.resume();
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
-    CHECK(names.asked() == 1);
+    CHECK(dns.lookup_count() == 1);
 }
 
-TEST_CASE("a resolver may go while a look-up is under way") {
+TEST_CASE("a resolver can be destroyed during a lookup") {
     asio::io_context io;
     {
         Resolver resolver(io.get_executor());
-        const auto late = run(io, resolver.resolve("localhost", 0ms));
-        static_cast<void>(late);
+        const auto result = run(io, resolver.resolve("localhost", 0ms));
+        static_cast<void>(result);
     }
     io.restart();
     io.run();
 }
 
-TEST_CASE("the addresses of a name take turns at being first") {
+TEST_CASE("resolved addresses rotate on each call") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1", "127.0.0.2", "127.0.0.3"});
-    Resolver resolver(io.get_executor(), 1h, names.look_up());
+    FakeDns dns(io, {"127.0.0.1", "127.0.0.2", "127.0.0.3"});
+    Resolver resolver(io.get_executor(), 1h, dns.lookup());
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2 127.0.0.3");
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.2 127.0.0.3 127.0.0.1");
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.3 127.0.0.1 127.0.0.2");
 }
 
-TEST_CASE("an address set aside comes last") {
+TEST_CASE("an address that is marked unreachable is returned last") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
-    Resolver resolver(io.get_executor(), 1h, names.look_up());
+    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
+    Resolver resolver(io.get_executor(), 1h, dns.lookup());
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
     resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.2"));
     for (int i = 0; i < 3; ++i) CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
-    // All of them set aside are tried all the same.
+    // The addresses are still returned if all of them are marked unreachable.
     resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.1"));
     CHECK(text(run(io, resolver.resolve("app", 10s))).size() == std::string("127.0.0.1 127.0.0.2").size());
 }
 
-TEST_CASE("what is repeated or mapped from IPv4 counts once") {
+TEST_CASE("duplicate and IPv4-mapped addresses are deduplicated") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"});
-    Resolver resolver(io.get_executor(), 1h, names.look_up());
+    FakeDns dns(io, {"127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"});
+    Resolver resolver(io.get_executor(), 1h, dns.lookup());
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
 }
 
-TEST_CASE("a version changes only with the set of addresses") {
+TEST_CASE("the cache entry version changes only when the set of addresses changes") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
-    Resolver resolver(io.get_executor(), 0ms, names.look_up());
-    const auto* known = resolver.cache_entry("app");
-    REQUIRE(known != nullptr);
-    CHECK(known->version() == 0);
+    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
+    Resolver resolver(io.get_executor(), 0ms, dns.lookup());
+    const auto* entry = resolver.cache_entry("app");
+    REQUIRE(entry != nullptr);
+    CHECK(entry->version() == 0);
     run(io, resolver.resolve("app", 10s));
-    const auto first = known->version();
+    const auto first = entry->version();
     CHECK(first != 0);
-    CHECK(known->has_address("127.0.0.2"));
-    CHECK_FALSE(known->has_address("127.0.0.3"));
+    CHECK(entry->has_address("127.0.0.2"));
+    CHECK_FALSE(entry->has_address("127.0.0.3"));
 
-    names.answer({"127.0.0.2", "127.0.0.1"});
+    dns.set_addresses({"127.0.0.2", "127.0.0.1"});
     run(io, resolver.resolve("app", 10s));
-    CHECK(known->version() == first);
+    CHECK(entry->version() == first);
 
-    names.answer({"127.0.0.1", "127.0.0.3"});
+    dns.set_addresses({"127.0.0.1", "127.0.0.3"});
     run(io, resolver.resolve("app", 10s));
-    CHECK(known->version() != first);
-    CHECK_FALSE(known->has_address("127.0.0.2"));
-    CHECK(known->has_address("127.0.0.3"));
+    CHECK(entry->version() != first);
+    CHECK_FALSE(entry->has_address("127.0.0.2"));
+    CHECK(entry->has_address("127.0.0.3"));
 }
 
-TEST_CASE("a look-up that fails or stays away changes nothing while there is an answer") {
+TEST_CASE("a stale result is used if a lookup fails or times out") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1"});
-    Resolver resolver(io.get_executor(), 0ms, names.look_up());
+    FakeDns dns(io, {"127.0.0.1"});
+    Resolver resolver(io.get_executor(), 0ms, dns.lookup());
     run(io, resolver.resolve("app", 10s));
     const auto version = resolver.cache_entry("app")->version();
 
-    names.answer({});
+    dns.set_addresses({});
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
-    names.hold();
+    dns.pause();
     CHECK(text(run(io, resolver.resolve("app", 20ms))) == "127.0.0.1");
     CHECK(resolver.cache_entry("app")->version() == version);
 
-    Resolver fresh(io.get_executor(), 0ms, names.look_up());
-    names.release();
+    Resolver fresh(io.get_executor(), 0ms, dns.lookup());
+    dns.resume();
     CHECK(text(run(io, fresh.resolve("app", 10s))) == "failed");
 }
 
-TEST_CASE("a refresh looks the name up without anyone waiting") {
+TEST_CASE("refresh updates the cache in the background") {
     asio::io_context io;
-    FakeNames names(io, {"127.0.0.1"});
-    Resolver resolver(io.get_executor(), 1h, names.look_up());
+    FakeDns dns(io, {"127.0.0.1"});
+    Resolver resolver(io.get_executor(), 1h, dns.lookup());
     run(io, resolver.resolve("app", 10s));
-    names.answer({"127.0.0.2"});
-    names.hold();
+    dns.set_addresses({"127.0.0.2"});
+    dns.pause();
     const auto queried_at = resolver.cache_entry("app")->queried_at();
     resolver.refresh("app");
     resolver.refresh("app");
-    CHECK(names.asked() == 2);
+    CHECK(dns.lookup_count() == 2);
     CHECK(resolver.cache_entry("app")->queried_at() >= queried_at);
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.1");
-    names.release();
+    dns.resume();
     test::run_until(io, [&] { return resolver.cache_entry("app")->has_address("127.0.0.2"); });
     CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.2");
 }

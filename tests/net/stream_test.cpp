@@ -29,48 +29,48 @@ using test::run;
 namespace {
 
 Task<IoResult> write_text(net::Stream& stream, const std::string& text) {
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
-    co_return co_await stream.write(pieces);
+    const std::array<asio::const_buffer, 1> buffers{asio::buffer(text)};
+    co_return co_await stream.write(buffers);
 }
 
-Task<IoResult> read_into(net::Stream& stream, std::string& into, std::size_t room) {
-    into.resize(room);
-    const IoResult result = co_await stream.read_some(asio::buffer(into));
-    into.resize(result.bytes);
+Task<IoResult> read_into(net::Stream& stream, std::string& output, std::size_t max_bytes) {
+    output.resize(max_bytes);
+    const IoResult result = co_await stream.read_some(asio::buffer(output));
+    output.resize(result.bytes);
     co_return result;
 }
 
-/// More than any socket buffer of the system takes.
-std::string too_much() { return std::string(32U << 20, 'x'); }
+/// Returns a payload that exceeds the kernel's socket buffers.
+std::string large_payload() { return std::string(32U << 20, 'x'); }
 
 }  // namespace
 
-TEST_CASE("a gather write arrives in order, empty pieces included") {
+TEST_CASE("a gather write preserves order and allows empty buffers") {
     asio::io_context io;
     ConnectedPair pair(io);
-    std::vector<std::string> texts;
-    std::vector<asio::const_buffer> pieces;
-    std::string all;
+    std::vector<std::string> chunks;
+    std::vector<asio::const_buffer> buffers;
+    std::string combined;
     for (int i = 0; i < 40; ++i)
-        texts.push_back(i % 3 == 1 ? "" : std::string(static_cast<std::size_t>(i), char('a' + i % 26)));
-    for (const auto& text : texts) {
-        pieces.push_back(asio::buffer(text));
-        all += text;
+        chunks.push_back(i % 3 == 1 ? "" : std::string(static_cast<std::size_t>(i), char('a' + i % 26)));
+    for (const auto& text : chunks) {
+        buffers.push_back(asio::buffer(text));
+        combined += text;
     }
-    const IoResult result = run(io, pair.ours.stream().write(pieces));
+    const IoResult result = run(io, pair.local.stream().write(buffers));
     CHECK_FALSE(result.error);
-    CHECK(result.bytes == all.size());
-    CHECK(pair.ours.stream().bytes_written() == all.size());
-    pair.theirs.expect(all);
+    CHECK(result.bytes == combined.size());
+    CHECK(pair.local.stream().bytes_written() == combined.size());
+    pair.remote.expect(combined);
 }
 
-TEST_CASE("a write larger than the socket's buffers arrives whole") {
+TEST_CASE("a write larger than the socket buffers is delivered completely") {
     asio::io_context io;
     ConnectedPair pair(io);
-    const std::string text = too_much();
+    const std::string text = large_payload();
     std::string received;
-    std::thread reader([&] { received = pair.theirs.read(text.size()); });
-    const IoResult result = run(io, write_text(pair.ours.stream(), text));
+    std::thread reader([&] { received = pair.remote.read(text.size()); });
+    const IoResult result = run(io, write_text(pair.local.stream(), text));
     reader.join();
     CHECK_FALSE(result.error);
     CHECK(received == text);
@@ -79,223 +79,223 @@ TEST_CASE("a write larger than the socket's buffers arrives whole") {
 TEST_CASE("a write that times out counts exactly the bytes the peer can read", "[R62]") {
     asio::io_context io;
     ConnectedPair pair(io);
-    const std::string text = too_much();
-    pair.ours.stream().deadline(50ms);
-    const IoResult result = run(io, write_text(pair.ours.stream(), text));
+    const std::string text = large_payload();
+    pair.local.stream().deadline(50ms);
+    const IoResult result = run(io, write_text(pair.local.stream(), text));
     CHECK(result.error == asio::error::timed_out);
     CHECK(result.bytes > 0);
     CHECK(result.bytes < text.size());
-    CHECK(pair.ours.stream().bytes_written() == result.bytes);
-    // Read while we close: what the system took is delivered, and nothing more.
-    pair.ours.stream().shutdown_send();
-    CHECK(pair.theirs.read_all().size() == result.bytes);
+    CHECK(pair.local.stream().bytes_written() == result.bytes);
+    // After the half-close, the peer receives exactly the bytes that the kernel accepted.
+    pair.local.stream().shutdown_send();
+    CHECK(pair.remote.read_all().size() == result.bytes);
 }
 
-TEST_CASE("a write that the peer resets reports what was taken before", "[R62]") {
+TEST_CASE("a write that is interrupted by a reset reports the bytes already written", "[R62]") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::thread peer([&] {
-        pair.theirs.read(1000);
-        pair.theirs.reset();
+        pair.remote.read(1000);
+        pair.remote.reset();
     });
-    const IoResult result = run(io, write_text(pair.ours.stream(), too_much()));
+    const IoResult result = run(io, write_text(pair.local.stream(), large_payload()));
     peer.join();
     CHECK((result.error == asio::error::connection_reset || result.error == asio::error::broken_pipe));
     CHECK(result.bytes >= 1000);
-    CHECK(pair.ours.stream().bytes_written() == result.bytes);
+    CHECK(pair.local.stream().bytes_written() == result.bytes);
 }
 
-TEST_CASE("a write to a connection that was reset before takes no byte", "[R61]") {
+TEST_CASE("a write after a connection reset reports zero bytes written", "[R61]") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.reset();
+    pair.remote.reset();
     std::string ignored;
-    CHECK(run(io, read_into(pair.ours.stream(), ignored, 10)).error == asio::error::connection_reset);
-    const IoResult result = run(io, write_text(pair.ours.stream(), "hello"));
+    CHECK(run(io, read_into(pair.local.stream(), ignored, 10)).error == asio::error::connection_reset);
+    const IoResult result = run(io, write_text(pair.local.stream(), "hello"));
     CHECK(result.error);
     CHECK(result.bytes == 0);
-    CHECK(pair.ours.stream().bytes_written() == 0);
+    CHECK(pair.local.stream().bytes_written() == 0);
 }
 
-TEST_CASE("reads give what is there, then the end of input") {
+TEST_CASE("reads return the available data and then eof") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.send("abcdef");
-    pair.theirs.half_close();
+    pair.remote.send("abcdef");
+    pair.remote.half_close();
     std::string text;
-    std::string all;
+    std::string combined;
     IoResult result;
-    while (!(result = run(io, read_into(pair.ours.stream(), text, 2))).error) all += text;
-    CHECK(all == "abcdef");
+    while (!(result = run(io, read_into(pair.local.stream(), text, 2))).error) combined += text;
+    CHECK(combined == "abcdef");
     CHECK(result.error == asio::error::eof);
 }
 
-TEST_CASE("a read ends with a timeout at the deadline, and a new deadline gives a new chance") {
+TEST_CASE("reads time out after the deadline until a new deadline is set") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::string text;
-    pair.ours.stream().deadline(10ms);
-    CHECK(run(io, read_into(pair.ours.stream(), text, 10)).error == asio::error::timed_out);
-    // The deadline stays in force: what comes later does not count.
-    pair.theirs.send("late");
-    CHECK(run(io, read_into(pair.ours.stream(), text, 10)).error == asio::error::timed_out);
+    pair.local.stream().deadline(10ms);
+    CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
+    // The deadline is still expired, so the read fails although data is available.
+    pair.remote.send("late");
+    CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
 
-    pair.ours.stream().deadline(10s);
-    CHECK_FALSE(run(io, read_into(pair.ours.stream(), text, 10)).error);
+    pair.local.stream().deadline(10s);
+    CHECK_FALSE(run(io, read_into(pair.local.stream(), text, 10)).error);
     CHECK(text == "late");
 }
 
-TEST_CASE("a deadline may be moved closer and farther while its timer runs") {
+TEST_CASE("an active deadline can be shortened or extended") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::string text;
-    pair.ours.stream().deadline(1h);
-    pair.ours.stream().deadline(10ms);
-    CHECK(run(io, read_into(pair.ours.stream(), text, 10)).error == asio::error::timed_out);
+    pair.local.stream().deadline(1h);
+    pair.local.stream().deadline(10ms);
+    CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
 
     const auto begin = std::chrono::steady_clock::now();
-    pair.ours.stream().deadline(1ms);
-    pair.ours.stream().deadline(30ms);
-    CHECK(run(io, read_into(pair.ours.stream(), text, 10)).error == asio::error::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin >= 20ms);  // deadlines are as coarse as the system's tick
+    pair.local.stream().deadline(1ms);
+    pair.local.stream().deadline(30ms);
+    CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
+    CHECK(std::chrono::steady_clock::now() - begin >= 20ms);  // Allows for the resolution of the coarse clock.
 }
 
-TEST_CASE("without a deadline an earlier one does not strike") {
+TEST_CASE("no_deadline clears an earlier deadline") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().deadline(1ms);
-    pair.ours.stream().no_deadline();
-    Timer later(io, 20ms);
-    later.async_wait([&](auto) { pair.theirs.send("hello"); });
+    pair.local.stream().deadline(1ms);
+    pair.local.stream().no_deadline();
+    Timer timer(io, 20ms);
+    timer.async_wait([&](auto) { pair.remote.send("hello"); });
     std::string text;
-    CHECK_FALSE(run(io, read_into(pair.ours.stream(), text, 10)).error);
+    CHECK_FALSE(run(io, read_into(pair.local.stream(), text, 10)).error);
     CHECK(text == "hello");
 }
 
-TEST_CASE("a limit beyond the clock's range is no deadline") {
+TEST_CASE("a timeout that would overflow the clock disables the deadline") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().deadline(net::milliseconds::max());
-    pair.theirs.send("x");
+    pair.local.stream().deadline(net::milliseconds::max());
+    pair.remote.send("x");
     std::string text;
-    CHECK_FALSE(run(io, read_into(pair.ours.stream(), text, 10)).error);
+    CHECK_FALSE(run(io, read_into(pair.local.stream(), text, 10)).error);
 }
 
-TEST_CASE("a reader waits for as long as the peer takes what is written beside it, and no longer") {
+TEST_CASE("a read times out only after a concurrent write stops making progress") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.shrink_receive_buffer();  // so that what it takes in time makes no room for another write
-    const std::string text = too_much();
-    bool ended = false;
-    pair.ours.stream().deadline(1s);  // The peer reads for more than twice this time.
-    asio::co_spawn(io, write_text(pair.ours.stream(), text), [&](std::exception_ptr, const IoResult& written) {
+    pair.remote.shrink_receive_buffer();  // The socket must not become writable again within the timeout.
+    const std::string text = large_payload();
+    bool finished = false;
+    pair.local.stream().deadline(1s);  // The peer reads for more than twice this time.
+    asio::co_spawn(io, write_text(pair.local.stream(), text), [&](std::exception_ptr, const IoResult& written) {
         CHECK(written.error == asio::error::timed_out);
-        ended = true;
+        finished = true;
     });
-    Timer tick(io);
-    int left = 100;
-    std::function<void()> take = [&] {
-        pair.theirs.read(1000);
-        if (--left == 0) return;
-        tick.expires_after(25ms);
-        tick.async_wait([&](error_code) { take(); });
+    Timer timer(io);
+    int remaining_reads = 100;
+    std::function<void()> read_slowly = [&] {
+        pair.remote.read(1000);
+        if (--remaining_reads == 0) return;
+        timer.expires_after(25ms);
+        timer.async_wait([&](error_code) { read_slowly(); });
     };
-    asio::post(io, take);
-    std::string answer;
-    CHECK(run(io, read_into(pair.ours.stream(), answer, 10)).error == asio::error::timed_out);
-    CHECK(left == 0);
-    test::run_until(io, [&] { return ended; });
+    asio::post(io, read_slowly);
+    std::string response;
+    CHECK(run(io, read_into(pair.local.stream(), response, 10)).error == asio::error::timed_out);
+    CHECK(remaining_reads == 0);
+    test::run_until(io, [&] { return finished; });
 }
 
-TEST_CASE("cancel ends what is under way as aborted, not as timed out") {
+TEST_CASE("cancel fails a pending read with operation_aborted instead of timed_out") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().deadline(10s);
-    // The read starts between the two turns.
-    asio::post(io, [&] { asio::post(io, [&] { pair.ours.stream().cancel(); }); });
+    pair.local.stream().deadline(10s);
+    // The read starts between the two posted handlers.
+    asio::post(io, [&] { asio::post(io, [&] { pair.local.stream().cancel(); }); });
     std::string text;
-    CHECK(run(io, read_into(pair.ours.stream(), text, 10)).error == asio::error::operation_aborted);
+    CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::operation_aborted);
 }
 
-TEST_CASE("a stream may go while its deadline's handler is queued") {
+TEST_CASE("a stream can be destroyed while its deadline handler is queued") {
     asio::io_context io;
     {
         ConnectedPair pair(io);
-        pair.ours.stream().deadline(0ms);
-        // Due, and not yet run: the handler is called after the stream is gone.
+        pair.local.stream().deadline(0ms);
+        // The timer has expired, but its handler runs only after the stream is destroyed.
     }
     io.restart();
     io.run();
     SUCCEED();
 }
 
-TEST_CASE("a stream may go when its deadline has fired and its operation was cancelled") {
+TEST_CASE("a stream can be destroyed after its deadline has cancelled an operation") {
     asio::io_context io;
     auto pair = std::make_unique<ConnectedPair>(io);
     std::string text;
-    pair->ours.stream().deadline(5ms);
-    CHECK(run(io, read_into(pair->ours.stream(), text, 10)).error == asio::error::timed_out);
-    pair->ours.stream().deadline(5ms);
+    pair->local.stream().deadline(5ms);
+    CHECK(run(io, read_into(pair->local.stream(), text, 10)).error == asio::error::timed_out);
+    pair->local.stream().deadline(5ms);
     pair.reset();
     io.restart();
     io.run();
 }
 
-TEST_CASE("close is an orderly end for the peer and reset is not", "[R147]") {
+TEST_CASE("the peer can distinguish close from reset", "[R147]") {
     asio::io_context io;
     ConnectedPair closed(io);
-    run(io, write_text(closed.ours.stream(), "part of a message"));
-    closed.ours.stream().close();
-    CHECK(closed.theirs.wait_end() == RawSocket::End::closed);
+    run(io, write_text(closed.local.stream(), "part of a message"));
+    closed.local.stream().close();
+    CHECK(closed.remote.wait_end() == RawSocket::End::closed);
 
     ConnectedPair reset(io);
-    run(io, write_text(reset.ours.stream(), "part of a message"));
-    reset.ours.stream().reset();
-    CHECK(reset.theirs.wait_end() == RawSocket::End::reset);
+    run(io, write_text(reset.local.stream(), "part of a message"));
+    reset.local.stream().reset();
+    CHECK(reset.remote.wait_end() == RawSocket::End::reset);
 }
 
-TEST_CASE("after half-closing, the peer sees the end and can still be read") {
+TEST_CASE("a half-closed stream signals eof to the peer and can still read") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().shutdown_send();
-    CHECK(pair.theirs.read_all().empty());
-    pair.theirs.send("still here");
+    pair.local.stream().shutdown_send();
+    CHECK(pair.remote.read_all().empty());
+    pair.remote.send("still here");
     std::string text;
-    CHECK_FALSE(run(io, read_into(pair.ours.stream(), text, 100)).error);
+    CHECK_FALSE(run(io, read_into(pair.local.stream(), text, 100)).error);
     CHECK(text == "still here");
 }
 
-TEST_CASE("a quiet connection is one that neither sent nor closed", "[R130]") {
+TEST_CASE("a connection is idle only if it is open and has no unread data", "[R130]") {
     asio::io_context io;
     ConnectedPair pair(io);
-    CHECK(pair.ours.stream().is_idle());
+    CHECK(pair.local.stream().is_idle());
 
     ConnectedPair sent(io);
-    sent.theirs.send("?");
-    sent.ours.stream().no_deadline();
-    // Loopback delivers before send() returns, so that there is nothing to wait for.
-    CHECK_FALSE(sent.ours.stream().is_idle());
+    sent.remote.send("?");
+    sent.local.stream().no_deadline();
+    // No wait is needed, because loopback data arrives before send() returns.
+    CHECK_FALSE(sent.local.stream().is_idle());
 
     ConnectedPair closed(io);
-    closed.theirs.close();
-    CHECK_FALSE(closed.ours.stream().is_idle());
+    closed.remote.close();
+    CHECK_FALSE(closed.local.stream().is_idle());
 
     ConnectedPair reset(io);
-    reset.theirs.reset();
-    CHECK_FALSE(reset.ours.stream().is_idle());
+    reset.remote.reset();
+    CHECK_FALSE(reset.local.stream().is_idle());
 
-    ConnectedPair ended(io);
-    ended.ours.stream().close();
-    CHECK_FALSE(ended.ours.stream().is_idle());
+    ConnectedPair closed_locally(io);
+    closed_locally.local.stream().close();
+    CHECK_FALSE(closed_locally.local.stream().is_idle());
 }
 
-TEST_CASE("the peer's address has no port") {
+TEST_CASE("peer_address does not include the port") {
     asio::io_context io;
     ConnectedPair pair(io);
-    CHECK(pair.ours.stream().peer_address() == "127.0.0.1");
+    CHECK(pair.local.stream().peer_address() == "127.0.0.1");
 }
 
-TEST_CASE("the address of an IPv4 peer is IPv4 on a socket that takes both") {
+TEST_CASE("a dual-stack socket reports an IPv4 peer with its IPv4 address") {
     using asio::ip::tcp;
     asio::io_context io;
     net::TcpAcceptor acceptor(io);
@@ -309,49 +309,49 @@ TEST_CASE("the address of an IPv4 peer is IPv4 on a socket that takes both") {
     CHECK(net::make_socket_stream(acceptor.accept())->peer_address() == "127.0.0.1");
 }
 
-TEST_CASE("a balancer's word on the peer replaces its address") {
+TEST_CASE("set_peer_address overrides the socket address") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.ours.stream().set_peer_address("203.0.113.7");
-    CHECK(pair.ours.stream().peer_address() == "203.0.113.7");
+    pair.local.stream().set_peer_address("203.0.113.7");
+    CHECK(pair.local.stream().peer_address() == "203.0.113.7");
 }
 
-TEST_CASE("a unix socket is a stream whose peer has no address") {
+TEST_CASE("a unix socket stream transfers data and has an empty peer address") {
     using asio::local::stream_protocol;
     asio::io_context io;
-    asio::basic_stream_socket<asio::local::stream_protocol, Executor> ours(io);
-    asio::basic_stream_socket<asio::local::stream_protocol, Executor> theirs(io);
-    asio::local::connect_pair(ours, theirs);
-    const auto stream = net::make_socket_stream(std::move(ours));
+    asio::basic_stream_socket<asio::local::stream_protocol, Executor> local_socket(io);
+    asio::basic_stream_socket<asio::local::stream_protocol, Executor> remote_socket(io);
+    asio::local::connect_pair(local_socket, remote_socket);
+    const auto stream = net::make_socket_stream(std::move(local_socket));
     CHECK(stream->peer_address().empty());
     CHECK_FALSE(stream->encrypted());
     CHECK(stream->peer_certificate() == nullptr);
     CHECK(stream->is_idle());
     CHECK_FALSE(run(io, write_text(*stream, "hello")).error);
     std::string text(5, '\0');
-    asio::read(theirs, asio::buffer(text));
+    asio::read(remote_socket, asio::buffer(text));
     CHECK(text == "hello");
-    asio::write(theirs, asio::buffer(std::string("world")));
+    asio::write(remote_socket, asio::buffer(std::string("world")));
     CHECK_FALSE(run(io, read_into(*stream, text, 100)).error);
     CHECK(text == "world");
-    theirs.close();
+    remote_socket.close();
     CHECK(run(io, read_into(*stream, text, 100)).error == asio::error::eof);
 }
 
-TEST_CASE("what is layered on a stream reads and writes without waiting and waits without reading") {
+TEST_CASE("try_read and try_write never block, and readiness waits consume no data") {
     asio::io_context io;
     ConnectedPair pair(io);
-    auto& stream = pair.ours.stream();
+    auto& stream = pair.local.stream();
     std::string text(100, '\0');
     CHECK(stream.try_read(asio::buffer(text)).error == asio::error::would_block);
 
-    pair.theirs.send("hello");
+    pair.remote.send("hello");
     CHECK_FALSE(run(io, stream.wait_readable()));
     const IoResult read = stream.try_read(asio::buffer(text));
     CHECK_FALSE(read.error);
     CHECK(text.substr(0, read.bytes) == "hello");
 
-    const std::string large = too_much();
+    const std::string large = large_payload();
     const IoResult written = stream.try_write(asio::buffer(large));
     CHECK_FALSE(written.error);
     CHECK(written.bytes > 0);
@@ -364,11 +364,11 @@ TEST_CASE("what is layered on a stream reads and writes without waiting and wait
     CHECK(run(io, stream.wait_writable()) == asio::error::timed_out);
     CHECK(run(io, stream.wait_readable()) == asio::error::timed_out);
     stream.deadline(10s);
-    std::thread reader([&] { pair.theirs.read(stream.bytes_written()); });
+    std::thread reader([&] { pair.remote.read(stream.bytes_written()); });
     CHECK_FALSE(run(io, stream.wait_writable()));
     reader.join();
 
-    pair.theirs.half_close();
+    pair.remote.half_close();
     CHECK_FALSE(run(io, stream.wait_readable()));
     CHECK(stream.try_read(asio::buffer(text)).error == asio::error::eof);
 }
@@ -382,21 +382,21 @@ Task<void> count_wait(net::Stream& stream, int& woken) {
 
 }  // namespace
 
-TEST_CASE("several coroutines may wait for one stream") {
+TEST_CASE("several coroutines can wait on the same stream") {
     asio::io_context io;
     ConnectedPair pair(io);
     int woken = 0;
-    for (int i = 0; i < 3; ++i) asio::co_spawn(io, count_wait(pair.ours.stream(), woken), asio::detached);
+    for (int i = 0; i < 3; ++i) asio::co_spawn(io, count_wait(pair.local.stream(), woken), asio::detached);
     io.poll();
     CHECK(woken == 0);
-    pair.theirs.send("x");
+    pair.remote.send("x");
     test::run_until(io, [&] { return woken == 3; });
 }
 
 namespace {
 
-/// Reads a byte at a time as long as there are any.
-Task<void> read_all_there_is(net::Stream& stream, int& reads) {
+/// Reads one byte at a time until the end of input.
+Task<void> read_bytewise(net::Stream& stream, int& reads) {
     char byte = 0;
     for (;;) {
         const auto read = co_await stream.read_some(asio::buffer(&byte, 1));
@@ -407,20 +407,20 @@ Task<void> read_all_there_is(net::Stream& stream, int& reads) {
 
 }  // namespace
 
-TEST_CASE("a reader that never has to wait lets others have a turn") {
+TEST_CASE("a read loop yields to other handlers even if data is always available") {
     asio::io_context io;
     ConnectedPair pair(io);
-    pair.theirs.send(std::string(1000, 'x'));
-    pair.theirs.half_close();
+    pair.remote.send(std::string(1000, 'x'));
+    pair.remote.half_close();
     int reads = 0;
-    int reads_at_turn = -1;
+    int reads_at_yield = -1;
     run(io, [&]() -> Task<void> {
-        asio::post(io, [&] { reads_at_turn = reads; });
-        co_await read_all_there_is(pair.ours.stream(), reads);
+        asio::post(io, [&] { reads_at_yield = reads; });
+        co_await read_bytewise(pair.local.stream(), reads);
     }());
     CHECK(reads == 1000);
-    CHECK(reads_at_turn >= 0);
-    CHECK(reads_at_turn < 100);
+    CHECK(reads_at_yield >= 0);
+    CHECK(reads_at_yield < 100);
 }
 
 }  // namespace stream_test

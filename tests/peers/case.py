@@ -1,4 +1,4 @@
-"""What a case is, and what it works with: one peer, the upstream behind it, and a fresh key whenever it asks for one."""
+"""The test case type, the fixture that each case receives, and assertion helpers."""
 
 import itertools
 from typing import Callable, NamedTuple
@@ -8,15 +8,15 @@ from harness.waiting import wait_until
 
 class Case(NamedTuple):
     name: str
-    play: Callable
-    claim: Callable = lambda peer: True     # whether it is played with a peer
+    run: Callable
+    applies_to: Callable = lambda peer: True     # Returns whether the case applies to a peer.
 
 
-class Seen(Exception):
-    """Something else than the case asks for, in the words of the notes under the table."""
+class CaseFailure(Exception):
+    """A case failed. The message becomes a footnote in the results table."""
 
 
-class Bench:
+class Fixture:
     _numbers = itertools.count(1)
 
     def __init__(self, peer, upstream):
@@ -26,30 +26,32 @@ class Bench:
     def key(self):
         return f"5f0d0b7e-{next(self._numbers):04x}-4c1e-9a51-7a2d8c1b90f3"
 
-    def arrived(self, key):
-        """The first request with this key, once the upstream has all of it."""
-        def whole():
-            return next((request for request in self.upstream.requests if request.key == key and request.complete.is_set()), None)
+    def wait_for_request(self, key):
+        """Waits until the upstream has received a complete request with this key, and returns the first one."""
+        def find_request():
+            return next((request
+                         for request in self.upstream.requests if request.key == key and request.complete.is_set()),
+                        None)
 
         try:
-            return wait_until(whole, "the upstream has the request", self.peer.patience)
+            return wait_until(find_request, "the upstream has the request", self.peer.timeout)
         except AssertionError:
-            raise Seen("the upstream did not get the request") from None
+            raise CaseFailure("the upstream did not get the request") from None
 
-    def executed(self, key, times=1):
-        """Questions about a request are none."""
+    def expect_executions(self, key, times=1):
+        """Fails unless the upstream received exactly `times` POSTs with this key. Outcome probes are not counted."""
         hits = sum(1 for request in self.upstream.requests if request.key == key and request.method == "POST")
         if hits != times:
-            raise Seen(f"executed {hits} times")
+            raise CaseFailure(f"executed {hits} times")
 
 
-def expect(fine, seen):
-    if not fine:
-        raise Seen(seen)
+def expect(condition, message):
+    if not condition:
+        raise CaseFailure(message)
 
 
-def none_of(faults, shown=3):
-    """`faults` as one fault, the first of them by name."""
-    if faults:
-        rest = len(faults) - shown
-        raise Seen("; ".join(faults[:shown]) + (f"; and {rest} more" if rest > 0 else ""))
+def expect_no_errors(errors, limit=3):
+    """Fails if `errors` is not empty. The message lists the first `limit` errors and counts the rest."""
+    if errors:
+        rest = len(errors) - limit
+        raise CaseFailure("; ".join(errors[:limit]) + (f"; and {rest} more" if rest > 0 else ""))

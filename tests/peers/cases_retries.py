@@ -1,160 +1,167 @@
-"""What becomes of a retry. Played with peers that claim to know one by its Idempotency-Key."""
+"""Retry cases, for peers that support Idempotency-Key."""
 
 import contextlib
 import select
 
 from case import Case, expect
-from cases_bytes import JSON, ROUNDS, compare
-from harness.answers import BINARY, DATE
+from cases_forwarding import JSON, ROUNDS, compare_headers
+from harness.responses import BINARY, DATE
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
-from peer import answer_or_none
+from peer import response_or_none
 
-TYPED = ("Content-Type", "application/json")
-FIELDS = [DATE, TYPED, ("Location", "/pay/7"), ("Set-Cookie", "a=1"), ("X-Order", "7"), ("Set-Cookie", "b=2; Path=/")]
-PAID = response_bytes(201, JSON, FIELDS)
-AT_ONCE = 20
-SETTLING = 1.0  # seconds in which simultaneous requests show whether they run
+JSON_TYPE = ("Content-Type", "application/json")
+FIELDS = [DATE, JSON_TYPE, ("Location", "/pay/7"), ("Set-Cookie", "a=1"), ("X-Order", "7"),
+          ("Set-Cookie", "b=2; Path=/")]
+PAYMENT_RESPONSE = response_bytes(201, JSON, FIELDS)
+CONCURRENCY = 20
+DUPLICATE_WAIT_SECONDS = 1.0  # The time allowed for concurrent duplicates to be rejected or forwarded.
 
 
-def first_and_retry(bench, raw=PAID, body=b'{"amount":100}'):
-    """Both answers; the second request must not have been executed."""
-    key = bench.key()
-    bench.upstream.answer_next(raw)
-    first = bench.peer.post(key, body)
-    expect(first.status == int(raw.split(b" ")[1]), f"the first request was answered {first.status}")
-    retry = bench.peer.post(key, body)
-    bench.executed(key)
-    expect(retry.status == first.status, f"{first.status} became {retry.status}")
+def first_and_retry(fixture, raw=PAYMENT_RESPONSE, body=b'{"amount":100}'):
+    """Sends a request twice, checks that it was executed once, and returns both responses."""
+    key = fixture.key()
+    fixture.upstream.respond_once(raw)
+    first = fixture.peer.post(key, body)
+    expect(first.status == int(raw.split(b" ")[1]), f"the first request returned {first.status}")
+    retry = fixture.peer.post(key, body)
+    fixture.expect_executions(key)
+    expect(retry.status == first.status, f"status changed from {first.status} to {retry.status}")
     return first, retry
 
 
 def same_body(raw):
-    def play(bench):
-        first, retry = first_and_retry(bench, raw)
-        expect(retry.body == first.body, f"a body of {len(first.body)} bytes became another of {len(retry.body)}")
-    return play
+    def run(fixture):
+        first, retry = first_and_retry(fixture, raw)
+        expect(retry.body == first.body,
+               f"the body changed ({len(first.body)} bytes originally, {len(retry.body)} on retry)")
+    return run
 
 
-def same_fields(bench):
-    first, retry = first_and_retry(bench)
+def same_fields(fixture):
+    first, retry = first_and_retry(fixture)
     names = {name.lower().encode() for name, _ in FIELDS}
-    compare([pair for pair in first.pairs() if pair[0].lower() in names], retry, "lost or changed")
+    compare_headers([pair for pair in first.pairs() if pair[0].lower() in names], retry, "missing or changed headers")
 
 
-def same_lines(bench):
-    """What a peer says of the replay itself, such as Age, is not compared."""
-    first, retry = first_and_retry(bench)
+def same_lines(fixture):
+    """Ignores headers that the peer adds only to the replay, such as Age."""
+    first, retry = first_and_retry(fixture)
     lines = first.end_to_end()
-    names = {name_of(line) for line in lines}
-    again = [line for line in retry.end_to_end() if name_of(line) in names]
-    changed = dict.fromkeys(name_of(line) for line in lines if again.count(line) != lines.count(line))
-    expect(not changed, f"lost or changed: {', '.join(changed)}")
-    expect(again == lines, "another order")
+    names = {header_name(line) for line in lines}
+    retry_lines = [line for line in retry.end_to_end() if header_name(line) in names]
+    changed = dict.fromkeys(header_name(line) for line in lines if retry_lines.count(line) != lines.count(line))
+    expect(not changed, f"missing or changed headers: {', '.join(changed)}")
+    expect(retry_lines == lines, "header order changed")
 
 
-def name_of(line):
+def header_name(line):
     return line.partition(b":")[0].decode().lower()
 
 
-def another_body(bench):
-    key = bench.key()
-    bench.peer.post(key, b'{"amount":100}')
-    answer = bench.peer.post(key, b'{"amount":999}')
-    bench.executed(key)
-    expect(400 <= answer.status < 500, f"answered {answer.status} with the result of the first")
-    expect(bench.peer.post(key, b'{"amount":100}').status == 201, "the first request's answer is gone after it")
+def different_body(fixture):
+    key = fixture.key()
+    fixture.peer.post(key, b'{"amount":100}')
+    response = fixture.peer.post(key, b'{"amount":999}')
+    fixture.expect_executions(key)
+    expect(400 <= response.status < 500, f"returned {response.status} with the result of the first request")
+    expect(fixture.peer.post(key, b'{"amount":100}').status == 201,
+           "the original response was lost after the key was reused")
 
 
-def at_once(bench):
-    """Several times: who looks first and writes then is found out only now and then."""
+def concurrent_duplicates(fixture):
+    """Runs several rounds, because a check-then-write race shows up only occasionally."""
     for _ in range(ROUNDS):
-        one_round(bench)
+        run_concurrent_round(fixture)
 
 
-def one_round(bench):
-    key, gate = bench.key(), Gate()
-    bench.upstream.answer(gate, PAID)
+def run_concurrent_round(fixture):
+    key, gate = fixture.key(), Gate()
+    fixture.upstream.respond_with(gate, PAYMENT_RESPONSE)
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(bench.peer.connect()) for _ in range(AT_ONCE)]
+        connections = [stack.enter_context(fixture.peer.connect()) for _ in range(CONCURRENCY)]
         for connection in connections:
             connection.send(request_bytes("POST", "/pay", keyed(key), b'{"amount":100}'))
-        bench.arrived(key)
-        with contextlib.suppress(AssertionError):  # some let the others wait, and then nothing more is to be seen
-            wait_until(lambda: len(select.select([connection.sock for connection in connections], [], [], 0)[0]) == AT_ONCE - 1,
-                       "the others are refused", SETTLING)
+        fixture.wait_for_request(key)
+        with contextlib.suppress(AssertionError):  # Some peers make duplicates wait instead of rejecting them.
+            sockets = [connection.sock for connection in connections]
+            wait_until(lambda: len(select.select(sockets, [], [], 0)[0]) == CONCURRENCY - 1,
+                       "the duplicates are rejected", DUPLICATE_WAIT_SECONDS)
         gate.set()
-        answers = [answer_or_none(connection.receive) for connection in connections]
-    bench.executed(key)
-    expect(any(answer is not None and answer.status == 201 for answer in answers), "nobody got the answer")
+        responses = [response_or_none(connection.receive) for connection in connections]
+    fixture.expect_executions(key)
+    expect(any(response is not None and response.status == 201 for response in responses),
+           "no client received the response")
 
 
-def two_callers(bench):
-    key = bench.key()
-    for number, caller in enumerate(bench.peer.callers):
-        bench.upstream.answer_next(response_bytes(201, b"%d" % number, [TYPED]))
-        answer = bench.peer.post(key, fields=[caller])
-        expect(answer.status == 201, f"answered {answer.status}")
-        expect(answer.body == b"%d" % number, "the second got the answer of the first")
+def two_callers(fixture):
+    key = fixture.key()
+    for number, caller in enumerate(fixture.peer.callers):
+        fixture.upstream.respond_once(response_bytes(201, b"%d" % number, [JSON_TYPE]))
+        response = fixture.peer.post(key, fields=[caller])
+        expect(response.status == 201, f"returned {response.status}")
+        expect(response.body == b"%d" % number, "the second caller received the first caller's response")
 
 
-def client_gone(bench):
-    key, gate = bench.key(), Gate()
-    bench.upstream.answer_next(gate, PAID)
-    with bench.peer.connect() as connection:
+def client_disconnects(fixture):
+    key, gate = fixture.key(), Gate()
+    fixture.upstream.respond_once(gate, PAYMENT_RESPONSE)
+    with fixture.peer.connect() as connection:
         connection.send(request_bytes("POST", "/pay", keyed(key), b'{"amount":100}'))
-        bench.arrived(key)
+        fixture.wait_for_request(key)
     gate.set()
-    answer = settled(bench, key)
-    bench.executed(key)
-    expect(answer is not None and answer.status == 201, f"answered {answer and answer.status}")
+    response = retry_while_in_flight(fixture, key)
+    fixture.expect_executions(key)
+    expect(response is not None and response.status == 201, f"returned {response and response.status}")
 
 
-def nobody_knows(bench):
-    """The upstream has the request and breaks off. It may have been executed."""
-    key = bench.key()
-    bench.upstream.answer_next(CLOSE)
-    answer_or_none(lambda: bench.peer.post(key))
-    answer_or_none(lambda: bench.peer.post(key))
-    bench.executed(key)
+def upstream_disconnects(fixture):
+    """The upstream disconnects after receiving the request, so the outcome is unknown."""
+    key = fixture.key()
+    fixture.upstream.respond_once(CLOSE)
+    response_or_none(lambda: fixture.peer.post(key))
+    response_or_none(lambda: fixture.peer.post(key))
+    fixture.expect_executions(key)
 
 
-def settled(bench, key, seconds=None, running=None):
-    """The first answer that is not the one for a request under way (`running`, or any 409); the last one when none comes."""
+def retry_while_in_flight(fixture, key, seconds=None, in_flight=None):
+    """Retries until the request is no longer in flight or the timeout expires, and returns the last response.
+    `in_flight` is the classify() value of the peer's in-flight response. By default, any 409 counts as in flight."""
     last = None
 
-    def other():
+    def try_request():
         nonlocal last
-        last = answer_or_none(lambda: bench.peer.post(key))
-        return last is not None and (last.status != 409 if running is None else kind(last) != running)
+        last = response_or_none(lambda: fixture.peer.post(key))
+        return last is not None and (last.status != 409 if in_flight is None else classify(last) != in_flight)
 
     with contextlib.suppress(AssertionError):
-        wait_until(other, "another answer", seconds or bench.peer.patience, 0.1)
+        wait_until(try_request, "a response other than in-flight", seconds or fixture.peer.timeout, 0.1)
     return last
 
 
-def kind(answer):
-    """Tells refusals apart: by problem type where there is one."""
-    return answer and (answer.status, answer.problem() or answer.body)
+def classify(response):
+    """Returns (status, problem type or body), which distinguishes errors that have the same status."""
+    return response and (response.status, response.problem() or response.body)
 
 
 def keyed_peer(peer):
     return peer.keyed
 
 
-CASES = tuple(Case(name, play, keyed_peer) for name, play in (
-    ("a retry gets the same JSON, byte for byte", same_body(PAID)),
-    ("a retry gets the same binary body", same_body(response_bytes(201, BINARY, [("Content-Type", "application/octet-stream")]))),
+CASES = tuple(Case(name, run, keyed_peer) for name, run in (
+    ("a retry gets the same JSON, byte for byte", same_body(PAYMENT_RESPONSE)),
+    ("a retry gets the same binary body",
+     same_body(response_bytes(201, BINARY, [("Content-Type", "application/octet-stream")]))),
     ("a retry gets the same 204", same_body(response_bytes(204))),
-    ("a retry gets the same 402", same_body(response_bytes(402, b'{"error":"declined"}', [TYPED]))),
-    ("a retry gets the same 500", same_body(response_bytes(500, b'{"error":"oops"}', [TYPED]))),
-    ("a retry gets `Location`, `Set-Cookie` and the other fields", same_fields),
-    ("a retry gets every line of the head as it was", same_lines),
-    ("another body under the same key is refused", another_body),
-    (f"{AT_ONCE} at once are executed once", at_once),
-    ("two callers with one key get an answer each", two_callers),
-    ("the client goes away: executed once, and the retry gets the answer", client_gone),
-    ("the upstream breaks off: a retry is not executed by itself", nobody_knows),
+    ("a retry gets the same 402", same_body(response_bytes(402, b'{"error":"declined"}', [JSON_TYPE]))),
+    ("a retry gets the same 500", same_body(response_bytes(500, b'{"error":"oops"}', [JSON_TYPE]))),
+    ("a retry gets `Location`, `Set-Cookie` and other headers", same_fields),
+    ("a retry gets all header lines unchanged", same_lines),
+    ("a reused key with a different body is rejected", different_body),
+    (f"{CONCURRENCY} concurrent duplicates are executed once", concurrent_duplicates),
+    ("two callers with the same key get separate responses", two_callers),
+    ("a retry after a client disconnect gets the original response", client_disconnects),
+    ("a retry after an upstream disconnect is not executed", upstream_disconnects),
 ))

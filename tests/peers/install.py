@@ -1,4 +1,4 @@
-"""What peers are made of: Debian's packages into the system, without their services; npm's into a folder that is given up afterwards."""
+"""Installs peers. Debian packages are installed without starting services, and npm packages go in a given directory."""
 
 import os
 import shutil
@@ -7,9 +7,11 @@ import subprocess
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 
-def missing(kind):
-    """The Debian packages of a definition whose program is not there."""
-    return [package for program, package in kind.debian.items() if not (shutil.which(program) or shutil.which(program, path="/usr/sbin"))]
+def missing_packages(peer_class):
+    """Returns the Debian packages that provide the programs that a peer needs but cannot find."""
+    return [package
+            for program, package in peer_class.debian.items()
+            if not (shutil.which(program) or shutil.which(program, path="/usr/sbin"))]
 
 
 def install_debian(packages):
@@ -18,6 +20,7 @@ def install_debian(packages):
 
 
 def install_npm(packages, directory):
-    """Of exactly these versions; none of their scripts is run."""
-    subprocess.run(["npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel", "error",
-                    *(f"{name}@{version}" for name, version in packages.items())], check=True, stdin=subprocess.DEVNULL)
+    """Installs the exact versions in `packages` (name -> version) without running their install scripts."""
+    subprocess.run(["npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund",
+                    "--loglevel", "error", *(f"{name}@{version}" for name, version in packages.items())], check=True,
+                   stdin=subprocess.DEVNULL)

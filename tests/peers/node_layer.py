@@ -1,4 +1,4 @@
-"""An idempotency layer from npm: a small application with it in front of the upstream, and its records in Redis."""
+"""Runs a small Node.js application with an idempotency library and Redis in front of the upstream."""
 
 import contextlib
 import json
@@ -11,9 +11,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 class NodeLayer(Program):
-    """The application decides how an answer looks, so the cases about bytes begin with the retry."""
+    """A Node.js application under test. It builds its own responses, so the forwarding cases do not apply."""
 
-    layer = ""      # the package whose version is told
+    layer = ""      # The npm package whose version is reported.
     keyed = can_lose_store = True
     forwards = False
     debian = {"redis-server": "redis-server", "node": "nodejs", "npm": "npm"}
@@ -29,15 +29,16 @@ class NodeLayer(Program):
         return self
 
     def restart(self):
-        self.command = ("node", os.path.join(HERE, "definitions", self.application), "@port@", "@upstream@", str(self._redis.port))
+        self.command = ("node", os.path.join(HERE, "definitions", self.application), "@port@", "@upstream@",
+                        str(self._redis.port))
         return super().start()
 
     @contextlib.contextmanager
-    def store_away(self):
-        """An application that ends without its store is started again after it, as a supervisor would."""
-        with self._redis.away():
+    def store_outage(self):
+        """Stops Redis. If the application exits as a result, it is restarted afterwards, as under a supervisor."""
+        with self._redis.stopped():
             yield
-        if self.ended():
+        if self.has_exited():
             self.restart()
 
     def stop(self):

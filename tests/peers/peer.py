@@ -1,31 +1,31 @@
-"""What stands between client and upstream: started from a definition, or there already. A definition is a subclass of Program."""
+"""Base classes for peers: the proxies and applications under test. Most definitions derive from Program."""
 
 import os
 import signal
 import subprocess
 
-from harness.client import Front
-from harness.http import Broken
+from harness.client import HttpEndpoint
+from harness.http import ProtocolError
 from harness.ports import free_port
-from harness.waiting import dies_with_test, wait_until
+from harness.waiting import parent_death_signal, wait_until
 
-PATIENCE = 5.0  # seconds that another program may take for an answer
+RESPONSE_TIMEOUT = 5.0  # Seconds to wait for a response from a third-party peer.
 
 
-class Peer(Front):
-    """What the cases ask of any peer; this much is enough for one that runs already."""
+class Peer(HttpEndpoint):
+    """The interface that the cases use. A peer that is already running needs only a name and a port."""
 
     name = ""
-    claims = "forwards"     # in the words of the table
-    forwards = True         # what the upstream says is passed on, and the other way round: the cases about bytes are played
-    keyed = False           # claims to answer a retry by itself: the cases about keys are played
-    asks = False            # claims to find out what became of a request that broke off
+    description = "reverse proxy"  # Shown in the results table.
+    forwards = True         # Forwards messages unchanged. Enables the forwarding cases.
+    keyed = False           # Supports Idempotency-Key. Enables the retry cases.
+    probes_outcome = False  # Queries the upstream for the outcome of an interrupted request.
     callers = (("Authorization", "Bearer one"), ("Authorization", "Bearer two"))
-    declared = {}           # case -> what the documentation says of it
-    debian = {}             # program -> Debian's package
+    notes = {}              # case name -> explanation of the failure, from the peer's documentation
+    debian = {}             # program -> Debian package
     npm = {}                # package -> version
     must_pass = False
-    patience = PATIENCE
+    timeout = RESPONSE_TIMEOUT
     can_restart = can_lose_store = False
 
     def version(self):
@@ -36,8 +36,8 @@ class Peer(Front):
 
 
 class Program(Peer):
-    """Started here: `files` are written into a directory of its own, then `command` runs there. In both, @port@, @upstream@ and
-    @directory@ are replaced."""
+    """A peer that the runner starts. The runner writes `files` to a temporary directory and runs `command` there.
+    The placeholders @port@, @upstream@ and @directory@ are expanded in `files`, `command` and `environment`."""
 
     can_restart = True
     files = {}
@@ -50,7 +50,7 @@ class Program(Peer):
         self._upstream_port = upstream_port
         self._process = None
 
-    def filled(self, text):
+    def expand(self, text):
         names = {"port": self.port, "upstream": self._upstream_port, "directory": self.directory}
         for name, value in names.items():
             text = text.replace(f"@{name}@", str(value))
@@ -59,20 +59,21 @@ class Program(Peer):
     def start(self):
         for name, text in self.files.items():
             with open(os.path.join(self.directory, name), "w", encoding="ascii") as file:
-                file.write(self.filled(text))
-        environment = {**os.environ, **{name: self.filled(value) for name, value in self.environment.items()}}
+                file.write(self.expand(text))
+        environment = {**os.environ, **{name: self.expand(value) for name, value in self.environment.items()}}
         with open(os.path.join(self.directory, "output"), "ab") as output:
-            # A group of its own: kill -9 is to take its workers too.
-            self._process = subprocess.Popen([self.filled(part) for part in self.command], stdin=subprocess.DEVNULL, stdout=output,
-                                             stderr=output, cwd=self.directory, env=environment, start_new_session=True,
-                                             preexec_fn=dies_with_test())
-        wait_until(self._listens, f"{self.name} listens")
+            # Use a new process group, so that kill() also kills the worker processes.
+            self._process = subprocess.Popen([self.expand(part) for part in self.command], stdin=subprocess.DEVNULL,
+                                             stdout=output, stderr=output, cwd=self.directory, env=environment,
+                                             start_new_session=True, preexec_fn=parent_death_signal())
+        wait_until(self._is_listening, f"{self.name} accepts connections")
         return self
 
-    def _listens(self):
+    def _is_listening(self):
         if self._process.poll() is not None:
             with open(os.path.join(self.directory, "output"), encoding="utf-8", errors="replace") as output:
-                raise AssertionError(f"{self.name} ended with {self._process.returncode}\n{output.read()[-2000:]}")
+                raise AssertionError(f"{self.name} exited with code {self._process.returncode}\n"
+                                     f"{output.read()[-2000:]}")
         try:
             self.connect().close()
             return True
@@ -80,14 +81,14 @@ class Program(Peer):
             return False
 
     def kill(self):
-        """kill -9 of everything it is made of."""
+        """Sends SIGKILL to the peer's process group."""
         os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
 
     def restart(self):
         return self.start()
 
-    def ended(self):
+    def has_exited(self):
         return self._process.poll() is not None
 
     def stop(self):
@@ -95,15 +96,15 @@ class Program(Peer):
             self.kill()
 
 
-def printed(*command):
-    """What a program says, on either stream, of its version."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    return done.stdout + done.stderr
+def command_output(*command):
+    """Runs a command and returns its stdout followed by its stderr."""
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    return result.stdout + result.stderr
 
 
-def answer_or_none(ask):
-    """None when the peer breaks off or does not answer in time."""
+def response_or_none(send_request):
+    """Returns the result of `send_request()`, or None if the peer disconnects or times out."""
     try:
-        return ask()
-    except (OSError, Broken):
+        return send_request()
+    except (OSError, ProtocolError):
         return None

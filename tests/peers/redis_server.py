@@ -1,11 +1,11 @@
-"""Redis for the peers that keep their records there: on a port of its own, every write on disk before it is acknowledged."""
+"""Runs a private Redis server that syncs every write to disk before acknowledging it."""
 
 import contextlib
 import socket
 import subprocess
 
 from harness.ports import free_port
-from harness.waiting import dies_with_test, wait_until
+from harness.waiting import parent_death_signal, wait_until
 
 
 class RedisServer:
@@ -15,13 +15,14 @@ class RedisServer:
         self._process = None
 
     def start(self):
-        command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self._directory, "--save", "",
-                   "--appendonly", "yes", "--appendfsync", "always"]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, preexec_fn=dies_with_test())
-        wait_until(self._answers, "Redis answers")
+        command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self._directory, "--save",
+                   "", "--appendonly", "yes", "--appendfsync", "always"]
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                                         preexec_fn=parent_death_signal())
+        wait_until(self._responds_to_ping, "Redis responds to PING")
         return self
 
-    def _answers(self):
+    def _responds_to_ping(self):
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=1) as connection:
                 connection.sendall(b"PING\r\n")
@@ -34,7 +35,7 @@ class RedisServer:
         self._process.wait()
 
     @contextlib.contextmanager
-    def away(self):
+    def stopped(self):
         self.stop()
         try:
             yield

@@ -15,7 +15,7 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
 namespace {
 
@@ -32,7 +32,7 @@ ScriptedPeer::Script respond_with(std::string_view response) {
 void never_respond(RawSocket& socket) { socket.wait_end(); }
 
 bool reaches(const std::atomic<std::uint64_t>& counter, std::uint64_t value) {
-    const auto deadline = std::chrono::steady_clock::now() + test::patience;
+    const auto deadline = std::chrono::steady_clock::now() + test::test_timeout;
     while (counter != value && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
     return counter == value;
 }
@@ -61,7 +61,7 @@ int observations(Path path, std::uint16_t upstream, std::chrono::milliseconds ti
 
 constexpr bool never_full = false;
 
-/// Makes the request handler throw when it asks for the client's address.
+/// Makes the request handler throw when it reads the client's address.
 class ThrowingStream final : public test::FullStream {
  public:
     explicit ThrowingStream(std::unique_ptr<net::Stream> stream) : FullStream(std::move(stream), never_full) {}
@@ -79,7 +79,7 @@ void small_spool(config::Config& config) {
 
 }  // namespace
 
-TEST_CASE("the upstream duration histogram counts each request that got a response head once") {
+TEST_CASE("the upstream duration histogram has one sample per request that got a response head") {
     const auto path = GENERATE(Path::keyed, Path::passthrough, Path::buffered_passthrough);
     const auto response =
         GENERATE(as<std::string_view>(), created, "HTTP/1.1 503 Unavailable\r\nContent-Length: 0\r\n\r\n",
@@ -149,11 +149,11 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     auto first = send_partial("first", 600);
     auto second = send_partial("second", 400);
     REQUIRE(reaches(spooled, 1000));
-    CHECK(status_of(proxy.ask(pay("in-memory", std::string(100, 'x'))).head) == 201);
+    CHECK(status_code(proxy.send(pay("in-memory", std::string(100, 'x'))).head) == 201);
 
     second.send("x");
     const auto rejected = second.read_message();
-    CHECK(status_of(rejected.head) == 503);
+    CHECK(status_code(rejected.head) == 503);
     CHECK(test::has_line(rejected.head, "Connection: close"));
     CHECK(rejected.body.find("#overloaded") != std::string::npos);
     CHECK(upstream.connections() == 1);
@@ -162,11 +162,11 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
 
     SECTION("the first request completes") {
         first.send(std::string(400, 'x'));
-        CHECK(status_of(first.read_message().head) == 201);
+        CHECK(status_code(first.read_message().head) == 201);
     }
     SECTION("the first client disconnects") { first.reset(); }
     REQUIRE(reaches(spooled, 0));
-    CHECK(status_of(proxy.ask(pay("second", std::string(1000, 'x'))).head) == 201);
+    CHECK(status_code(proxy.send(pay("second", std::string(1000, 'x'))).head) == 201);
     CHECK(reaches(spooled, 0));
 }
 

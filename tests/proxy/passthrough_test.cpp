@@ -1,4 +1,4 @@
-// Plain proxying: both directions stream, an early answer ends the upload, and nothing of the wire is lost or made up.
+// Pass-through routes stream messages unchanged in both directions. An early response ends the upload.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -12,9 +12,9 @@ using test::has_line;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
-TEST_CASE("a plain route forwards whatever key it is given, untouched", "[R1][R3][R126]") {
+TEST_CASE("a pass-through route forwards the target and invalid keys unchanged", "[R1][R3][R126]") {
     std::string head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         head = proxy.read_message().head;
@@ -22,10 +22,10 @@ TEST_CASE("a plain route forwards whatever key it is given, untouched", "[R1][R3
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port());
-    const auto answer = proxy.ask(
+    const auto response = proxy.send(
         "PUT /a//b/../c%2e?x=%20y HTTP/1.1\r\nHost: api.test\r\nidempotency-KEY: broken\"\r\nIdempotency-Key: twice\r\n"
         "Content-Length: 3\r\n\r\nabc");
-    CHECK(answer.body == "ok");
+    CHECK(response.body == "ok");
     CHECK(head.starts_with("PUT /a//b/../c%2e?x=%20y HTTP/1.1\r\n"));
     CHECK(has_line(head, "idempotency-KEY: broken\""));
     CHECK(has_line(head, "Idempotency-Key: twice"));
@@ -33,31 +33,31 @@ TEST_CASE("a plain route forwards whatever key it is given, untouched", "[R1][R3
     CHECK(proxy.store().records() == 0);
 }
 
-TEST_CASE("pieces pass in both directions as they come") {
-    Gate half_arrived;
-    Gate one_arrived;
+TEST_CASE("body chunks are streamed in both directions") {
+    Gate request_chunk_arrived;
+    Gate response_chunk_arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
         proxy.expect("4\r\nhalf\r\n");
-        half_arrived.open();
+        request_chunk_arrived.open();
         proxy.expect("4\r\nmore\r\n0\r\n\r\n");
         proxy.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\none\r\n");
-        one_arrived.wait();
+        response_chunk_arrived.wait();
         proxy.send("3\r\ntwo\r\n0\r\n\r\n");
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port());
     auto client = proxy.connect();
     client.send("POST /stream HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n");
-    half_arrived.wait();  // it went up although the request is not whole
+    request_chunk_arrived.wait();  // The chunk is forwarded before the request is complete.
     client.send("4\r\nmore\r\n0\r\n\r\n");
-    CHECK(status_of(client.read_head()) == 200);
+    CHECK(status_code(client.read_head()) == 200);
     client.expect("3\r\none\r\n");
-    one_arrived.open();
+    response_chunk_arrived.open();
     client.expect("3\r\ntwo\r\n0\r\n\r\n");
 }
 
-TEST_CASE("an upstream that answers before it has the whole request is heard", "[R128]") {
+TEST_CASE("a response that arrives before the request is complete is relayed", "[R128]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 413 No\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig");
@@ -66,13 +66,13 @@ TEST_CASE("an upstream that answers before it has the whole request is heard", "
     ProxyUnderTest proxy(upstream.port());
     auto client = proxy.connect();
     client.send("POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\nstart");
-    const auto answer = client.read_message();
-    CHECK(status_of(answer.head) == 413);
-    CHECK(answer.body == "big");
-    CHECK(has_line(answer.head, "Connection: close"));
+    const auto response = client.read_message();
+    CHECK(status_code(response.head) == 413);
+    CHECK(response.body == "big");
+    CHECK(has_line(response.head, "Connection: close"));
 }
 
-TEST_CASE("pipelined requests are answered in their order", "[R129]") {
+TEST_CASE("pipelined requests get their responses in order", "[R129]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         for (;;) {
             try {
@@ -91,7 +91,7 @@ TEST_CASE("pipelined requests are answered in their order", "[R129]") {
     for (const auto* path : {"/1", "/2", "/3"}) CHECK(client.read_message().body == path);
 }
 
-TEST_CASE("an answer to HEAD keeps what it announces and has no body", "[R76]") {
+TEST_CASE("a HEAD response retains its Content-Length and has no body", "[R76]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 12345\r\n\r\n");
@@ -100,12 +100,12 @@ TEST_CASE("an answer to HEAD keeps what it announces and has no body", "[R76]") 
     ProxyUnderTest proxy(upstream.port());
     auto client = proxy.connect();
     client.send("HEAD /h HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    const auto all = client.read_all();
-    CHECK(has_line(all, "Content-Length: 12345"));
-    CHECK(all.ends_with("\r\n\r\n"));
+    const auto response = client.read_all();
+    CHECK(has_line(response, "Content-Length: 12345"));
+    CHECK(response.ends_with("\r\n\r\n"));
 }
 
-TEST_CASE("an HTTP/1.0 client gets no chunks and the end of the connection as the end of the body", "[R127]") {
+TEST_CASE("an HTTP/1.0 client gets a close-delimited body instead of chunks", "[R127]") {
     std::string head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         head = proxy.read_head();
@@ -115,13 +115,13 @@ TEST_CASE("an HTTP/1.0 client gets no chunks and the end of the connection as th
     ProxyUnderTest proxy(upstream.port());
     auto client = proxy.connect();
     client.send("GET /old HTTP/1.0\r\n\r\n");
-    const auto all = client.read_all();
-    CHECK(all.find("Transfer-Encoding") == std::string::npos);
-    CHECK(all.ends_with("\r\n\r\nabc"));
-    CHECK(has_line(head, "Host: 127.0.0.1"));  // HTTP/1.1 goes up, and that needs a Host
+    const auto response = client.read_all();
+    CHECK(response.find("Transfer-Encoding") == std::string::npos);
+    CHECK(response.ends_with("\r\n\r\nabc"));
+    CHECK(has_line(head, "Host: 127.0.0.1"));  // The upstream request uses HTTP/1.1, which requires Host.
 }
 
-TEST_CASE("a cut-off answer of a plain route is cut off for the client too", "[R147]") {
+TEST_CASE("a truncated pass-through response resets the client connection", "[R147]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n");
@@ -133,13 +133,13 @@ TEST_CASE("a cut-off answer of a plain route is cut off for the client too", "[R
     CHECK(client.wait_end() == RawSocket::End::reset);
 }
 
-TEST_CASE("more requests at once than the limit are refused at once", "[R148]") {
-    Gate go;
+TEST_CASE("a request over the concurrency limit gets 503 immediately", "[R148]") {
+    Gate resume;
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
         arrived.open();
-        go.wait();
+        resume.wait();
         proxy.send("HTTP/1.1 204 No Content\r\n\r\n");
         proxy.wait_end();
     });
@@ -147,29 +147,30 @@ TEST_CASE("more requests at once than the limit are refused at once", "[R148]") 
     auto first = proxy.connect();
     first.send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n");
     arrived.wait();
-    const auto refused = proxy.ask("GET /next HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(status_of(refused.head) == 503);
-    CHECK(has_line(refused.head, "Retry-After: 1"));
-    CHECK(refused.body.find("#overloaded") != std::string::npos);
-    go.open();
-    CHECK(status_of(first.read_head()) == 204);
+    const auto rejected = proxy.send("GET /next HTTP/1.1\r\nHost: a\r\n\r\n");
+    CHECK(status_code(rejected.head) == 503);
+    CHECK(has_line(rejected.head, "Retry-After: 1"));
+    CHECK(rejected.body.find("#overloaded") != std::string::npos);
+    resume.open();
+    CHECK(status_code(first.read_head()) == 204);
 }
 
-TEST_CASE("a request that has been here before is refused", "[R122]") {
-    test::RefusingPort nobody;
-    const ProxyUnderTest proxy(nobody.port());
-    const auto refused = proxy.ask("GET / HTTP/1.1\r\nHost: a\r\nVia: 1.1 elsewhere, 1.1 oncegate-test\r\n\r\n");
-    CHECK(status_of(refused.head) == 508);
+TEST_CASE("a forwarding loop is detected from Via and rejected with 508", "[R122]") {
+    test::RefusingPort closed_port;
+    const ProxyUnderTest proxy(closed_port.port());
+    const auto rejected = proxy.send("GET / HTTP/1.1\r\nHost: a\r\nVia: 1.1 elsewhere, 1.1 oncegate-test\r\n\r\n");
+    CHECK(status_code(rejected.head) == 508);
 }
 
-TEST_CASE("what a client expects beyond 100-continue is refused, and CONNECT too", "[R123][R135]") {
-    test::RefusingPort nobody;
-    const ProxyUnderTest proxy(nobody.port());
-    CHECK(status_of(proxy.ask("POST / HTTP/1.1\r\nHost: a\r\nExpect: magic\r\nContent-Length: 0\r\n\r\n").head) == 417);
-    CHECK(status_of(proxy.ask("CONNECT a:443 HTTP/1.1\r\nHost: a:443\r\n\r\n").head) == 501);
+TEST_CASE("an unsupported Expect value gets 417 and CONNECT gets 501", "[R123][R135]") {
+    test::RefusingPort closed_port;
+    const ProxyUnderTest proxy(closed_port.port());
+    CHECK(status_code(proxy.send("POST / HTTP/1.1\r\nHost: a\r\nExpect: magic\r\nContent-Length: 0\r\n\r\n").head) ==
+          417);
+    CHECK(status_code(proxy.send("CONNECT a:443 HTTP/1.1\r\nHost: a:443\r\n\r\n").head) == 501);
 }
 
-TEST_CASE("a client that waits for 100 gets it before it sends the body", "[R123]") {
+TEST_CASE("a client that expects 100 Continue receives it before sending the body", "[R123]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_message();
         proxy.send("HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
@@ -182,22 +183,23 @@ TEST_CASE("a client that waits for 100 gets it before it sends the body", "[R123
                     " HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n");
         client.expect("HTTP/1.1 100 Continue\r\n\r\n");
         client.send("{}");
-        CHECK(status_of(client.read_head()) == 201);
+        CHECK(status_code(client.read_head()) == 201);
     }
 }
 
-TEST_CASE("a body that will be refused is not invited", "[R123][R131]") {
-    test::RefusingPort nobody;
-    const ProxyUnderTest proxy(nobody.port(), [](config::Config& config) { config.server.limits.request_body = 10; });
+TEST_CASE("an oversized request gets 413 instead of 100 Continue", "[R123][R131]") {
+    test::RefusingPort closed_port;
+    const ProxyUnderTest proxy(closed_port.port(),
+                               [](config::Config& config) { config.server.limits.request_body = 10; });
     for (const auto* path : {"/pay", "/plain"}) {
         auto client = proxy.connect();
         client.send(std::string("POST ") + path +
                     " HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nExpect: 100-continue\r\nContent-Length: 11\r\n\r\n");
-        CHECK(status_of(client.read_message().head) == 413);
+        CHECK(status_code(client.read_message().head) == 413);
     }
 }
 
-TEST_CASE("an upstream that dies in the middle of an upload is the upstream's fault", "[R120]") {
+TEST_CASE("an upstream reset during an upload yields 502", "[R120]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.reset();
@@ -205,12 +207,12 @@ TEST_CASE("an upstream that dies in the middle of an upload is the upstream's fa
     ProxyUnderTest proxy(upstream.port());
     auto client = proxy.connect();
     client.send("POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\nstart");
-    const auto answer = client.read_message();
-    CHECK(status_of(answer.head) == 502);
-    CHECK(answer.body.find("#upstream-failed") != std::string::npos);
+    const auto response = client.read_message();
+    CHECK(status_code(response.head) == 502);
+    CHECK(response.body.find("#upstream-failed") != std::string::npos);
 }
 
-TEST_CASE("a head goes to the client before the first byte of its body has come", "[R89]") {
+TEST_CASE("an event stream's head is forwarded before its body arrives", "[R89]") {
     Gate read_head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_message();
@@ -225,13 +227,13 @@ TEST_CASE("a head goes to the client before the first byte of its body has come"
         auto client = proxy.connect();
         client.send(std::string("POST ") + path +
                     " HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nContent-Length: 0\r\n\r\n");
-        CHECK(status_of(client.read_head()) == 200);
+        CHECK(status_code(client.read_head()) == 200);
         read_head.open();
         client.expect("ok");
     }
 }
 
-TEST_CASE("a proxy that ends while an upload is under way leaves nothing behind", "[R148]") {
+TEST_CASE("shutdown during an upload releases all resources", "[R148]") {
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
@@ -245,19 +247,20 @@ TEST_CASE("a proxy that ends while an upload is under way leaves nothing behind"
         client.send("POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\nstart");
         arrived.wait();
     }
-    client.wait_end();  // the sanitizers see to the rest
+    client.wait_end();  // Sanitizer builds also check for leaks and use after free.
 }
 
-TEST_CASE("more connections than the limit are told so at once", "[R148]") {
-    test::RefusingPort nobody;
-    const ProxyUnderTest proxy(nobody.port(), [](config::Config& config) { config.server.limits.connections = 1; });
+TEST_CASE("a connection over the limit gets 503 and is closed", "[R148]") {
+    test::RefusingPort closed_port;
+    const ProxyUnderTest proxy(closed_port.port(),
+                               [](config::Config& config) { config.server.limits.connections = 1; });
     auto first = proxy.connect();
     first.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(status_of(first.read_message().head) == 200);
+    CHECK(status_code(first.read_message().head) == 200);
     auto second = proxy.connect();
-    const auto refused = second.read_message();
-    CHECK(status_of(refused.head) == 503);
-    CHECK(has_line(refused.head, "Connection: close"));
+    const auto rejected = second.read_message();
+    CHECK(status_code(rejected.head) == 503);
+    CHECK(has_line(rejected.head, "Connection: close"));
     CHECK(second.wait_end() == RawSocket::End::closed);
 }
 

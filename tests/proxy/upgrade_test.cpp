@@ -1,5 +1,5 @@
-// Upgrade on routes that opt in: the 101 passes, and then the two connections are one pipe of raw bytes. Everywhere
-// else Upgrade stays behind and a 101 is a fault of the upstream.
+// On a route that enables `upgrade`, a 101 response turns the client and upstream connections into a tunnel. Other
+// routes remove the Upgrade header and treat a 101 as an upstream failure.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -14,42 +14,42 @@ using test::has_line;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
 namespace {
 
-constexpr std::string_view asks =
+constexpr std::string_view upgrade_request =
     "GET /chat HTTP/1.1\r\nHost: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n"
     "Sec-WebSocket-Key: abc\r\n\r\n";
-constexpr std::string_view switches =
+constexpr std::string_view upgrade_response =
     "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
     "Sec-WebSocket-Accept: xyz\r\n\r\n";
 
-void opt_in(config::Config& config) { config.routes[1].upgrade = true; }
+void enable_upgrade(config::Config& config) { config.routes[1].upgrade = true; }
 
-/// A client whose tunnel is open.
-RawSocket tunnel_through(const ProxyUnderTest& proxy) {
+/// Performs the upgrade handshake and returns the client socket.
+RawSocket open_tunnel(const ProxyUnderTest& proxy) {
     auto client = proxy.connect();
-    client.send(asks);
-    REQUIRE(status_of(client.read_head()) == 101);
+    client.send(upgrade_request);
+    REQUIRE(status_code(client.read_head()) == 101);
     return client;
 }
 
 }  // namespace
 
-TEST_CASE("a 101 passes with what it switches to and raw bytes follow in both directions", "[R135]") {
+TEST_CASE("a 101 is forwarded with its headers and opens a bidirectional tunnel", "[R135]") {
     std::string request;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         request = proxy.read_head();
-        proxy.send(std::string(switches) + "first from the server");
-        proxy.expect("ahead of the answer");
+        proxy.send(std::string(upgrade_response) + "first from the server");
+        proxy.expect("early client data");
         proxy.send("\0\r\n\r\nHTTP/1.1 400"s);
         proxy.expect("more\n");
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
     auto client = proxy.connect();
-    client.send(std::string(asks) + "ahead of the answer");
+    client.send(std::string(upgrade_request) + "early client data");
     const auto head = client.read_head();
     CHECK(head.starts_with("HTTP/1.1 101 Switching Protocols\r\n"));
     CHECK(has_line(head, "Connection: upgrade"));
@@ -65,95 +65,95 @@ TEST_CASE("a 101 passes with what it switches to and raw bytes follow in both di
     CHECK(has_line(request, "Sec-WebSocket-Key: abc"));
 }
 
-TEST_CASE("the end of one direction of a tunnel is passed on while the other goes on", "[R135]") {
+TEST_CASE("a client half-close is forwarded and the upstream can still send", "[R135]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
-        proxy.send(switches);
-        CHECK(proxy.read_all() == "everything");  // up to the client's end
+        proxy.send(upgrade_response);
+        CHECK(proxy.read_all() == "everything");  // Reads until the client half-closes.
         proxy.send("still here");
         proxy.close();
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
-    auto client = tunnel_through(proxy);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+    auto client = open_tunnel(proxy);
     client.send("everything");
     client.half_close();
     CHECK(client.read_all() == "still here");
     upstream.finish();
 }
 
-TEST_CASE("the upstream's end is passed on while the client goes on sending", "[R135]") {
+TEST_CASE("an upstream half-close is forwarded and the client can still send", "[R135]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
-        proxy.send(switches);
+        proxy.send(upgrade_response);
         proxy.half_close();
-        CHECK(proxy.read_all() == "late words");
+        CHECK(proxy.read_all() == "late data");
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
-    auto client = tunnel_through(proxy);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+    auto client = open_tunnel(proxy);
     CHECK(client.read_all().empty());
-    client.send("late words");
+    client.send("late data");
     client.half_close();
     upstream.finish();
 }
 
-TEST_CASE("a side of a tunnel that breaks takes the other with it", "[R135]") {
-    Gate open;
+TEST_CASE("a reset on one side of a tunnel resets the other side", "[R135]") {
+    Gate finished;
     RawSocket::End end{};
     std::vector<ScriptedPeer::Script> scripts{[](RawSocket& proxy) {
                                                   proxy.read_head();
-                                                  proxy.send(switches);
+                                                  proxy.send(upgrade_response);
                                                   proxy.read(2);
                                                   proxy.reset();
                                               },
                                               [&](RawSocket& proxy) {
                                                   proxy.read_head();
-                                                  proxy.send(switches);
+                                                  proxy.send(upgrade_response);
                                                   end = proxy.wait_end();
-                                                  open.open();
+                                                  finished.open();
                                               }};
     ScriptedPeer upstream(scripts);
-    ProxyUnderTest proxy(upstream.port(), opt_in);
-    auto client = tunnel_through(proxy);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+    auto client = open_tunnel(proxy);
     client.send("go");
     CHECK(client.wait_end() == RawSocket::End::reset);
-    tunnel_through(proxy).reset();
-    open.wait();
+    open_tunnel(proxy).reset();
+    finished.wait();
     CHECK(end == RawSocket::End::reset);
     upstream.finish();
 }
 
-TEST_CASE("a tunnel without a byte in either direction is closed after the idle time", "[R135]") {
-    auto end = RawSocket::End();  // judged here: Catch counts on one thread
+TEST_CASE("an idle tunnel is closed after the idle timeout", "[R135]") {
+    auto end = RawSocket::End();  // Checked on the main thread because Catch2 assertions are not thread-safe.
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
-        proxy.send(switches);
+        proxy.send(upgrade_response);
         end = proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
-        opt_in(config);
+        enable_upgrade(config);
         config.upstreams[0].timeouts.idle = std::chrono::milliseconds(60);
     });
-    auto client = tunnel_through(proxy);
+    auto client = open_tunnel(proxy);
     CHECK(client.wait_end() == RawSocket::End::closed);
     upstream.finish();
     CHECK(end == RawSocket::End::closed);
 }
 
-TEST_CASE("a proxy that ends while a tunnel is open leaves nothing behind", "[R135][R148]") {
+TEST_CASE("shutdown with an open tunnel releases all resources", "[R135][R148]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
-        proxy.send(switches);
+        proxy.send(upgrade_response);
         proxy.wait_end();
     });
     RawSocket client(-1);
     {
-        ProxyUnderTest proxy(upstream.port(), opt_in);
-        client = tunnel_through(proxy);
+        ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+        client = open_tunnel(proxy);
     }
-    client.wait_end();  // the sanitizers see to the rest
+    client.wait_end();  // Sanitizer builds also check for leaks and use after free.
 }
 
-TEST_CASE("any other answer to an upgrade is relayed and its connection carries the next request", "[R135]") {
+TEST_CASE("a rejected upgrade is relayed and the connection is reused", "[R135]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send(
@@ -162,19 +162,19 @@ TEST_CASE("any other answer to an upgrade is relayed and its connection carries 
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nyes");
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
     auto client = proxy.connect();
-    client.send(asks);
-    const auto refused = client.read_message();
-    CHECK(status_of(refused.head) == 426);
-    CHECK(has_line(refused.head, "Upgrade: other/2"));
-    CHECK(refused.body == "no");
+    client.send(upgrade_request);
+    const auto rejected = client.read_message();
+    CHECK(status_code(rejected.head) == 426);
+    CHECK(has_line(rejected.head, "Upgrade: other/2"));
+    CHECK(rejected.body == "no");
     client.send("GET /next HTTP/1.1\r\nHost: a\r\n\r\n");
     CHECK(client.read_message().body == "yes");
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("without the route's consent Upgrade stays behind", "[R90][R135]") {
+TEST_CASE("the Upgrade header is removed unless the route enables upgrades", "[R90][R135]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         for (int i = 0; i < 2; ++i) {
             const auto message = proxy.read_message();
@@ -184,14 +184,14 @@ TEST_CASE("without the route's consent Upgrade stays behind", "[R90][R135]") {
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port());
-    CHECK(status_of(proxy.ask(asks).head) == 204);
-    CHECK(status_of(proxy
-                        .ask("POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nConnection: upgrade\r\n"
-                             "Upgrade: websocket\r\nContent-Length: 2\r\n\r\n{}")
-                        .head) == 204);
+    CHECK(status_code(proxy.send(upgrade_request).head) == 204);
+    CHECK(status_code(proxy
+                          .send("POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nConnection: upgrade\r\n"
+                                "Upgrade: websocket\r\nContent-Length: 2\r\n\r\n{}")
+                          .head) == 204);
 }
 
-TEST_CASE("a request with content loses its upgrade", "[R135]") {
+TEST_CASE("the Upgrade header is removed from a request with a body", "[R135]") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         const auto message = proxy.read_message();
         CHECK(message.head.find("pgrade") == std::string::npos);
@@ -199,26 +199,26 @@ TEST_CASE("a request with content loses its upgrade", "[R135]") {
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
-    CHECK(status_of(proxy
-                        .ask("POST /up HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
-                             "Content-Length: 3\r\n\r\nabc")
-                        .head) == 200);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+    CHECK(status_code(proxy
+                          .send("POST /up HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+                                "Content-Length: 3\r\n\r\nabc")
+                          .head) == 200);
 }
 
-TEST_CASE("a 101 that nobody asked for is a fault of the upstream", "[R120][R135]") {
+TEST_CASE("an unsolicited 101 or a switch to the wrong protocol yields 502", "[R120][R135]") {
     const std::string other = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: other\r\n\r\n";
     ScriptedPeer upstream([&](RawSocket& proxy) {
         const auto head = proxy.read_message().head;
-        proxy.send(head.find("/chat") == std::string::npos ? std::string(switches) : other);
+        proxy.send(head.find("/chat") == std::string::npos ? std::string(upgrade_response) : other);
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), opt_in);
-    const auto plain = proxy.ask("GET /plain HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(status_of(plain.head) == 502);
-    CHECK(plain.body.find("#upstream-failed") != std::string::npos);
-    CHECK(status_of(proxy.ask(asks).head) == 502);
-    CHECK(status_of(proxy.ask(test::pay("k")).head) == 502);
+    ProxyUnderTest proxy(upstream.port(), enable_upgrade);
+    const auto response = proxy.send("GET /plain HTTP/1.1\r\nHost: a\r\n\r\n");
+    CHECK(status_code(response.head) == 502);
+    CHECK(response.body.find("#upstream-failed") != std::string::npos);
+    CHECK(status_code(proxy.send(upgrade_request).head) == 502);
+    CHECK(status_code(proxy.send(test::pay("k")).head) == 502);
 }
 
 }  // namespace upgrade_test

@@ -1,5 +1,4 @@
-// The batcher: what is gathered, what is refused, and what happens to operations whose batcher, backend or caller goes
-// away.
+// Tests the batcher: grouping, queue limits, timeouts, backend errors, cancellation and shutdown.
 #include "store/batcher.hpp"
 
 #include <boost/asio/bind_cancellation_slot.hpp>
@@ -17,17 +16,17 @@ using store::WriteResult;
 using When = MemoryDatabase::When;
 using namespace std::chrono_literals;
 
-StoreError to_store_error(StoreError::Kind kind, StoreError::Certainty certainty) {
-    return StoreError{kind, certainty, "made by the test"};
+StoreError make_error(StoreError::Kind kind, StoreError::Certainty certainty) {
+    return StoreError{kind, certainty, "injected error"};
 }
 
-/// Starts claims of ids [first, first + count); `answers` grows as results come.
+/// Starts claims for the IDs [first, first + count). Each result is appended to `results` when it arrives.
 void start_claims(Client& client, std::uint32_t first, std::uint32_t count,
-                  std::vector<store::StoreResult<store::ClaimOutcome>>& answers) {
+                  std::vector<store::StoreResult<store::ClaimOutcome>>& results) {
     for (std::uint32_t number = first; number < first + count; ++number)
-        boost::asio::co_spawn(client.io, client.store->claim(claim_of(id_of(number))),
+        boost::asio::co_spawn(client.io, client.store->claim(make_claim(make_id(number))),
                               [&](const std::exception_ptr& error, store::StoreResult<store::ClaimOutcome> outcome) {
-                                  if (!error) answers.push_back(std::move(outcome));
+                                  if (!error) results.push_back(std::move(outcome));
                               });
 }
 
@@ -38,172 +37,173 @@ void run_until(Client& client, const std::function<bool()>& done) {
     REQUIRE(done());
 }
 
-TEST_CASE("what arrives while a batch is under way becomes the next batch") {
+TEST_CASE("operations submitted during a batch form the next batch") {
     MemoryDatabase database;
     Client client(database);
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
-    database.hold();
-    start_claims(client, 0, 1, answers);
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    database.pause();
+    start_claims(client, 0, 1, results);
     client.io.restart();
     client.io.poll();
-    start_claims(client, 1, 50, answers);
+    start_claims(client, 1, 50, results);
     client.io.poll();
-    CHECK(answers.empty());
-    database.let_go();
-    run_until(client, [&] { return answers.size() == 51; });
+    CHECK(results.empty());
+    database.resume();
+    run_until(client, [&] { return results.size() == 51; });
     CHECK(database.batches() == 2);
     CHECK(client.observer.largest_batch == 50);
 }
 
-TEST_CASE("a batch has its bounds of operations and of bytes") {
+TEST_CASE("the batcher limits each batch by operation count and by size") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     SECTION("operations") { limits.batch_operations = 8; }
     SECTION("bytes") { limits.batch_bytes = 8 * 300; }
     Client client(database, limits);
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
-    start_claims(client, 0, 30, answers);
-    run_until(client, [&] { return answers.size() == 30; });
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    start_claims(client, 0, 30, results);
+    run_until(client, [&] { return results.size() == 30; });
     CHECK(client.observer.largest_batch <= 13);
     CHECK(database.batches() >= 3);
 }
 
-TEST_CASE("a full queue refuses at once and says that nothing was tried") {
+TEST_CASE("a full queue rejects operations immediately as not applied") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     SECTION("operations") { limits.queue_operations = 5; }
     SECTION("bytes") { limits.queue_bytes = 1500; }
     Client client(database, limits);
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
-    database.hold();
-    start_claims(client, 0, 30, answers);
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    database.pause();
+    start_claims(client, 0, 30, results);
     client.io.restart();
     client.io.poll();
-    REQUIRE_FALSE(answers.empty());
-    for (const auto& answer : answers) {
-        REQUIRE(answer.has_error());
-        CHECK(answer.error().kind == StoreError::Kind::overloaded);
-        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
+    REQUIRE_FALSE(results.empty());
+    for (const auto& result : results) {
+        REQUIRE(result.has_error());
+        CHECK(result.error().kind == StoreError::Kind::overloaded);
+        CHECK(result.error().certainty == StoreError::Certainty::not_applied);
     }
-    const auto refused = answers.size();
-    database.let_go();
-    run_until(client, [&] { return answers.size() == 30; });
-    CHECK(database.records() == 30 - refused);
+    const auto rejected = results.size();
+    database.resume();
+    run_until(client, [&] { return results.size() == 30; });
+    CHECK(database.records() == 30 - rejected);
 }
 
-TEST_CASE("operations on one record are applied in the order of the queue") {
+TEST_CASE("operations on the same record are applied in queue order") {
     MemoryDatabase database;
     Client client(database);
-    const auto claim = claim_of(id_of(1));
+    const auto claim = make_claim(make_id(1));
     std::vector<std::string> order;
-    const auto note = [&](const char* what) {
-        return [&order, what](const std::exception_ptr&, const auto& outcome) {
+    const auto log_result = [&](const char* name) {
+        return [&order, name](const std::exception_ptr&, const auto& outcome) {
             order.emplace_back(
-                what + std::string(outcome.has_value() && *outcome == WriteResult::applied ? " applied" : " stale"));
+                name + std::string(outcome.has_value() && *outcome == WriteResult::applied ? " applied" : " stale"));
         };
     };
-    const auto first = [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>&) {
+    const auto log_claim = [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>&) {
         order.emplace_back("claim");
     };
-    boost::asio::co_spawn(client.io, client.store->claim(claim), first);
+    boost::asio::co_spawn(client.io, client.store->claim(claim), log_claim);
     store::Renew renew;
-    renew.token = hold_of(claim);
-    boost::asio::co_spawn(client.io, client.store->renew(renew), note("renew"));
-    boost::asio::co_spawn(client.io, client.store->complete(completion_of(hold_of(claim), "x")), note("complete"));
-    boost::asio::co_spawn(client.io, client.store->renew(renew), note("renew"));
+    renew.token = make_token(claim);
+    boost::asio::co_spawn(client.io, client.store->renew(renew), log_result("renew"));
+    boost::asio::co_spawn(client.io, client.store->complete(make_completion(make_token(claim), "x")),
+                          log_result("complete"));
+    boost::asio::co_spawn(client.io, client.store->renew(renew), log_result("renew"));
     run_until(client, [&] { return order.size() == 4; });
     CHECK(order == std::vector<std::string>{"claim", "renew applied", "complete applied", "renew stale"});
 }
 
-TEST_CASE("a fault reaches the operation that met it and no other") {
+TEST_CASE("a store error affects only the operation that failed") {
     MemoryDatabase database;
     Client client(database);
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
     const auto certainty = GENERATE(StoreError::Certainty::not_applied, StoreError::Certainty::uncertain);
     const auto when = certainty == StoreError::Certainty::uncertain ? When::after_applying : When::before_applying;
-    database.fail_next(to_store_error(StoreError::Kind::timeout, certainty), when, "complete");
+    database.fail_next(make_error(StoreError::Kind::timeout, certainty), when, "complete");
 
-    claimed(client.claim(claim_of(id_of(2))));
-    const auto failed = client.complete(completion_of(hold_of(claim), "x"));
+    require_claimed(client.claim(make_claim(make_id(2))));
+    const auto failed = client.complete(make_completion(make_token(claim), "x"));
     REQUIRE(failed.has_error());
     CHECK(failed.error().certainty == certainty);
-    CHECK(client.observer.faults == 1);
+    CHECK(client.observer.errors == 1);
     CHECK_FALSE(client.store->reachable());
-    CHECK(changed(client.complete(completion_of(hold_of(claim), "x"))) == WriteResult::applied);
+    CHECK(write_status(client.complete(make_completion(make_token(claim), "x"))) == WriteResult::applied);
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("a store is not reachable before it was reached") {
+TEST_CASE("reachable() is initially false and then follows the last database call") {
     MemoryDatabase database;
     Client client(database);
     CHECK_FALSE(client.store->reachable());
     CHECK(run(client.io, client.store->probe()).has_value());
     CHECK(client.store->reachable());
-    database.fail_always(to_store_error(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
-    CHECK(test::message_of(run(client.io, client.store->probe())) == "made by the test");
+    database.fail_always(make_error(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
+    CHECK(test::error_message(run(client.io, client.store->probe())) == "injected error");
     CHECK_FALSE(client.store->reachable());
     CHECK(client.reap(1).has_error());
     database.recover();
-    CHECK(gone(client.reap(1)) == 0);
+    CHECK(reaped_count(client.reap(1)) == 0);
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("a step of removal that fails says nothing about the store", "[R70]") {
+TEST_CASE("a failed reap step does not mark the store as unreachable", "[R70]") {
     MemoryDatabase database;
     Client client(database);
-    claimed(client.claim(claim_of(id_of(1))));
-    database.fail_always(to_store_error(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
+    require_claimed(client.claim(make_claim(make_id(1))));
+    database.fail_always(make_error(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
     CHECK(client.reap(1).has_error());
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("an operation ends with its time whether it waits or is in a batch", "[R70]") {
+TEST_CASE("the timeout applies to both queued and running operations", "[R70]") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
     Client client(database, limits);
-    claimed(client.claim(claim_of(id_of(1))));
-    database.hold();
+    require_claimed(client.claim(make_claim(make_id(1))));
+    database.pause();
     std::vector<store::StoreResult<store::ClaimOutcome>> in_batch;
     start_claims(client, 2, 1, in_batch);
     client.io.restart();
     client.io.poll();
     std::vector<store::StoreResult<store::ClaimOutcome>> waiting;
     start_claims(client, 5, 4, waiting);
-    const auto begun = std::chrono::steady_clock::now();
+    const auto start = std::chrono::steady_clock::now();
     run_until(client, [&] { return in_batch.size() == 1 && waiting.size() == 4; });
 
-    CHECK(std::chrono::steady_clock::now() - begun >= 1s);
+    CHECK(std::chrono::steady_clock::now() - start >= 1s);
     REQUIRE(in_batch.front().has_error());
     CHECK(in_batch.front().error().kind == StoreError::Kind::timeout);
     CHECK(in_batch.front().error().certainty == StoreError::Certainty::uncertain);
-    for (const auto& answer : waiting) {
-        REQUIRE(answer.has_error());
-        CHECK(answer.error().kind == StoreError::Kind::timeout);
-        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
+    for (const auto& result : waiting) {
+        REQUIRE(result.has_error());
+        CHECK(result.error().kind == StoreError::Kind::timeout);
+        CHECK(result.error().certainty == StoreError::Certainty::not_applied);
     }
-    CHECK(client.observer.faults == 5);
+    CHECK(client.observer.errors == 5);
     CHECK_FALSE(client.store->reachable());
 
-    // What was in the batch is applied late, what was waiting never.
-    database.let_go();
-    claimed(client.claim(claim_of(id_of(100))));
+    // The running claim is applied despite its timeout. The queued claims are discarded.
+    database.resume();
+    require_claimed(client.claim(make_claim(make_id(100))));
     CHECK(client.store->reachable());
-    CHECK(client.observer.faults == 5);
+    CHECK(client.observer.errors == 5);
     CHECK(database.records() == 3);
 }
 
-TEST_CASE("letting go of a claim whose time has passed waits for that claim", "[R57]") {
+TEST_CASE("a release runs after the timed-out claim for the same record", "[R57]") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 500ms;
     Client client(database, limits);
-    const auto claim = claim_of(id_of(1));
-    database.hold();
+    const auto claim = make_claim(make_id(1));
+    database.pause();
     REQUIRE(client.claim(claim).has_error());
     std::optional<store::StoreResult<WriteResult>> released;
-    boost::asio::co_spawn(client.io, client.store->release(store::Release{hold_of(claim, 0)}),
+    boost::asio::co_spawn(client.io, client.store->release(store::Release{make_token(claim, 0)}),
                           [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                               released.emplace(std::move(outcome));
                           });
@@ -211,99 +211,99 @@ TEST_CASE("letting go of a claim whose time has passed waits for that claim", "[
     client.io.poll();
     REQUIRE_FALSE(released);
     CHECK(database.records() == 0);
-    database.let_go();
+    database.resume();
     run_until(client, [&] { return released.has_value(); });
-    CHECK(changed(*released) == WriteResult::applied);
-    CHECK(database.tried("claim") == 1);
+    CHECK(write_status(*released) == WriteResult::applied);
+    CHECK(database.call_count("claim") == 1);
     CHECK(database.records() == 0);
 }
 
-TEST_CASE("a full queue is empty again when the time of what waits has passed") {
+TEST_CASE("timed-out operations free their queue capacity") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
     limits.queue_operations = 5;
     limits.queue_bytes = 5000;
     Client client(database, limits);
-    database.hold();
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
-    start_claims(client, 0, 1, answers);
+    database.pause();
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    start_claims(client, 0, 1, results);
     client.io.restart();
     client.io.poll();
-    start_claims(client, 1, 5, answers);
-    run_until(client, [&] { return answers.size() == 6; });
-    database.let_go();
-    answers.clear();
-    start_claims(client, 10, 5, answers);
-    run_until(client, [&] { return answers.size() == 5; });
-    for (const auto& answer : answers) CHECK(answer.has_value());
+    start_claims(client, 1, 5, results);
+    run_until(client, [&] { return results.size() == 6; });
+    database.resume();
+    results.clear();
+    start_claims(client, 10, 5, results);
+    run_until(client, [&] { return results.size() == 5; });
+    for (const auto& result : results) CHECK(result.has_value());
 }
 
-TEST_CASE("an idle batcher keeps no io_context running") {
+TEST_CASE("an idle batcher does not keep the io_context running") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = std::chrono::hours(1);
     Client client(database, limits);
-    claimed(client.claim(claim_of(id_of(1))));
+    require_claimed(client.claim(make_claim(make_id(1))));
     client.io.restart();
     client.io.run_for(std::chrono::seconds(60));
     CHECK(client.io.stopped());
 }
 
-TEST_CASE("a caller that is cancelled leaves its operation to run and nobody waiting") {
+TEST_CASE("a cancelled caller returns immediately while its operation still runs") {
     MemoryDatabase database;
     Client client(database);
     boost::asio::cancellation_signal stop;
-    bool ended = false;
-    database.hold();
+    bool cancelled = false;
+    database.pause();
     boost::asio::co_spawn(
-        client.io, client.store->claim(claim_of(id_of(1))),
+        client.io, client.store->claim(make_claim(make_id(1))),
         boost::asio::bind_cancellation_slot(
             stop.slot(), [&](const std::exception_ptr& error, const store::StoreResult<store::ClaimOutcome>&) {
-                ended = error != nullptr;
+                cancelled = error != nullptr;
             }));
     client.io.restart();
     client.io.poll();
     stop.emit(boost::asio::cancellation_type::terminal);
-    run_until(client, [&] { return ended; });
-    database.let_go();
-    CHECK(claimed(client.claim(claim_of(id_of(2)))).attempt == 1);
+    run_until(client, [&] { return cancelled; });
+    database.resume();
+    CHECK(require_claimed(client.claim(make_claim(make_id(2)))).attempt == 1);
     CHECK(database.records() == 2);
 }
 
-TEST_CASE("destroying a batcher ends the operations that wait and lets the batch under way end") {
+TEST_CASE("destroying the batcher fails queued operations and lets the running batch finish") {
     MemoryDatabase database;
     Client client(database);
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
-    database.hold();
-    start_claims(client, 0, 1, answers);
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    database.pause();
+    start_claims(client, 0, 1, results);
     client.io.restart();
     client.io.poll();
-    start_claims(client, 1, 3, answers);
+    start_claims(client, 1, 3, results);
     client.io.poll();
     client.store.reset();
-    run_until(client, [&] { return answers.size() == 3; });
-    for (const auto& answer : answers) {
-        REQUIRE(answer.has_error());
-        CHECK(answer.error().certainty == StoreError::Certainty::not_applied);
+    run_until(client, [&] { return results.size() == 3; });
+    for (const auto& result : results) {
+        REQUIRE(result.has_error());
+        CHECK(result.error().certainty == StoreError::Certainty::not_applied);
     }
-    database.let_go();
-    run_until(client, [&] { return answers.size() == 4; });
-    CHECK(answers.back().has_value());
+    database.resume();
+    run_until(client, [&] { return results.size() == 4; });
+    CHECK(results.back().has_value());
     CHECK(database.records() == 1);
 }
 
-TEST_CASE("an io_context may be destroyed while operations are under way") {
+TEST_CASE("an io_context can be destroyed while operations are in progress") {
     const auto sut = make_store(GENERATE(values(every_store)));
-    std::vector<store::StoreResult<store::ClaimOutcome>> answers;
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
     {
         Client client(sut->database());
-        start_claims(client, 0, 200, answers);
+        start_claims(client, 0, 200, results);
         client.io.restart();
         client.io.run_for(std::chrono::milliseconds(1));
     }
     Client client(sut->database());
-    CHECK(claimed(client.claim(claim_of(id_of(1000)))).attempt == 1);
+    CHECK(require_claimed(client.claim(make_claim(make_id(1000)))).attempt == 1);
 }
 
 }  // namespace

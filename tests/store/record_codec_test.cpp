@@ -1,5 +1,4 @@
-// The byte form of stored heads and fingerprints: round trips, and refusal of everything that was not written by the
-// encoder.
+// Tests the binary encoding of response heads and fingerprints: round trips and the rejection of malformed input.
 #include "store/record_codec.hpp"
 
 #include "support/catch.hpp"
@@ -21,7 +20,7 @@ std::string all_byte_values() {
     return bytes;
 }
 
-core::Fingerprint some_fingerprint() {
+core::Fingerprint sample_fingerprint() {
     core::Fingerprint fingerprint;
     fingerprint.spec = "1 bytes method path";
     for (std::size_t index = 0; index < fingerprint.digest.size(); ++index)
@@ -30,7 +29,7 @@ core::Fingerprint some_fingerprint() {
     return fingerprint;
 }
 
-TEST_CASE("a head comes back with its lines in their order and spelling", "[R74]") {
+TEST_CASE("a decoded head preserves the order and case of its headers", "[R74]") {
     const auto response = response_with({{"Set-Cookie", "a=1"},
                                          {"content-type", "text/plain"},
                                          {"set-cookie", "b=2"},
@@ -43,7 +42,7 @@ TEST_CASE("a head comes back with its lines in their order and spelling", "[R74]
     CHECK(decoded->fields == response.fields);
 }
 
-TEST_CASE("a sealed head comes back as it was and says nothing else", "[R94]") {
+TEST_CASE("an encrypted head round-trips without a plaintext status or headers", "[R94]") {
     core::StoredResponse response;
     response.sealed_head = all_byte_values();
     const auto decoded = decode_head(encode_head(response));
@@ -54,7 +53,7 @@ TEST_CASE("a sealed head comes back as it was and says nothing else", "[R94]") {
     CHECK_FALSE(decode_head(std::string(1, 2)));
 }
 
-TEST_CASE("a head without reason and lines comes back", "[R74]") {
+TEST_CASE("a head without a reason phrase or headers round-trips", "[R74]") {
     core::StoredResponse response;
     response.status = 599;
     const auto decoded = decode_head(encode_head(response));
@@ -64,7 +63,7 @@ TEST_CASE("a head without reason and lines comes back", "[R74]") {
     CHECK(decoded->fields.empty());
 }
 
-TEST_CASE("the bytes of a head are these for ever") {
+TEST_CASE("the encoding of a head is stable") {
     core::StoredResponse response;
     response.status = 204;
     response.reason = "No";
@@ -76,10 +75,10 @@ TEST_CASE("the bytes of a head are these for ever") {
     CHECK(encode_head(response) == std::string(expected, sizeof expected - 1));
 }
 
-TEST_CASE("the span that brought a response stays with it, and changes nothing else", "[R74]") {
+TEST_CASE("the span context is stored as a prefix of the encoded head", "[R74]") {
     auto response = response_with({{"A", "b"}});
     const auto untraced = encode_head(response);
-    response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", {});  // a trace that nobody tells of
+    response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", {});  // not stored without a span ID
     CHECK(encode_head(response) == untraced);
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
     const auto bytes = encode_head(response);
@@ -94,32 +93,32 @@ TEST_CASE("the span that brought a response stays with it, and changes nothing e
     for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
 }
 
-TEST_CASE("a head whose span is not named in hex digits is refused") {
+TEST_CASE("a head whose span context is not lower-case hex is rejected") {
     auto response = response_with({{"A", "b"}});
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
     const auto bytes = encode_head(response);
-    for (const std::size_t place : {1U, 32U, 33U, 48U}) {
+    for (const std::size_t offset : {1U, 32U, 33U, 48U}) {
         for (const char other : {'\0', 'F', 'g', '"'}) {
-            auto damaged = bytes;
-            damaged[place] = other;
-            CHECK_FALSE(decode_head(damaged));
+            auto corrupt = bytes;
+            corrupt[offset] = other;
+            CHECK_FALSE(decode_head(corrupt));
         }
     }
     CHECK(read_trace("4bf92f3577b34da6a3ce929d0e0e4736").trace() == "4bf92f3577b34da6a3ce929d0e0e4736");
     CHECK(read_trace("4bf92f3577b34da6a3ce929d0e0e473\"").trace().empty());
 }
 
-TEST_CASE("a truncated head is refused wherever it was cut") {
+TEST_CASE("a head truncated at any position is rejected") {
     const auto bytes = encode_head(response_with({{"A", "b"}, {"C", ""}}));
     for (std::size_t size = 0; size < bytes.size(); ++size)
         CHECK_FALSE(decode_head(std::string_view(bytes).substr(0, size)));
 }
 
-TEST_CASE("a head with bytes behind its end is refused") {
+TEST_CASE("a head with trailing bytes is rejected") {
     CHECK_FALSE(decode_head(encode_head(response_with({{"A", "b"}})) + '\0'));
 }
 
-TEST_CASE("a head of another version or with an impossible status is refused") {
+TEST_CASE("a head with the wrong version or an invalid status is rejected") {
     auto bytes = encode_head(response_with({}));
     auto other = bytes;
     other[0] = 3;
@@ -130,54 +129,54 @@ TEST_CASE("a head of another version or with an impossible status is refused") {
     CHECK_FALSE(decode_head(other));
 }
 
-TEST_CASE("counts larger than what follows are refused without allocating for them") {
+TEST_CASE("counts that exceed the input are rejected before memory is allocated") {
     const std::string lines("\x01\x00\xC8\x00\x00\x00\x00\xFF\xFF\xFF\xFF", 11);
     CHECK_FALSE(decode_head(lines));
     const std::string reason("\x01\x00\xC8\xFF\xFF\xFF\xFF", 7);
     CHECK_FALSE(decode_head(reason));
-    const auto good = encode_fingerprint(some_fingerprint());
+    const auto good = encode_fingerprint(sample_fingerprint());
     auto parts = good.substr(0, good.size() - 3 * 8 - 4) + std::string("\xFF\xFF\xFF\xFF", 4);
     CHECK_FALSE(decode_fingerprint(parts));
 }
 
-TEST_CASE("a fingerprint comes back", "[R51]") {
-    const auto fingerprint = some_fingerprint();
+TEST_CASE("a fingerprint round-trips", "[R51]") {
+    const auto fingerprint = sample_fingerprint();
     CHECK(decode_fingerprint(encode_fingerprint(fingerprint)) == fingerprint);
     CHECK(decode_fingerprint(encode_fingerprint(core::Fingerprint())) == core::Fingerprint());
 }
 
-TEST_CASE("fingerprints that differ in any part have different bytes", "[R41][R51]") {
-    const auto same = encode_fingerprint(some_fingerprint());
-    auto other = some_fingerprint();
-    SECTION("recipe") { other.spec += ' '; }
+TEST_CASE("fingerprints that differ in any part have different encodings", "[R41][R51]") {
+    const auto original = encode_fingerprint(sample_fingerprint());
+    auto other = sample_fingerprint();
+    SECTION("spec") { other.spec += ' '; }
     SECTION("digest") { other.digest[31] ^= 1; }
     SECTION("part") { other.parts[0] ^= 1; }
     SECTION("number of parts") { other.parts.pop_back(); }
-    CHECK(encode_fingerprint(other) != same);
+    CHECK(encode_fingerprint(other) != original);
 }
 
-TEST_CASE("a truncated or lengthened fingerprint is refused") {
-    const auto bytes = encode_fingerprint(some_fingerprint());
+TEST_CASE("a fingerprint that is truncated or has trailing bytes is rejected") {
+    const auto bytes = encode_fingerprint(sample_fingerprint());
     for (std::size_t size = 0; size < bytes.size(); ++size)
         CHECK_FALSE(decode_fingerprint(std::string_view(bytes).substr(0, size)));
     CHECK_FALSE(decode_fingerprint(bytes + 'x'));
 }
 
-TEST_CASE("flipping any byte of a stored value crashes nothing") {
+TEST_CASE("a value with a flipped bit is rejected or decodes consistently") {
     const auto head = encode_head(response_with({{"A", "b"}, {"Set-Cookie", "c"}}));
-    const auto fingerprint = encode_fingerprint(some_fingerprint());
+    const auto fingerprint = encode_fingerprint(sample_fingerprint());
     for (int bit = 0; bit < 8; ++bit) {
-        for (std::size_t at = 0; at < head.size(); ++at) {
-            auto damaged = head;
-            damaged[at] = static_cast<char>(damaged[at] ^ (1 << bit));
-            const auto decoded = decode_head(damaged);
-            if (decoded) CHECK(encode_head(*decoded) == damaged);
+        for (std::size_t offset = 0; offset < head.size(); ++offset) {
+            auto corrupt = head;
+            corrupt[offset] = static_cast<char>(corrupt[offset] ^ (1 << bit));
+            const auto decoded = decode_head(corrupt);
+            if (decoded) CHECK(encode_head(*decoded) == corrupt);
         }
-        for (std::size_t at = 0; at < fingerprint.size(); ++at) {
-            auto damaged = fingerprint;
-            damaged[at] = static_cast<char>(damaged[at] ^ (1 << bit));
-            const auto decoded = decode_fingerprint(damaged);
-            if (decoded) CHECK(encode_fingerprint(*decoded) == damaged);
+        for (std::size_t offset = 0; offset < fingerprint.size(); ++offset) {
+            auto corrupt = fingerprint;
+            corrupt[offset] = static_cast<char>(corrupt[offset] ^ (1 << bit));
+            const auto decoded = decode_fingerprint(corrupt);
+            if (decoded) CHECK(encode_fingerprint(*decoded) == corrupt);
         }
     }
 }

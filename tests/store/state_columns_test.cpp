@@ -34,25 +34,28 @@ struct Fixture {
         sql("DELETE FROM schema_migrations WHERE version = 5; ALTER TABLE requests DROP COLUMN maybe_executed;"
             "ALTER TABLE requests DROP COLUMN missing_route_count");
         if (is_sqlite) return sql("ALTER TABLE records DROP COLUMN committed_owner");
-        for (int slot = 0; slot < 8; ++slot)
-            sql(fmt::format("ALTER TABLE records_{} DROP COLUMN committed_owner CASCADE", slot));
+        for (int partition = 0; partition < 8; ++partition)
+            sql(fmt::format("ALTER TABLE records_{} DROP COLUMN committed_owner CASCADE", partition));
     }
 
     void add_dead_letter(std::uint32_t number, std::string reason) {
-        claimed(client.claim(keeping(claim_of(id_of(number)))));
-        REQUIRE(client.ask(Reschedule{id_of(number), 0, std::nullopt, std::move(reason)}) == WriteResult::applied);
+        require_claimed(client.claim(with_request(make_claim(make_id(number)))));
+        REQUIRE(client.execute(Reschedule{make_id(number), 0, std::nullopt, std::move(reason)}) ==
+                WriteResult::applied);
     }
 
     store::FencingToken add_committed(std::uint32_t number) {
-        const auto claim = claim_of(id_of(number));
-        claimed(client.claim(claim));
-        auto completion = completion_of(hold_of(claim), "paid");
+        const auto claim = make_claim(make_id(number));
+        require_claimed(client.claim(claim));
+        auto completion = make_completion(make_token(claim), "paid");
         completion.by = store::Complete::By::upstream;
-        REQUIRE(changed(client.complete(completion)) == WriteResult::applied);
-        return hold_of(claim);
+        REQUIRE(write_status(client.complete(completion)) == WriteResult::applied);
+        return make_token(claim);
     }
 
-    store::DeliveryStatus status(std::uint32_t number) { return client.ask(store::FindRequest{id_of(number)}).value(); }
+    store::DeliveryStatus status(std::uint32_t number) {
+        return client.execute(store::FindRequest{make_id(number)}).value();
+    }
 
     bool is_sqlite;
     std::unique_ptr<StoreUnderTest> sut;
@@ -62,15 +65,15 @@ struct Fixture {
 TEST_CASE("each reschedule replaces the delivery state", "[R62][R63]") {
     Fixture db(GENERATE(values(every_store)));
     db.add_dead_letter(1, "404");
-    Reschedule command{id_of(1), 0, std::nullopt, "502"};
+    Reschedule command{make_id(1), 0, std::nullopt, "502"};
     command.maybe_executed = true;
     command.missing_route_count = 9;
-    db.client.ask(command);
+    db.client.execute(command);
     CHECK(db.status(1).maybe_executed);
     CHECK(db.status(1).missing_route_count == 9);
     CHECK(db.status(1).reason == "perhaps executed: 502");  // Version 4 instances depend on the prefix.
 
-    db.client.ask(Reschedule{id_of(1), 0, std::nullopt, "404"});
+    db.client.execute(Reschedule{make_id(1), 0, std::nullopt, "404"});
     CHECK_FALSE(db.status(1).maybe_executed);
     CHECK(db.status(1).missing_route_count == 0);
 }
@@ -79,18 +82,19 @@ TEST_CASE("state does not depend on the wording of the reason") {
     Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
     const auto token = db.add_committed(1);
     db.add_dead_letter(2, "404");
-    Reschedule command{id_of(2), 0, std::nullopt, "502"};
+    Reschedule command{make_id(2), 0, std::nullopt, "502"};
     command.maybe_executed = true;
-    db.client.ask(command);
+    db.client.execute(command);
     db.update_records("reason = 'reworded'");
     db.sql("UPDATE requests SET reason = 'reworded'");
-    CHECK(found(db.client.lookup(id_of(1))).upstream_committed);
-    CHECK(changed(db.client.release(token)) == WriteResult::committed);
+    CHECK(require_record(db.client.lookup(make_id(1))).upstream_committed);
+    CHECK(write_status(db.client.release(token)) == WriteResult::committed);
     CHECK(db.status(2).maybe_executed);
 }
 
-TEST_CASE("an upgrade from version 4 preserves the state in reasons") {
+TEST_CASE("an upgrade from version 4 migrates the state that was encoded in reason strings") {
     Fixture db(GENERATE(Kind::sqlite, Kind::postgres));
+    // These are the reason texts that version 4 wrote.
     db.add_dead_letter(1, "perhaps executed: it was being sent");
     db.add_dead_letter(2, "no route 'it's 7' keeps requests any more; times looked: 10");
     db.add_dead_letter(3, "the upstream answered 404");
@@ -103,24 +107,24 @@ TEST_CASE("an upgrade from version 4 preserves the state in reasons") {
         CHECK(db.status(number).maybe_executed == (number == 1));
         CHECK(db.status(number).missing_route_count == (number == 2 ? 10U : 0U));
     }
-    CHECK(changed(db.client.complete(completion_of(token, "other"))) == WriteResult::committed);
-    const auto record = found(db.client.lookup(id_of(4)));
+    CHECK(write_status(db.client.complete(make_completion(token, "other"))) == WriteResult::committed);
+    const auto record = require_record(db.client.lookup(make_id(4)));
     CHECK(record.upstream_committed);
     CHECK(record.response->body == "paid");
 }
 
 TEST_CASE("writes of a version 4 instance after the upgrade are read correctly") {
     Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
-    SECTION("it dead-letters a request that may have been executed") {
+    SECTION("the instance dead-letters a request that may have been executed") {
         db.add_dead_letter(1, "404");
         db.sql("UPDATE requests SET reason = 'perhaps executed: it was being sent'");
         CHECK(db.status(1).maybe_executed);
     }
-    SECTION("it reuses the row of a committed record for another claim") {
+    SECTION("the instance reuses the row of a committed record for another claim") {
         auto token = db.add_committed(1);
         db.update_records("reason = '', owner = substr(id, 1, 16)");
         std::copy_n(token.id.begin(), token.owner.size(), token.owner.begin());
-        CHECK(changed(db.client.complete(completion_of(token, "paid"))) == WriteResult::applied);
+        CHECK(write_status(db.client.complete(make_completion(token, "paid"))) == WriteResult::applied);
     }
 }
 

@@ -17,13 +17,13 @@ struct ParseOptions {
 
 struct ParsedMessage {
     ParseState state = ParseState::partial_head;
-    int error_status = 0;  ///< It is zero unless the head was rejected.
+    int error_status = 0;  ///< zero unless the head was rejected
     std::string method, target, reason;
     int status = 0;
     http::HttpVersion version = http::HttpVersion::http11;
     http::Fields fields, trailers;
     codec::BodyLength length;
-    std::size_t head_bytes = 0;  ///< It is zero unless the head was accepted.
+    std::size_t head_bytes = 0;  ///< zero unless the head was accepted
     std::string body;
     std::string rest;  ///< The input after a complete message.
 
@@ -67,7 +67,7 @@ ParsedMessage parse_in_segments(std::string_view input, std::size_t segment, Par
         message.rest = buffer.append(input);
     }
 
-    // The head is copied last, so that a trailer that ends up in it is visible.
+    // Copy the head last, so that tests detect a trailer that was wrongly added to the header fields.
     const auto& head = parser.head();
     if constexpr (IsRequest) {
         message.method = head.method;

@@ -1,12 +1,12 @@
 #pragma once
-// A second opinion on which JSON values are equal: Boost.JSON's, for random tests and for the fuzzer.
+// An independent JSON comparison based on Boost.JSON, used as a reference by the property tests and the fuzzer.
 
 #include <algorithm>
 #include <boost/json/value.hpp>
 
 namespace oncegate::test {
 
-/// As doubles, which tell less apart than decimals do.
+/// Compares two values recursively. Numbers are compared as doubles, so distinct decimals may compare equal.
 inline bool roughly_equal(const boost::json::value& a, const boost::json::value& b) {
     if (a.is_number() && b.is_number()) return a.to_number<double>() == b.to_number<double>();
     if (a.kind() != b.kind()) return false;

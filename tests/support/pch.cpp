@@ -1,1 +1,1 @@
-// Carries the shared precompiled header; holds no code.
+// This empty source file is used to build the shared precompiled header.

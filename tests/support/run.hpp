@@ -1,6 +1,6 @@
 #pragma once
-// Drives one coroutine from a test: run(io, task()) returns its value, throws what escaped it, and fails instead of
-// hanging.
+// Runs coroutines synchronously in tests. run(io, task()) returns the task's result or rethrows its exception. It
+// throws std::runtime_error if the task times out.
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
@@ -14,40 +14,40 @@
 
 namespace oncegate::test {
 
-/// How long a test may wait for something that must happen.
-constexpr std::chrono::seconds patience{20};
+/// The default time that a test waits for an expected event.
+constexpr std::chrono::seconds test_timeout{20};
 
-/// Runs `io` until `done()`; work of others that is still pending stays pending.
+/// Runs `io` until `done()` returns true. Unrelated handlers may still be pending afterwards.
 template <class Done>
-void run_until(boost::asio::io_context& io, Done done, std::chrono::seconds timeout = patience) {
-    const auto limit = std::chrono::steady_clock::now() + timeout;
+void run_until(boost::asio::io_context& io, Done done, std::chrono::seconds timeout = test_timeout) {
+    const auto deadline = std::chrono::steady_clock::now() + timeout;
     io.restart();
     while (!done()) {
-        if (io.run_one_until(limit) == 0) throw std::runtime_error("the event loop stopped before the awaited event");
+        if (io.run_one_until(deadline) == 0) throw std::runtime_error("the event loop timed out or ran out of work");
     }
 }
 
-inline void run(boost::asio::io_context& io, Task<void> task, std::chrono::seconds timeout = patience) {
+inline void run(boost::asio::io_context& io, Task<void> task, std::chrono::seconds timeout = test_timeout) {
     bool finished = false;
-    std::exception_ptr escaped;
+    std::exception_ptr exception;
     boost::asio::co_spawn(io, std::move(task), [&](std::exception_ptr error) {
-        escaped = error;
+        exception = error;
         finished = true;
     });
     run_until(
         io, [&] { return finished; }, timeout);
-    if (escaped) std::rethrow_exception(escaped);
+    if (exception) std::rethrow_exception(exception);
 }
 
 template <class T>
-Task<void> keep_result(Task<T> task, std::optional<T>& result) {
+Task<void> capture_result(Task<T> task, std::optional<T>& result) {
     result.emplace(co_await std::move(task));
 }
 
 template <class T>
 T run(boost::asio::io_context& io, Task<T> task) {
     std::optional<T> result;
-    run(io, keep_result(std::move(task), result));
+    run(io, capture_result(std::move(task), result));
     return std::move(*result);
 }
 

@@ -1,4 +1,4 @@
-"""What an upstream does over HTTP with its Idempotency-Token: it records the answer itself, notes how far it has come, and asks."""
+"""Tests the attempt API, which lets an upstream record a response, save checkpoints and query its attempt."""
 
 import base64
 import concurrent.futures
@@ -12,179 +12,193 @@ from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 
 BODY = b'{"amount":100}'
-EXPOSED = {"expose_token": True, "unknown_outcome": "retry"}
-STATED = {"status": 201, "headers": [["Content-Type", "application/json"], ["X-Order", "7"]], "body_text": '{"id":"pay_7"}'}
+TOKEN_POLICY = {"expose_token": True, "unknown_outcome": "retry"}
+RESPONSE = {
+    "status": 201, "headers": [["Content-Type", "application/json"], ["X-Order", "7"]], "body_text": '{"id":"pay_7"}'}
 
 
-class Attempts(SystemCase):
-    def broken_attempt(self, proxy, upstream, key='"k"'):
-        """A forward whose connection broke; its token."""
+class AttemptApiCase(SystemCase):
+    def interrupted_attempt(self, proxy, upstream, key='"k"'):
+        """Sends a request that the upstream drops without responding, and returns its Idempotency-Token."""
         count = upstream.hits()
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         self.assertEqual(proxy.post(key, BODY).status, 502)
         return upstream.wait_for(count + 1).get("Idempotency-Token")
 
-    def put(self, proxy, token, what, body, **how):
-        return proxy.operate("PUT", f"/v1/attempts/{token}/{what}", body, **how)
+    def put(self, proxy, token, resource, body, **options):
+        return proxy.admin_request("PUT", f"/v1/attempts/{token}/{resource}", body, **options)
 
 
 @on_both_stores
-class Upstreams(Attempts):
-    def test_an_answer_that_never_got_through_is_there(self):
-        """[R68][R79] The upstream records its answer, its connection breaks, and the retry gets that answer."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        token = self.broken_attempt(proxy, upstream)
-        self.assertEqual(proxy.operate("GET", f"/v1/attempts/{token}").json(),
+class AttemptApi(AttemptApiCase):
+    def test_response_recorded_by_upstream_is_replayed(self):
+        """[R68][R79] The retry receives the recorded response even though the original upstream connection failed."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        token = self.interrupted_attempt(proxy, upstream)
+        self.assertEqual(proxy.admin_request("GET", f"/v1/attempts/{token}").json(),
                          {"route": "pay", "attempt": 1, "state": "unknown", "recovery_point": None})
-        recorded = self.put(proxy, token, "response", STATED)
+        recorded = self.put(proxy, token, "response", RESPONSE)
         self.assertEqual((recorded.status, recorded.json()["state"]), (200, "completed"), recorded)
-        answer = proxy.post('"k"', BODY)
-        self.assertEqual((answer.status, answer.body, answer.replayed), (201, b'{"id":"pay_7"}', True))
-        self.assertEqual((answer.get("X-Order"), answer.get("Content-Length")), ("7", "14"))
-        self.assertRegex(answer.get("Date"), "GMT$")
+        response = proxy.post('"k"', BODY)
+        self.assertEqual((response.status, response.body, response.replayed), (201, b'{"id":"pay_7"}', True))
+        self.assertEqual((response.get("X-Order"), response.get("Content-Length")), ("7", "14"))
+        self.assertRegex(response.get("Date"), "GMT$")
         self.assertEqual(upstream.hits(), 1)
-        self.assertEqual(self.put(proxy, token, "response", STATED).status, 200, "the same again is fine")
-        self.assertEqual(self.put(proxy, token, "response", {**STATED, "status": 200}).status, 409)
+        self.assertEqual(self.put(proxy, token, "response", RESPONSE).status, 200, "PUT must be idempotent")
+        self.assertEqual(self.put(proxy, token, "response", {**RESPONSE, "status": 200}).status, 409)
         self.assertEqual(self.put(proxy, token, "checkpoint", {"name": "late", "state": None}).status, 409)
 
-    def test_several_that_say_the_same_at_once(self):
-        """[R68] A retried PUT that overtakes itself is applied once, and each is told that it is."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        token = self.broken_attempt(proxy, upstream)
+    def test_concurrent_identical_puts_all_succeed(self):
+        """[R68] Recording a response is idempotent, even if the PUT races with its own retries."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        token = self.interrupted_attempt(proxy, upstream)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            answers = list(pool.map(lambda _: self.put(proxy, token, "response", STATED).status, range(8)))
-        self.assertEqual(answers, [200] * 8)
+            statuses = list(pool.map(lambda _: self.put(proxy, token, "response", RESPONSE).status, range(8)))
+        self.assertEqual(statuses, [200] * 8)
 
-    def test_an_attempt_that_was_taken_over_has_no_say(self):
-        """[R68] Its PUT is refused, and the later attempt's answer stands."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        first = self.broken_attempt(proxy, upstream)
+    def test_superseded_attempt_is_rejected(self):
+        """[R68] After a takeover, the old token gets 409 and the response of the new attempt is recorded."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        first = self.interrupted_attempt(proxy, upstream)
         gate = Gate()
-        upstream.answer_next(gate, response_bytes(201, b"second"))
+        upstream.respond_once(gate, response_bytes(201, b"second"))
         with proxy.connect() as client:
             client.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             second = upstream.wait_for(2).get("Idempotency-Token")
-            self.assertEqual(self.put(proxy, first, "response", STATED).status, 409)
+            self.assertEqual(self.put(proxy, first, "response", RESPONSE).status, 409)
             self.assertEqual(self.put(proxy, first, "checkpoint", {"name": "x"}).status, 409)
-            self.assertEqual(proxy.operate("GET", f"/v1/attempts/{first}").status, 409)
-            self.assertEqual(proxy.operate("GET", f"/v1/attempts/{second}").json()["attempt"], 2)
+            self.assertEqual(proxy.admin_request("GET", f"/v1/attempts/{first}").status, 409)
+            self.assertEqual(proxy.admin_request("GET", f"/v1/attempts/{second}").json()["attempt"], 2)
             gate.set()
             self.assertEqual(client.receive().body, b"second")
         self.assertEqual(proxy.post('"k"', BODY).body, b"second")
 
-    def test_how_far_the_work_has_come(self):
-        """The next attempt is told the last checkpoint, to the last digit, and has the same keys for further calls."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        first = self.broken_attempt(proxy, upstream)
+    def test_next_attempt_receives_checkpoint_and_same_derived_keys(self):
+        """Numbers in the checkpoint state keep their full precision."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        first = self.interrupted_attempt(proxy, upstream)
         state = '{"charge":"ch_1","amount":12345678901234567890.10,"list":[1,null,"\\u00e9"]}'
-        with_state = b'{"name":"charged","state":' + state.encode() + b"}"
-        with Connection(proxy.admin_port) as connection:  # as text: numbers here would lose their last digits
-            noted = connection.ask("PUT", f"/v1/attempts/{first}/checkpoint", [("Content-Type", "application/json")], with_state)
-        self.assertEqual(noted.status, 200, noted)
-        before = proxy.operate("GET", f"/v1/attempts/{first}?derive=mail&derive=refund").json()["derived_keys"]
-        upstream.answer_next(CLOSE)
+        checkpoint = b'{"name":"charged","state":' + state.encode() + b"}"
+        with Connection(proxy.admin_port) as connection:  # Send raw JSON, because a Python float would lose precision.
+            response = connection.request("PUT", f"/v1/attempts/{first}/checkpoint",
+                                          [("Content-Type", "application/json")], checkpoint)
+        self.assertEqual(response.status, 200, response)
+        derived_keys = proxy.admin_request("GET",
+                                           f"/v1/attempts/{first}?derive=mail&derive=refund").json()["derived_keys"]
+        upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
         second = upstream.wait_for(2).get("Idempotency-Token")
-        told = proxy.operate("GET", f"/v1/attempts/{second}?derive=mail&derive=refund")
-        self.assertIn(b"12345678901234567890.10", told.body)
-        self.assertEqual((told.json()["recovery_point"]["name"], told.json()["derived_keys"]), ("charged", before))
-        self.assertEqual(len(set(before.values())), 2)
-        record = proxy.operate("GET", "/v1/records?state=unknown").json()["records"][0]
+        attempt = proxy.admin_request("GET", f"/v1/attempts/{second}?derive=mail&derive=refund")
+        self.assertIn(b"12345678901234567890.10", attempt.body)
+        self.assertEqual((attempt.json()["recovery_point"]["name"], attempt.json()["derived_keys"]),
+                         ("charged", derived_keys))
+        self.assertEqual(len(set(derived_keys.values())), 2)
+        record = proxy.admin_request("GET", "/v1/records?state=unknown").json()["records"][0]
         self.assertEqual((record["recovery_point"]["name"], record["attempt"]), ("charged", 2))
 
-    def test_a_checkpoint_outweighs_an_answer_that_nothing_was_done(self):
-        """[R62] A step failed after the card was charged: the next attempt is told, and has the same keys for further calls."""
-        for rule, follows in (("retry", 201), ("hold", 409)):
+    def test_checkpoint_prevents_release_after_503(self):
+        """[R62] A step fails after the card was charged. The next attempt, if the policy allows one, receives the
+        checkpoint and the same derived keys."""
+        for rule, retry_status in (("retry", 201), ("hold", 409)):
             with self.subTest(rule):
                 gate = Gate()
-                upstream, proxy = self.setup_pair(policy={**EXPOSED, "unknown_outcome": rule})
-                upstream.answer_next(gate, response_bytes(503, b"no mail today", [("Retry-After", "7")]))
+                upstream, proxy = self.setup_pair(policy={**TOKEN_POLICY, "unknown_outcome": rule})
+                upstream.respond_once(gate, response_bytes(503, b"mail failed", [("Retry-After", "7")]))
                 with proxy.connect() as client:
                     client.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
                     first = upstream.wait_for(1).get("Idempotency-Token")
-                    charged = proxy.operate("GET", f"/v1/attempts/{first}?derive=charge").json()["derived_keys"]
-                    self.assertEqual(self.put(proxy, first, "checkpoint", {"name": "CHARGED", "state": {"charge": "ch_1"}}).status, 200)
+                    derived_keys = proxy.admin_request("GET",
+                                                       f"/v1/attempts/{first}?derive=charge").json()["derived_keys"]
+                    self.assertEqual(
+                        self.put(proxy, first, "checkpoint", {"name": "CHARGED", "state": {"charge": "ch_1"}}).status,
+                        200)
                     gate.set()
-                    answer = client.receive()
-                self.assertEqual((answer.status, answer.get("Retry-After"), answer.body), (503, "7", b"no mail today"))
+                    response = client.receive()
+                self.assertEqual((response.status, response.get("Retry-After"), response.body),
+                                 (503, "7", b"mail failed"))
                 gate = Gate()
-                upstream.answer_next(gate, response_bytes(201, b"paid"))
+                upstream.respond_once(gate, response_bytes(201, b"paid"))
                 with proxy.connect() as client:
                     client.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
-                    if follows == 201:
+                    if retry_status == 201:
                         retry = upstream.wait_for(2)
-                        self.assertEqual((retry.get("Idempotency-Attempt"), retry.get("Idempotency-Recovery-Point")), ("2", "CHARGED"))
-                        told = proxy.operate("GET", f"/v1/attempts/{retry.get('Idempotency-Token')}?derive=charge").json()
-                        self.assertEqual(told["derived_keys"], charged)
+                        self.assertEqual((retry.get("Idempotency-Attempt"), retry.get("Idempotency-Recovery-Point")),
+                                         ("2", "CHARGED"))
+                        attempt = proxy.admin_request(
+                            "GET", f"/v1/attempts/{retry.get('Idempotency-Token')}?derive=charge").json()
+                        self.assertEqual(attempt["derived_keys"], derived_keys)
                     gate.set()
-                    self.assertEqual(client.receive().status, follows)
+                    self.assertEqual(client.receive().status, retry_status)
 
-    def test_an_attempt_that_noted_nothing_and_says_so_frees_its_key(self):
-        """[R61] For another request, too."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        upstream.answer_next(response_bytes(503, b""))
+    def test_503_without_checkpoint_releases_the_key(self):
+        """[R61] The key can then be used for a different request."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        upstream.respond_once(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', BODY).status, 503)
         self.assertEqual(proxy.post('"k"', b'{"amount":200}').status, 201)
         self.assertIsNone(upstream.requests[-1].get("Idempotency-Attempt"))
 
-    def test_large_and_binary(self):
-        """Any bytes, as base64; a retry gets them as they are."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        token = self.broken_attempt(proxy, upstream)
+    def test_large_binary_response(self):
+        """A body supplied as base64 is replayed byte for byte."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        token = self.interrupted_attempt(proxy, upstream)
         body = bytes(range(256)) * 12_000
-        stated = {"status": 200, "headers": {"Content-Type": "application/octet-stream"}, "body": base64.b64encode(body).decode()}
-        self.assertEqual(self.put(proxy, token, "response", stated).status, 200)
-        self.assertEqual(self.put(proxy, token, "response", stated).status, 200)
+        payload = {
+            "status": 200, "headers": {"Content-Type": "application/octet-stream"},
+            "body": base64.b64encode(body).decode()}
+        self.assertEqual(self.put(proxy, token, "response", payload).status, 200)
+        self.assertEqual(self.put(proxy, token, "response", payload).status, 200)
         self.assertEqual(proxy.post('"k"', BODY).body, body)
 
 
-class Refusals(OnPostgres, Attempts):
-    def test_a_state_that_the_store_cannot_hold(self):
-        """It is the caller's to change: trying again would not help."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        token = self.broken_attempt(proxy, upstream)
-        refused = self.put(proxy, token, "checkpoint", {"name": "x", "state": {"note": "a\u0000b"}})
-        self.assertEqual(refused.status, 400, refused)
-        self.assertIn("cannot hold this state", refused.json()["detail"])
+class InvalidCheckpoints(OnPostgres, AttemptApiCase):
+    def test_state_rejected_by_store_returns_400(self):
+        """This is a client error because retrying with the same state cannot succeed."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        token = self.interrupted_attempt(proxy, upstream)
+        rejected = self.put(proxy, token, "checkpoint", {"name": "x", "state": {"note": "a\u0000b"}})
+        self.assertEqual(rejected.status, 400, rejected)
+        self.assertIn("rejected the checkpoint state", rejected.json()["detail"])
         self.assertEqual(self.put(proxy, token, "checkpoint", {"name": "x", "state": {"note": "ab"}}).status, 200)
 
 
-class Tokens(Attempts):
-    def test_a_token_is_the_whole_permission(self):
-        """An upstream needs no admin token, and its own token opens nothing else."""
+class Tokens(AttemptApiCase):
+    def test_attempt_token_authorizes_only_the_attempt_api(self):
+        """The upstream does not need the admin token and cannot access other admin endpoints."""
         upstream = self.upstream()
         with open(f"{self.directory}/token", "w", encoding="ascii") as file:
             file.write("a-secret")
-        proxy = self.proxy(self.config(upstream, EXPOSED, admin={"token_file": f"{self.directory}/token"}))
-        token = self.broken_attempt(proxy, upstream)
-        self.assertEqual(self.put(proxy, token, "response", STATED, host="oncegate.internal").status, 200)
+        proxy = self.proxy(self.config(upstream, TOKEN_POLICY, admin={"token_file": f"{self.directory}/token"}))
+        token = self.interrupted_attempt(proxy, upstream)
+        self.assertEqual(self.put(proxy, token, "response", RESPONSE, host="oncegate.internal").status, 200)
         for fields in ([], [("Authorization", f"Bearer {token}")]):
-            self.assertEqual(proxy.operate("GET", "/v1/records", fields=fields).status, 401)
+            self.assertEqual(proxy.admin_request("GET", "/v1/records", fields=fields).status, 401)
 
-    def test_wrong_tokens_are_all_alike(self):
-        """Guessed, altered, of an unknown key or of another attempt: one answer, after one time."""
-        upstream, proxy = self.setup_pair(policy=EXPOSED)
-        token = self.broken_attempt(proxy, upstream)
+    def test_invalid_tokens_are_indistinguishable(self):
+        """Every kind of invalid token gets the same response after the same minimum delay."""
+        upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
+        token = self.interrupted_attempt(proxy, upstream)
         raw = bytearray(base64.urlsafe_b64decode(token + "="))
 
-        def altered(at):
+        def flip_bit(offset):
             changed = bytearray(raw)
-            changed[at] ^= 1
+            changed[offset] ^= 1
             return base64.urlsafe_b64encode(changed).decode().rstrip("=")
 
-        answers, times = set(), {}
-        for kind, wrong in (("owner", altered(40)), ("key", altered(10)), ("attempt", altered(52)), ("none", "x" * 71), ("short", "x")):
-            took = []
+        responses, times = set(), {}
+        for kind, invalid_token in (("owner", flip_bit(40)), ("key", flip_bit(10)), ("attempt", flip_bit(52)),
+                                    ("garbage", "x" * 71), ("short", "x")):
+            durations = []
             for _ in range(5):
-                began = time.monotonic()
-                answer = self.put(proxy, wrong, "response", STATED)
-                took.append(time.monotonic() - began)
-                answers.add((answer.status, answer.body))
-            times[kind] = statistics.median(took)
-        self.assertEqual(len(answers), 1, answers)
-        self.assertEqual(answers.pop()[0], 409)
+                start = time.monotonic()
+                response = self.put(proxy, invalid_token, "response", RESPONSE)
+                durations.append(time.monotonic() - start)
+                responses.add((response.status, response.body))
+            times[kind] = statistics.median(durations)
+        self.assertEqual(len(responses), 1, responses)
+        self.assertEqual(responses.pop()[0], 409)
         self.assertGreater(min(times.values()), 0.04, times)
-        self.assertEqual(self.put(proxy, token, "response", STATED).status, 200)
+        self.assertEqual(self.put(proxy, token, "response", RESPONSE).status, 200)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Malformed and ambiguous HTTP: the contract's answer, nothing reaches the upstream, the program keeps working."""
+"""Tests that the proxy rejects malformed or ambiguous HTTP, does not forward it, and keeps serving other clients."""
 
 import random
 import time
@@ -6,115 +6,116 @@ import unittest
 
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
-from harness.http import Broken, request_bytes
-from malformed import BODY_FAULTS, FRAMING_FAULTS, HEAD_FAULTS, post
+from harness.http import ProtocolError, request_bytes
+from malformed import INVALID_BODIES, INVALID_FRAMING, INVALID_HEADS, post
 
-PRECISE = {400, 405, 408, 413, 414, 431, 501, 505}
+REJECTION_STATUSES = {400, 405, 408, 413, 414, 431, 501, 505}
 
 
-class RefusedInput(SystemCase):
+class InvalidInput(SystemCase):
     def setUp(self):
         super().setUp()
-        self.app, self.front = self.setup_pair()
+        self.app, self.oncegate = self.setup_pair()
 
     def tearDown(self):
-        # Whatever came before: the program serves the next client.
-        self.assertEqual(self.front.post('"afterwards"').status, 201)
+        # The proxy must still serve requests after each test.
+        self.assertEqual(self.oncegate.post('"afterwards"').status, 201)
         super().tearDown()
 
-    def refused(self, data):
-        with self.front.connect() as connection:
-            connection.send_anyway(data)
+    def assert_rejected(self, data):
+        with self.oncegate.connect() as connection:
+            connection.send_ignoring_errors(data)
             response = connection.receive()
-            self.assertIsNotNone(response, "closed without an answer")
-            self.assertIn(response.status, PRECISE)
+            self.assertIsNotNone(response, "connection closed without a response")
+            self.assertIn(response.status, REJECTION_STATUSES)
             self.assert_problem(response, response.problem(), response.status)
             self.assertTrue(connection.closed_by_peer(), "connection stays open after bad framing")
         self.assertEqual(self.app.bytes_received, 0)
         return response
 
-    def refused_each(self, faults):
-        for name, data in faults.items():
+    def assert_all_rejected(self, cases):
+        for name, data in cases.items():
             with self.subTest(name):
-                self.refused(data)
+                self.assert_rejected(data)
 
-    def test_framing_faults(self):
-        """[R114][R115][R116] Every ambiguous or unknown framing."""
-        self.refused_each(FRAMING_FAULTS)
+    def test_invalid_framing(self):
+        """[R114][R115][R116] Requests with ambiguous or unsupported framing are rejected."""
+        self.assert_all_rejected(INVALID_FRAMING)
 
-    def test_head_faults(self):
-        """[R118][R119][R135] Every malformed head."""
-        self.refused_each(HEAD_FAULTS)
+    def test_invalid_heads(self):
+        """[R118][R119][R135] Requests with a malformed request line or header are rejected."""
+        self.assert_all_rejected(INVALID_HEADS)
 
-    def test_body_faults(self):
-        """[R117] Every malformed chunked body, and nothing is stored under its key."""
-        self.refused_each(BODY_FAULTS)
+    def test_invalid_bodies(self):
+        """[R117] Requests with a malformed chunked body are rejected."""
+        self.assert_all_rejected(INVALID_BODIES)
 
-    def test_the_same_faults_on_a_plain_route(self):
-        """[R114][R115][R116][R118][R119] Head and framing are checked alike where nothing is enforced."""
-        self.refused_each({name: data.replace(b" /pay ", b" /other ") for name, data in
-                           (FRAMING_FAULTS | HEAD_FAULTS).items()})
+    def test_invalid_heads_and_framing_on_passthrough_route(self):
+        """[R114][R115][R116][R118][R119] Pass-through routes apply the same validation as keyed routes."""
+        self.assert_all_rejected({
+            name: data.replace(b" /pay ", b" /other ") for name, data in (INVALID_FRAMING | INVALID_HEADS).items()})
 
-    def test_body_faults_on_a_plain_route(self):
-        """[R117] A streamed body that turns out malformed: an answer or a cut, and at once; no connection is kept by it."""
-        for name, data in BODY_FAULTS.items():
-            with self.subTest(name), self.front.connect() as connection:
-                connection.send_anyway(data.replace(b" /pay ", b" /other "))
+    def test_invalid_bodies_on_passthrough_route(self):
+        """[R117] A malformed streamed body closes the connection, with or without an error response."""
+        for name, data in INVALID_BODIES.items():
+            with self.subTest(name), self.oncegate.connect() as connection:
+                connection.send_ignoring_errors(data.replace(b" /pay ", b" /other "))
                 response = connection.receive()
                 if response is not None:
-                    self.assertIn(response.status, PRECISE)
+                    self.assertIn(response.status, REJECTION_STATUSES)
                 self.assertTrue(connection.closed_by_peer(), "connection stays open after bad framing")
 
     def test_smuggled_request_is_never_read(self):
-        """[R114][R116] What follows a refused message is not taken for a request."""
-        hidden = b"POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
-        for framing in (b"Transfer-Encoding: gzip", b"Transfer-Encoding: xchunked", b"Content-Length: 0\r\nContent-Length: 5"):
-            self.refused(post(framing, body=hidden))
+        """[R114][R116] Bytes that follow a rejected message are not parsed as a request."""
+        smuggled = b"POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
+        for framing in (b"Transfer-Encoding: gzip", b"Transfer-Encoding: xchunked",
+                        b"Content-Length: 0\r\nContent-Length: 5"):
+            self.assert_rejected(post(framing, body=smuggled))
 
-    def test_close_follows_the_answer_at_once(self):
-        """[R128] Sending ends with the answer, in one go; only the reading side lingers."""
-        for data in (FRAMING_FAULTS["both framings"], HEAD_FAULTS["no Host"], BODY_FAULTS["bad chunk size"]):
-            began = time.monotonic()
-            self.refused(data)
-            self.assertLess(time.monotonic() - began, 1.5)
+    def test_connection_closes_immediately_after_rejection(self):
+        """[R128] The proxy shuts down its sending side after the response and lingers only to read."""
+        for data in (INVALID_FRAMING["both framings"], INVALID_HEADS["no Host"], INVALID_BODIES["bad chunk size"]):
+            start = time.monotonic()
+            self.assert_rejected(data)
+            self.assertLess(time.monotonic() - start, 1.5)
 
-    def test_plain_bad_request_is_400(self):
-        """[R114] The contract's status and type."""
-        self.assert_problem(self.refused(FRAMING_FAULTS["both framings"]), "bad-request")
-        self.assert_problem(self.refused(HEAD_FAULTS["no Host"]), "bad-request")
+    def test_malformed_request_returns_400(self):
+        """[R114] The problem type is bad-request."""
+        self.assert_problem(self.assert_rejected(INVALID_FRAMING["both framings"]), "bad-request")
+        self.assert_problem(self.assert_rejected(INVALID_HEADS["no Host"]), "bad-request")
 
     def test_random_garbage(self):
-        """[R119] Seeded random bytes and damaged requests: an answer or a close, within the deadline."""
-        chance = random.Random(20)
-        good = request_bytes("POST", "/pay", keyed('"g"'), b'{"amount":1}')
+        """[R119] For random bytes and mutated requests, the proxy responds or disconnects before the timeout."""
+        rng = random.Random(20)
+        valid = request_bytes("POST", "/pay", keyed('"g"'), b'{"amount":1}')
         for number in range(300):
-            data = bytearray(chance.randbytes(chance.randint(1, 400)) if number % 3 == 0 else good)
+            data = bytearray(rng.randbytes(rng.randint(1, 400)) if number % 3 == 0 else valid)
             if number % 3:
-                for _ in range(chance.randint(1, 8)):
-                    data[chance.randrange(len(data))] = chance.choice(b"\0\r\n :;,\"\x80\xff" + bytes([chance.randrange(256)]))
-            with self.front.connect() as connection:
-                connection.send_anyway(bytes(data))
-                connection.finish_sending()
+                for _ in range(rng.randint(1, 8)):
+                    data[rng.randrange(len(data))] = rng.choice(b"\0\r\n :;,\"\x80\xff" + bytes([rng.randrange(256)]))
+            with self.oncegate.connect() as connection:
+                connection.send_ignoring_errors(bytes(data))
+                connection.shutdown_send()
                 try:
                     while connection.receive() is not None:
                         pass
-                except (Broken, OSError, ValueError) as fault:
-                    self.assertNotIsInstance(fault, TimeoutError, bytes(data))
+                except (ProtocolError, OSError, ValueError) as error:
+                    self.assertNotIsInstance(error, TimeoutError, bytes(data))
 
     def test_garbage_on_the_admin_listener(self):
-        """Seeded random bytes there: an answer or a close, and the listener stays of use."""
-        chance = random.Random(21)
+        """The admin listener responds to random bytes or disconnects, and remains available."""
+        rng = random.Random(21)
         for number in range(100):
-            data = chance.randbytes(chance.randint(1, 300))
-            with Connection(self.front.admin_port) as connection:
-                connection.send_anyway(b"GET /" + data.hex().encode() + b"\r\n\r\n" if number % 2 else data)
-                connection.finish_sending()
+            data = rng.randbytes(rng.randint(1, 300))
+            with Connection(self.oncegate.admin_port) as connection:
+                connection.send_ignoring_errors(b"GET /" + data.hex().encode() + b"\r\n\r\n" if number % 2 else data)
+                connection.shutdown_send()
                 try:
                     while connection.receive() is not None:
                         pass
-                except (Broken, OSError, ValueError) as fault:
-                    self.assertNotIsInstance(fault, TimeoutError, data)
-        self.assertEqual(self.front.admin("/readyz").status, 200)
+                except (ProtocolError, OSError, ValueError) as error:
+                    self.assertNotIsInstance(error, TimeoutError, data)
+        self.assertEqual(self.oncegate.admin("/readyz").status, 200)
 
 
 if __name__ == "__main__":

@@ -1,39 +1,39 @@
-"""First delivery and replay are equal line by line; the first delivery is what the upstream sent."""
+"""Tests that the first response matches the upstream's response and that replays match it byte for byte."""
 
 import random
 import unittest
 
-from harness.answers import BINARY, DATE, EVERY_BYTE, HEAD, RESPONSES, chunked, upstream_fields
+from harness.responses import ALL_BYTES, BINARY, DATE, HEAD, RESPONSES, chunked, upstream_fields
 from harness.cases import SystemCase, on_both_stores
-from harness.client import FRAMING, keyed
+from harness.client import FRAMING_HEADERS, keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE
 
 
 @on_both_stores
 class ByteExact(SystemCase):
-    def test_first_delivery_and_replay_are_equal_and_come_from_the_upstream(self):
-        """[R74][R75][R76][R78][R79][R80][R81][R82][R85][R88] Every kind of response, once and again."""
+    def test_first_response_and_replay_match_upstream_response(self):
+        """[R74][R75][R76][R78][R79][R80][R81][R82][R85][R88] Covers every response in RESPONSES."""
         upstream, proxy = self.setup_pair()
         for number, (name, (steps, body)) in enumerate(RESPONSES.items()):
             with self.subTest(name):
-                upstream.answer(*steps)
+                upstream.respond_with(*steps)
                 first = proxy.post(f'"case-{number}"')
                 self.assertEqual(first.body, body)
-                self.assert_fields_of_upstream(first, steps[0])
-                again = proxy.post(f'"case-{number}"')
-                self.assert_replay_of(first, again)
+                self.assert_headers_match_upstream(first, steps[0])
+                replay = proxy.post(f'"case-{number}"')
+                self.assert_replay_of(first, replay)
                 self.assert_framing(first)
-                self.assert_framing(again)
+                self.assert_framing(replay)
         self.assertEqual(upstream.hits(), len(RESPONSES))
 
-    def assert_fields_of_upstream(self, first, raw):
-        wanted = upstream_fields(raw)
-        fields = [(name, value) for name, value in first.pairs() if name.lower() not in FRAMING]
-        if b"date" not in [name.lower() for name, _ in wanted]:
+    def assert_headers_match_upstream(self, first, raw):
+        expected = upstream_fields(raw)
+        fields = [(name, value) for name, value in first.pairs() if name.lower() not in FRAMING_HEADERS]
+        if b"date" not in [name.lower() for name, _ in expected]:
             self.assertRegex(first.get("Date"), r"^(Mon|Tue|Wed|Thu|Fri|Sat|Sun), \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT$")
             fields = [(name, value) for name, value in fields if name != b"Date"]
-        self.assertEqual(fields, wanted)
+        self.assertEqual(fields, expected)
 
     def assert_framing(self, response):
         if response.status == 204:
@@ -44,30 +44,32 @@ class ByteExact(SystemCase):
             self.assertEqual(response.get("Content-Length"), str(len(response.body)))
 
     def test_replay_has_a_content_length(self):
-        """[R76] A chunked original is replayed with its length, and a connection carries on after it."""
+        """[R76] A chunked response is replayed with Content-Length, and the connection remains usable."""
         _, proxy = self.setup_pair(chunked(HEAD, b"abc", b"def"))
         proxy.post('"k"')
         with proxy.connect() as connection:
             for _ in range(3):
-                replay = connection.ask("POST", "/pay", keyed('"k"'), b'{"amount":100}')
+                replay = connection.request("POST", "/pay", keyed('"k"'), b'{"amount":100}')
                 self.assertEqual((replay.get("Content-Length"), replay.body), ("6", b"abcdef"))
 
     def test_hop_by_hop_fields_are_neither_delivered_nor_stored(self):
-        """[R75][R121] Connection and what it names, and the fixed list."""
-        hop = [("Connection", "keep-alive, X-Private"), ("X-Private", "1"), ("Keep-Alive", "timeout=9"), ("Upgrade", "x/1"),
-               ("Proxy-Connection", "keep-alive"), ("Proxy-Authenticate", "Basic"), ("Trailer", "X-T"), ("TE", "trailers")]
-        _, proxy = self.setup_pair(response_bytes(201, b"ok", [*hop, ("X-Public", "1")]))
+        """[R75][R121] Covers the standard hop-by-hop headers and those listed in Connection."""
+        hop_by_hop = [("Connection", "keep-alive, X-Private"), ("X-Private", "1"), ("Keep-Alive", "timeout=9"),
+                      ("Upgrade", "x/1"), ("Proxy-Connection", "keep-alive"), ("Proxy-Authenticate", "Basic"),
+                      ("Trailer", "X-T"), ("TE", "trailers")]
+        _, proxy = self.setup_pair(response_bytes(201, b"ok", [*hop_by_hop, ("X-Public", "1")]))
         first, replay = proxy.post('"k"'), proxy.post('"k"')
         self.assert_replay_of(first, replay)
         for response in (first, replay):
             self.assertEqual(response.get("X-Public"), "1")
-            for name in ("X-Private", "Keep-Alive", "Upgrade", "Proxy-Connection", "Proxy-Authenticate", "Trailer", "TE"):
+            for name in ("X-Private", "Keep-Alive", "Upgrade", "Proxy-Connection", "Proxy-Authenticate", "Trailer",
+                         "TE"):
                 self.assertEqual(response.all(name), [], name)
 
     def test_interim_responses_are_forwarded_once_and_never_stored(self):
-        """[R77][R124] 103 before the final response."""
-        early = b"HTTP/1.1 103 Early Hints\r\nLink: </style.css>; rel=preload\r\n\r\n"
-        _, proxy = self.setup_pair(early, response_bytes(201, b"ok"))
+        """[R77][R124] Only the first request receives the 103 response."""
+        early_hints = b"HTTP/1.1 103 Early Hints\r\nLink: </style.css>; rel=preload\r\n\r\n"
+        _, proxy = self.setup_pair(early_hints, response_bytes(201, b"ok"))
         first, replay = proxy.post('"k"'), proxy.post('"k"')
         self.assertEqual([interim.status for interim in first.interim], [103])
         self.assertEqual(first.interim[0].get("Link"), "</style.css>; rel=preload")
@@ -85,15 +87,16 @@ class ByteExact(SystemCase):
             self.assertTrue(connection.closed_by_peer())
 
     def test_large_bodies(self):
-        """[R74][R85] Above what lies in the record itself (256 KiB), and 5 MiB; by length, chunked and close-delimited."""
+        """[R74][R85] Covers sizes from the inline limit (256 KiB) to 5 MiB, each with Content-Length, chunked and
+        close-delimited framing."""
         upstream, proxy = self.setup_pair()
         for size in (256 << 10, (256 << 10) + 1, 300_000, 5 << 20):
             body = random.Random(size).randbytes(size)
-            pieces = [body[at:at + 65_536] for at in range(0, size, 65_536)]
-            for name, steps in (("length", (response_bytes(201, body, [DATE]),)), ("chunked", (chunked(HEAD, *pieces),)),
-                                ("close", (HEAD + b"\r\n", body, CLOSE))):
+            chunks = [body[offset:offset + 65_536] for offset in range(0, size, 65_536)]
+            for name, steps in (("length", (response_bytes(201, body, [DATE]),)),
+                                ("chunked", (chunked(HEAD, *chunks),)), ("close", (HEAD + b"\r\n", body, CLOSE))):
                 with self.subTest(f"{size} bytes, {name}"):
-                    upstream.answer(*steps)
+                    upstream.respond_with(*steps)
                     key = f'"{name}-{size}"'
                     first, replay = proxy.post(key), proxy.post(key)
                     self.assertTrue(first.body == body)
@@ -101,55 +104,59 @@ class ByteExact(SystemCase):
                     self.assertEqual(upstream.hits(key), 1)
 
     def test_replay_after_a_restart(self):
-        """[R74] Small and large, read back from the store by a new process."""
+        """[R74] A new process replays small and large responses from the store."""
         upstream, proxy = self.setup_pair()
         first = {}
         for size in (0, 1, 1000, 1 << 20):
-            upstream.answer(response_bytes(201, BINARY * (size // len(BINARY)) + EVERY_BYTE[:size % 256],
-                                           [DATE, ("Set-Cookie", "a=1"), ("X", b"\xe9"), ("Set-Cookie", "b=2")]))
+            upstream.respond_with(
+                response_bytes(201,
+                               BINARY * (size // len(BINARY)) + ALL_BYTES[:size % 256],
+                               [DATE, ("Set-Cookie", "a=1"), ("X", b"\xe9"), ("Set-Cookie", "b=2")]))
             first[size] = proxy.post(f'"size-{size}"')
         proxy.stop()
         proxy.restart()
-        for size, delivered in first.items():
-            self.assert_replay_of(delivered, proxy.post(f'"size-{size}"'))
+        for size, original in first.items():
+            self.assert_replay_of(original, proxy.post(f'"size-{size}"'))
 
-    def test_over_the_body_limit(self):
-        """[R86][R89] Delivered in full, recorded as not replayable, never executed again."""
+    def test_response_over_body_limit_is_not_replayable(self):
+        """[R86][R89] The first client receives the full response, and retries are not forwarded."""
         body = random.Random(1).randbytes(300_000)
         policy = {"record": {"body_limit": "64KiB"}}
         upstream, proxy = self.setup_pair(policy=policy)
-        pieces = [body[at:at + 10_000] for at in range(0, len(body), 10_000)]
-        for name, steps in (("length", (response_bytes(201, body),)), ("chunked", (chunked(HEAD, *pieces),))):
+        chunks = [body[offset:offset + 10_000] for offset in range(0, len(body), 10_000)]
+        for name, steps in (("length", (response_bytes(201, body),)), ("chunked", (chunked(HEAD, *chunks),))):
             with self.subTest(name):
-                upstream.answer(*steps)
+                upstream.respond_with(*steps)
                 first = proxy.post(f'"{name}"')
                 self.assertEqual(first.status, 201)
                 self.assertTrue(first.body == body)
-                self.assert_problem(self.settle(lambda key=name: proxy.post(f'"{key}"')), "not-replayable")
+                self.assert_problem(self.retry_while_in_flight(lambda key=name: proxy.post(f'"{key}"')),
+                                    "not-replayable")
                 self.assertEqual(upstream.hits(f'"{name}"'), 1)
-        upstream.answer(response_bytes(201, body[:65_536]))
+        upstream.respond_with(response_bytes(201, body[:65_536]))
         proxy.post('"exactly"')
         self.assertTrue(proxy.post('"exactly"').replayed)
 
-    def test_the_request_reaches_the_upstream_as_it_came(self):
-        """[R10][R85][R126][R133][R150] Target, end-to-end fields in order and spelling, and content."""
+    def test_request_is_forwarded_unchanged(self):
+        """[R10][R85][R126][R133][R150] The proxy preserves the target, the body, and the order and case of end-to-end
+        headers."""
         upstream, proxy = self.setup_pair()
         fields = [("x-lower", "1"), ("Authorization", "Bearer abc"), ("X-Name", b"caf\xe9"), ("Cookie", "a=1"),
                   ("Idempotency-Key", '"k";p=1'), ("X-Repeat", "1"), ("Content-Type", "application/json"),
                   ("x-repeat", "2"), ("Date", DATE[1])]
         target = "/pay/a%2fb/~x?q=%41&q=a+b&&=;"
-        proxy.ask("POST", target, fields, BINARY)
+        proxy.request("POST", target, fields, BINARY)
         request = upstream.wait_for(1)
         self.assertEqual((request.target, request.get("Host"), request.body), (target, "api.example.com", BINARY))
         sent = [(name.encode(), value if isinstance(value, bytes) else value.encode()) for name, value in fields]
         self.assertEqual([pair for pair in request.pairs() if pair in sent], sent)
 
-    def test_one_kept_connection_serves_all(self):
-        """[R74] First deliveries and replays of different framing in turn on one connection."""
+    def test_mixed_framing_on_one_connection(self):
+        """[R74] First responses and replays with different framing alternate on a keep-alive connection."""
         upstream, proxy = self.setup_pair()
         with proxy.connect() as connection:
             for steps, body in [RESPONSES[name] for name in ("chunked", "204", "empty body", "close-delimited", "204")]:
-                upstream.answer(*steps)
+                upstream.respond_with(*steps)
                 key = f'"{upstream.hits()}"'
                 for _ in range(2):
                     connection.send(request_bytes("POST", "/pay", keyed(key), b"{}"))

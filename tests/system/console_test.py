@@ -1,4 +1,4 @@
-"""[R67] The console in a real browser: from an unknown outcome to its resolution, with nothing but what the page offers."""
+"""[R67] Resolves an unknown outcome through the admin console in a real browser."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from harness.cases import SystemCase
 from harness.upstream import CLOSE
 
 NODE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "node")
-TOKEN = "a token that nobody guesses"
+TOKEN = "console test admin token"
 
 
 class Console(SystemCase):
@@ -28,27 +28,30 @@ class Console(SystemCase):
         self.assertEqual(proxy.post("k").status, 502)
         log, = proxy.access_log(1)
 
-        done = subprocess.run(["node", "console.mjs", chromium, f"http://127.0.0.1:{proxy.admin_port}", TOKEN], cwd=NODE, capture_output=True,
-                              text=True, timeout=120, check=False)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        told = json.loads(done.stdout)
-        self.assertEqual(told["faults"], [])
-        said = told["said"]
-        self.assertIn("pay <b>all</b>", said["row"])  # as text: nothing that comes from outside is markup
-        self.assertIn("unknown", said["row"])
-        self.assertIn("The key was accepted.", said["timeline"])
-        self.assertIn("status 502", said["timeline"])
-        self.assertIn(log["key_hash"], said["facts"])
-        self.assertIn(log["trace_id"], said["facts"])
-        self.assertTrue(said["without_reason"])
-        self.assertEqual(said["left"], 0)
-        self.assertIn("is completed by now", said["too_late"])  # the dialog had shown an unknown outcome
+        result = subprocess.run(["node", "console.mjs", chromium, f"http://127.0.0.1:{proxy.admin_port}", TOKEN],
+                                cwd=NODE, capture_output=True, text=True, timeout=120, check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        report = json.loads(result.stdout)
+        self.assertEqual(report["errors"], [])
+        observed = report["observed"]
+        self.assertIn("pay <b>all</b>", observed["row"])  # HTML in the route name must be displayed as text.
+        self.assertIn("unknown", observed["row"])
+        self.assertIn("The record was created.", observed["timeline"])
+        self.assertIn("status 502", observed["timeline"])
+        self.assertIn(log["key_hash"], observed["details"])
+        self.assertIn(log["trace_id"], observed["details"])
+        self.assertTrue(observed["reason_required"])
+        self.assertEqual(observed["remaining_records"], 0)
+        # The second operator opened the release dialog before the first operator resolved the record.
+        self.assertIn("current state is completed", observed["conflict"])
 
-        answer = proxy.post("k")
-        self.assertEqual((answer.status, answer.body), (201, b'{"id":"pay_1"}'))
+        response = proxy.post("k")
+        self.assertEqual((response.status, response.body), (201, b'{"id":"pay_1"}'))
         lines = [json.loads(line) for line in proxy.stderr_text().splitlines() if '"audit"' in line]
-        self.assertEqual([(line["audit"]["actor"], line["audit"]["outcome"], line["audit"]["reason"]) for line in lines],
-                         [("console", "completed", "found in the ledger"), ("console", "refused: is completed", "not in the ledger")])
+        self.assertEqual(
+            [(line["audit"]["actor"], line["audit"]["outcome"], line["audit"]["reason"]) for line in lines],
+            [("console", "completed", "found in the ledger"),
+             ("console", "rejected: state is completed", "not in the ledger")])
         self.assertEqual(upstream.hits(), 1)
 
 

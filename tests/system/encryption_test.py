@@ -1,5 +1,5 @@
-"""Encryption at rest: with a key file, nobody who reads the database reads an answer; without the right key, nobody gets one,
-and nothing is executed again."""
+"""Tests encryption at rest. The database must contain no plaintext responses. If the encryption key is missing or
+wrong, a retry must fail instead of executing the request again."""
 
 import base64
 import glob
@@ -17,116 +17,120 @@ from harness.waiting import wait_until
 SECRET = b"plainly-recognisable-secret"
 BODY = b'{"amount":100}'
 SMALL = b'{"card":"' + SECRET + b'"}'
-LARGE = b"".join(b"%d %s\n" % (n, SECRET) for n in range(60_000))  # in pieces of its own: over 256 KiB
-ALONE = {"cache": {"size": 0}}  # nothing is remembered: every replay comes from the store
+LARGE = b"".join(b"%d %s\n" % (n, SECRET) for n in range(60_000))  # Exceeds 256 KiB, so it is stored in chunks.
+NO_CACHE = {"cache": {"size": 0}}  # Forces every replay to read from the store.
 
 
-def key_of(byte):
+def make_key(byte):
     return base64.b64encode(bytes([byte]) * 32).decode()
 
 
-KEY_1, KEY_2, OTHER_1 = f"k1:{key_of(1)}", f"k2:{key_of(2)}", f"k1:{key_of(3)}"
+KEY_1, KEY_2, WRONG_KEY_1 = f"k1:{make_key(1)}", f"k2:{make_key(2)}", f"k1:{make_key(3)}"
 
 
-class Encryption(SystemCase):
-    """The store's own content is shown by `lies()`; the two kinds of store show it their way."""
+class EncryptionCase(SystemCase):
+    """Provides helpers for key files. Store-specific subclasses implement `dump_store()`."""
 
-    def key_file(self, *lines):
+    def write_key_file(self, *lines):
         path = os.path.join(self.directory, "keys")
         with open(path + ".new", "w", encoding="ascii") as file:
-            file.write("# keys of the store\n" + "\n".join(lines) + "\n")
+            file.write("# store encryption keys\n" + "\n".join(lines) + "\n")
         os.replace(path + ".new", path)
         return path
 
-    def pair(self, *lines, **policy):
-        """With these keys; none: without a key file."""
-        store = {**ALONE, **({"encryption_key_file": self.key_file(*lines)} if lines else {})}
+    def setup_with_keys(self, *lines, **policy):
+        """Returns (upstream, proxy) with `lines` as the key file, or without encryption if `lines` is empty."""
+        store = {**NO_CACHE, **({"encryption_key_file": self.write_key_file(*lines)} if lines else {})}
         upstream = self.upstream()
-        self.written = self.config(upstream, store=store, policy=policy)
-        return upstream, self.proxy(self.written)
+        self.proxy_config = self.config(upstream, store=store, policy=policy)
+        return upstream, self.proxy(self.proxy_config)
 
-    def record_both(self, upstream, proxy):
-        """A small answer and one in pieces, each with a secret in a header, as they were given first."""
-        fields = [("Content-Type", "application/json"), ("X-Card", SECRET.decode()), ("Set-Cookie", "a"), ("set-cookie", "b")]
-        upstream.answer_next(response_bytes(201, SMALL, fields))
-        upstream.answer_next(response_bytes(201, LARGE, fields))
+    def record_small_and_large(self, upstream, proxy):
+        """Records a small and a large response with SECRET in a header and the body. Returns the responses by key."""
+        fields = [("Content-Type", "application/json"), ("X-Card", SECRET.decode()), ("Set-Cookie", "a"),
+                  ("set-cookie", "b")]
+        upstream.respond_once(response_bytes(201, SMALL, fields))
+        upstream.respond_once(response_bytes(201, LARGE, fields))
         first = {key: proxy.post(key, BODY) for key in ('"small"', '"large"')}
-        self.assertEqual([(answer.status, answer.body) for answer in first.values()], [(201, SMALL), (201, LARGE)])
+        self.assertEqual([(response.status, response.body) for response in first.values()],
+                         [(201, SMALL), (201, LARGE)])
         return first
 
     def assert_replays(self, first, proxy):
-        for key, answer in first.items():
-            self.assert_replay_of(answer, proxy.post(key, BODY))
+        for key, response in first.items():
+            self.assert_replay_of(response, proxy.post(key, BODY))
 
-    def assert_unreadable(self, proxy, why, keys=('"small"', '"large"')):
-        """Each key gets 503, and the log says why: the record, the key's name, nothing of the content."""
-        counted = proxy.metric("oncegate_store_errors_total", kind="unreadable")
+    def assert_unreadable(self, proxy, reason, keys=('"small"', '"large"')):
+        """Asserts that each key returns 503 and that the error log has the record ID and `reason` but no plaintext."""
+        errors_before = proxy.metric("oncegate_store_errors_total", kind="unreadable")
         for key in keys:
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
-        self.assertEqual(proxy.metric("oncegate_store_errors_total", kind="unreadable"), counted + len(keys))
-        self.assertRegex(proxy.stderr_text(), "record [0-9a-f]{64} cannot be read: " + why)
+        self.assertEqual(proxy.metric("oncegate_store_errors_total", kind="unreadable"), errors_before + len(keys))
+        self.assertRegex(proxy.stderr_text(), "record [0-9a-f]{64} cannot be read: " + reason)
         self.assertNotIn(SECRET.decode(), proxy.stderr_text())
 
     def restart(self, proxy, *lines, **store):
-        """With another key file, or with other settings."""
+        """Restarts the proxy, optionally with a new key file or different store settings."""
         self.assertIsNone(proxy.stop())
         if lines:
-            self.key_file(*lines)
-        self.written["store"].update(store)
+            self.write_key_file(*lines)
+        self.proxy_config["store"].update(store)
         proxy.restart()
 
 
-class Sealed(Encryption):
-    def test_nothing_lies_in_the_clear(self):
-        """[R94][R74] What was recorded cannot be read where it lies, and comes back byte for byte."""
-        upstream, proxy = self.pair(KEY_1)
-        first = self.record_both(upstream, proxy)
-        self.assertNotIn(SECRET, self.lies())
+class EncryptedStore(EncryptionCase):
+    def test_store_contains_no_plaintext(self):
+        """[R94][R74] Responses are encrypted in the database and replayed byte for byte."""
+        upstream, proxy = self.setup_with_keys(KEY_1)
+        first = self.record_small_and_large(upstream, proxy)
+        self.assertNotIn(SECRET, self.dump_store())
         self.assert_replays(first, proxy)
         self.restart(proxy)
         self.assert_replays(first, proxy)
-        self.assertNotIn(SECRET, self.lies())
+        self.assertNotIn(SECRET, self.dump_store())
         self.assertEqual(upstream.hits(), 2)
 
-    def test_without_keys_it_does_and_stays_readable(self):
-        """[R94] The same without a key file is there for all to read; what lies so is replayed when encryption begins, and what
-        was sealed is not when it ends."""
-        upstream, proxy = self.pair()
-        first = self.record_both(upstream, proxy)
-        self.assertGreater(self.lies().count(SECRET), 1000)
+    def test_enabling_and_disabling_encryption(self):
+        """[R94] Plaintext records remain readable after encryption is enabled. Encrypted records are unreadable while
+        it is disabled."""
+        upstream, proxy = self.setup_with_keys()
+        first = self.record_small_and_large(upstream, proxy)
+        self.assertGreater(self.dump_store().count(SECRET), 1000)
         self.restart(proxy, KEY_1, encryption_key_file=os.path.join(self.directory, "keys"))
         self.assert_replays(first, proxy)
-        sealed = proxy.post('"sealed"', BODY)
+        encrypted = proxy.post('"encrypted"', BODY)
         self.restart(proxy, encryption_key_file=None)
         self.assert_replays(first, proxy)
-        self.assert_unreadable(proxy, "sealed with key k1, and there is no store.encryption_key_file", ['"sealed"'])
+        self.assert_unreadable(proxy, "encrypted with key k1, but store.encryption_key_file is not set",
+                               ['"encrypted"'])
         self.restart(proxy, encryption_key_file=os.path.join(self.directory, "keys"))
-        self.assert_replay_of(sealed, proxy.post('"sealed"', BODY))
+        self.assert_replay_of(encrypted, proxy.post('"encrypted"', BODY))
         self.assertEqual(upstream.hits(), 3)
 
-    def test_rotation(self):
-        """[R94] A new first key seals, the old ones open for as long as they are in the file; at a restart and at SIGHUP."""
-        upstream, proxy = self.pair(KEY_1)
-        first = self.record_both(upstream, proxy)
+    def test_key_rotation(self):
+        """[R94] The first key in the file encrypts, and any listed key can decrypt. Covers both restart and SIGHUP."""
+        upstream, proxy = self.setup_with_keys(KEY_1)
+        first = self.record_small_and_large(upstream, proxy)
         self.restart(proxy, KEY_2, KEY_1)
         self.assert_replays(first, proxy)
-        second = proxy.post('"by the second key"', BODY)
-        self.key_file(KEY_2)
+        second = proxy.post('"after-rotation"', BODY)
+        self.write_key_file(KEY_2)
         proxy.reload()
-        self.assert_replay_of(second, proxy.post('"by the second key"', BODY))
-        self.assert_unreadable(proxy, "sealed with key k1, which is not in store.encryption_key_file")
-        self.key_file(KEY_2, KEY_1)
+        self.assert_replay_of(second, proxy.post('"after-rotation"', BODY))
+        self.assert_unreadable(proxy, "encrypted with key k1, which is not in store.encryption_key_file")
+        self.write_key_file(KEY_2, KEY_1)
         proxy.reload()
         self.assert_replays(first, proxy)
         self.assertEqual(upstream.hits(), 3)
 
-    def test_a_wrong_key(self):
-        """[R94][R70] A key of the right name and other bytes: told as such, 503, and never executed again, whatever the route
-        does without a store."""
-        upstream, proxy = self.pair(KEY_1, store_down="pass")
-        first = self.record_both(upstream, proxy)
-        self.restart(proxy, OTHER_1)
-        self.assert_unreadable(proxy, "key k1 of store.encryption_key_file is not the one that sealed it")
+    def test_wrong_key_returns_503(self):
+        """[R94][R70] The key has the right ID but the wrong value. The retry is not forwarded, even with `store_down:
+        pass`."""
+        upstream, proxy = self.setup_with_keys(KEY_1, store_down="pass")
+        first = self.record_small_and_large(upstream, proxy)
+        self.restart(proxy, WRONG_KEY_1)
+        self.assert_unreadable(proxy,
+                               "key k1 in store.encryption_key_file differs from the key that encrypted the data")
         self.assertEqual(upstream.hits(), 2)
         fresh = proxy.post('"fresh"', BODY)
         self.assert_replay_of(fresh, proxy.post('"fresh"', BODY))
@@ -134,89 +138,92 @@ class Sealed(Encryption):
         self.assert_replays(first, proxy)
         self.assertEqual(upstream.hits(), 3)
 
-    def test_a_request_under_way_while_keys_are_rotated(self):
-        """[R94] An answer whose pieces were sealed with two keys is whole, also for who waits for it."""
+    def test_key_rotation_during_response(self):
+        """[R94] A response whose chunks use two different keys is replayed intact, including to a waiting duplicate."""
         gate = Gate()
-        upstream, proxy = self.pair(KEY_1, in_flight={"action": "wait", "wait": "20s"})
+        upstream, proxy = self.setup_with_keys(KEY_1, in_flight={"action": "wait", "wait": "20s"})
         head = b"HTTP/1.1 201 Created\r\nContent-Length: %d\r\nX-Card: %s\r\n\r\n" % (len(LARGE), SECRET)
         half = len(LARGE) // 2
-        upstream.answer_next(head + LARGE[:half], gate, LARGE[half:])
+        upstream.respond_once(head + LARGE[:half], gate, LARGE[half:])
         with proxy.connect() as owner, proxy.connect() as waiter:
             owner.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
-            wait_until(lambda: proxy.metric("oncegate_store_duration_seconds_count", operation="put_chunk") >= 1, "a piece is stored")
+            wait_until(lambda: proxy.metric("oncegate_store_duration_seconds_count", operation="put_chunk") >= 1,
+                       "a chunk is stored")
             waiter.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
-            self.key_file(KEY_2, KEY_1)
+            self.write_key_file(KEY_2, KEY_1)
             proxy.reload()
             gate.set()
-            first, waited = owner.receive(), waiter.receive()
+            first, waiter_response = owner.receive(), waiter.receive()
         self.assertEqual((first.status, first.body), (201, LARGE))
-        self.assert_replay_of(first, waited)
+        self.assert_replay_of(first, waiter_response)
         self.assert_replay_of(first, proxy.post('"k"', BODY))
-        self.assertNotIn(SECRET, self.lies())
+        self.assertNotIn(SECRET, self.dump_store())
         self.assertEqual(upstream.hits(), 1)
 
 
-class SealedOnSqlite(Sealed):
-    def lies(self):
-        """The bytes of the database and of its log."""
+class EncryptedStoreOnSqlite(EncryptedStore):
+    def dump_store(self):
+        """Returns the contents of the database file and its write-ahead log."""
         paths = glob.glob(f"{self.directory}/records*.db*")
         self.assertTrue(paths)
         return b"".join(pathlib.Path(path).read_bytes() for path in paths)
 
 
-class SealedOnPostgres(OnPostgres, Sealed):
-    def lies(self):
-        """Every row of every table, what is binary decoded."""
+class EncryptedStoreOnPostgres(OnPostgres, EncryptedStore):
+    def dump_store(self):
+        """Returns all rows of all tables as text, with hex-encoded occurrences of SECRET decoded."""
         database = self.store_url().rpartition("/")[2]
-        tables = self.postgres.sql(database, "SELECT quote_ident(schemaname) || '.' || quote_ident(tablename) FROM pg_tables "
-                                             "WHERE schemaname NOT IN ('pg_catalog', 'information_schema')").split()
+        tables = self.postgres.sql(
+            database, "SELECT quote_ident(schemaname) || '.' || quote_ident(tablename) FROM pg_tables "
+            "WHERE schemaname NOT IN ('pg_catalog', 'information_schema')").split()
         rows = "".join(self.postgres.sql(database, f"SELECT t::text FROM {table} t") for table in tables)
         self.assertTrue(rows)
         return rows.replace(SECRET.hex(), SECRET.decode()).encode()
 
 
-class KeyFiles(Encryption):
-    """Once, not for each kind of store."""
+class KeyFiles(EncryptionCase):
+    """Tests key file validation and reloading. Neither depends on the store, so only SQLite is used."""
 
-    def test_a_file_that_is_no_key_file(self):
-        """[R94] Neither `check` nor `serve` takes it; both name the line and not what is in it."""
+    def test_invalid_key_file_is_rejected(self):
+        """[R94] `check` and `serve` report the line number without revealing the key."""
         upstream = self.upstream()
-        config = self.config(upstream, store={"encryption_key_file": self.key_file(KEY_1, "k2:" + key_of(9)[:20])})
+        config = self.config(upstream,
+                             store={"encryption_key_file": self.write_key_file(KEY_1, "k2:" + make_key(9)[:20])})
         proxy = self.proxy(config, until="spawned")
         self.assertEqual(proxy.wait(), 1)
-        told = f"store.encryption_key_file: {self.directory}/keys:3: key k2 must have 32 bytes, not 15"
-        self.assertIn(told, proxy.stderr_text())
-        checked = run_command("check", "-c", proxy.config_path)
-        self.assertEqual(checked.returncode, 1)
-        self.assertIn(told, checked.stderr)
-        self.assertNotIn(key_of(9)[:10], proxy.stderr_text() + checked.stderr)
+        message = f"store.encryption_key_file: {self.directory}/keys:3: key k2 must have 32 bytes, not 15"
+        self.assertIn(message, proxy.stderr_text())
+        result = run_command("check", "-c", proxy.config_path)
+        self.assertEqual(result.returncode, 1)
+        self.assertIn(message, result.stderr)
+        self.assertNotIn(make_key(9)[:10], proxy.stderr_text() + result.stderr)
 
-    def test_a_reload_with_a_bad_file_changes_nothing(self):
-        """[R94] The keys in force go on; a key file that comes or goes takes effect at a start."""
-        upstream, proxy = self.pair(KEY_1)
-        first = self.record_both(upstream, proxy)
-        self.key_file("k1")
+    def test_failed_reload_keeps_current_keys(self):
+        """[R94] A reload fails if the file is invalid or the setting is removed, which requires a restart."""
+        upstream, proxy = self.setup_with_keys(KEY_1)
+        first = self.record_small_and_large(upstream, proxy)
+        self.write_key_file("k1")
         proxy.reload(expect="failure")
         self.assert_replays(first, proxy)
         self.assertIn("keys:2: must be KEYID:BASE64", proxy.stderr_text())
-        config = self.written
+        config = self.proxy_config
         proxy.reload({**config, "store": {**config["store"], "encryption_key_file": None}}, expect="failure")
-        self.assertIn("store changed, which takes effect at a start only", proxy.stderr_text())
+        self.assertIn("changes to store require a restart", proxy.stderr_text())
         self.assert_replays(first, proxy)
 
-    def test_a_file_that_is_replaced_is_taken_without_a_signal(self):
-        """[R94] As certificates are."""
-        upstream, proxy = self.pair(KEY_1)
-        taken = proxy.reloads("success")
-        self.key_file(KEY_2, KEY_1)
-        wait_until(lambda: proxy.reloads("success") > taken, "the keys were taken anew")
-        first = self.record_both(upstream, proxy)
+    def test_replaced_key_file_is_reloaded_automatically(self):
+        """[R94] As with certificates, no SIGHUP is needed."""
+        upstream, proxy = self.setup_with_keys(KEY_1)
+        reloads_before = proxy.reloads("success")
+        self.write_key_file(KEY_2, KEY_1)
+        wait_until(lambda: proxy.reloads("success") > reloads_before, "the key file is reloaded")
+        first = self.record_small_and_large(upstream, proxy)
         self.restart(proxy, KEY_2)
         self.assert_replays(first, proxy)
 
 
-del Encryption, Sealed  # the cases that run are their heirs
+del EncryptionCase, EncryptedStore  # Prevents unittest from running the base classes.
 
 if __name__ == "__main__":
     unittest.main(verbosity=2)

@@ -1,4 +1,4 @@
-"""Many identical requests at once: one reaches the upstream, the others get 409 or the same bytes."""
+"""Tests that exactly one of many concurrent duplicates reaches the upstream. The others get 409 or a replay."""
 
 import itertools
 import unittest
@@ -12,20 +12,20 @@ CLIENTS = 100
 ROUNDS = 50
 
 
-def unique_answer():
-    """A step whose every execution shows: no two bodies are equal."""
+def unique_response():
+    """Returns an upstream step that produces a different body for each execution."""
     numbers = itertools.count(1)
     return lambda request: response_bytes(201, b'{"execution":%d}' % next(numbers), [("X-Key", request.key)])
 
 
-class Stampede(SystemCase):
+class ConcurrencyCase(SystemCase):
     def run_rounds(self, upstream, ports, allowed, rounds):
         connections = [Connection(ports[number % len(ports)]) for number in range(CLIENTS)]
         self.addCleanup(lambda: [connection.close() for connection in connections])
         for number in range(rounds):
-            # Every other round the answer waits until all requests are sent, so that most meet a running one.
+            # In odd rounds, delay the response until all requests are sent, so that most find the key in flight.
             gate = Gate()
-            upstream.answer(*([gate] if number % 2 else []), self.numbered)
+            upstream.respond_with(*([gate] if number % 2 else []), self.response_step)
             key = f'"round-{number}"'
             request = request_bytes("POST", "/pay/once", keyed(key), b'{"amount":100}')
             for connection in connections:
@@ -47,35 +47,35 @@ class Stampede(SystemCase):
 
     def setUp(self):
         super().setUp()
-        self.numbered = unique_answer()
+        self.response_step = unique_response()
 
 
-REJECTED_OR_SAME = {(201, None), (409, "in-flight")}
+CREATED_OR_IN_FLIGHT = {(201, None), (409, "in-flight")}
 
 
 @on_both_stores
-class HundredParallelRequests(Stampede):
-    def test_one_execution_a_round_and_409_or_the_same_bytes(self):
-        """[R56] 100 identical requests at once, 50 rounds."""
+class HundredParallelRequests(ConcurrencyCase):
+    def test_concurrent_duplicates_execute_once(self):
+        """[R56] Sends 50 rounds of 100 identical concurrent requests."""
         upstream, proxy = self.setup_pair()
-        self.run_rounds(upstream, [proxy.port], REJECTED_OR_SAME, ROUNDS)
+        self.run_rounds(upstream, [proxy.port], CREATED_OR_IN_FLIGHT, ROUNDS)
 
-    def test_waiters_all_get_the_recorded_bytes(self):
-        """[R56][R59] The same with `in_flight: wait`: nobody is refused."""
+    def test_all_waiters_receive_recorded_response(self):
+        """[R56][R59] With `in_flight.action: wait`, no duplicate is rejected."""
         upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         self.run_rounds(upstream, [proxy.port], {(201, None)}, 10)
 
 
-class HundredParallelRequestsOnTwoInstances(OnPostgres, Stampede):
-    def test_one_execution_a_round_over_both_instances(self):
-        """[R56] Half of the requests to each of two instances on one database, 50 rounds."""
+class HundredParallelRequestsOnTwoInstances(OnPostgres, ConcurrencyCase):
+    def test_concurrent_duplicates_execute_once_across_instances(self):
+        """[R56] The requests are split evenly between two instances that share a database."""
         upstream = self.upstream()
         config = self.config(upstream)
         ports = [self.proxy(config, name).port for name in ("one", "two")]
-        self.run_rounds(upstream, ports, REJECTED_OR_SAME, ROUNDS)
+        self.run_rounds(upstream, ports, CREATED_OR_IN_FLIGHT, ROUNDS)
 
-    def test_waiters_on_both_instances_get_the_recorded_bytes(self):
-        """[R56][R59] `in_flight: wait` over two instances."""
+    def test_waiters_on_both_instances_receive_recorded_response(self):
+        """[R56][R59] `in_flight.action: wait` works across instances."""
         upstream = self.upstream()
         config = self.config(upstream, {"in_flight": {"action": "wait", "wait": "15s"}})
         ports = [self.proxy(config, name).port for name in ("one", "two")]

@@ -1,4 +1,4 @@
-"""A second request while the first runs: refused, made to wait, or told apart."""
+"""Tests requests that arrive while another request with the same key is in flight."""
 
 import unittest
 
@@ -12,62 +12,63 @@ BODY = b'{"amount":100}'
 WAIT = {"in_flight": {"action": "wait", "wait": "15s"}}
 
 
-class Flights(SystemCase):
-    def begin(self, proxy, key='"k"', body=BODY):
-        """Sends and does not wait."""
+class InFlightCase(SystemCase):
+    def start_request(self, proxy, key='"k"', body=BODY):
+        """Sends a request and returns its connection without waiting for the response."""
         connection = proxy.connect()
         self.addCleanup(connection.close)
         connection.send(request_bytes("POST", "/pay", keyed(key), body))
         return connection
 
-    def running(self, policy=None):
-        """An upstream that holds its answer, a proxy, and a first request that has reached the upstream."""
+    def setup_in_flight(self, policy=None):
+        """Starts a request that blocks at the upstream. Returns (upstream, proxy, connection, gate)."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"first", [("X-Order", "1")]), policy=policy)
-        first = self.begin(proxy)
+        first = self.start_request(proxy)
         upstream.wait_for(1)
         return upstream, proxy, first, gate
 
     def wait_for_in_flight(self, proxy, count):
-        """Until the proxy holds so many requests of the route: the later ones have come as far as they can."""
-        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") >= count, f"{count} requests in flight")
+        """Waits until the keyed route has at least `count` requests in flight, including waiting duplicates."""
+        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") >= count,
+                   f"{count} requests in flight")
 
 
 @on_both_stores
-class Reject(Flights):
-    def test_refused_at_once_with_retry_after(self):
-        """[R56][R58] 409 #in-flight and the route's Retry-After, in whole seconds."""
-        upstream, proxy, first, gate = self.running({"in_flight": {"retry_after": "2500ms"}})
-        refused = proxy.post('"k"', BODY)
-        self.assert_problem(refused, "in-flight")
-        self.assertEqual(refused.get("Retry-After"), "3")
+class Reject(InFlightCase):
+    def test_duplicate_returns_409_with_retry_after(self):
+        """[R56][R58] The route's `retry_after` is rounded up to whole seconds."""
+        upstream, proxy, first, gate = self.setup_in_flight({"in_flight": {"retry_after": "2500ms"}})
+        rejected = proxy.post('"k"', BODY)
+        self.assert_problem(rejected, "in-flight")
+        self.assertEqual(rejected.get("Retry-After"), "3")
         gate.set()
         self.assert_replay_of(first.receive(), proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_other_payload_while_the_first_runs(self):
-        """[R53] 422, not 409; the first is undisturbed."""
-        upstream, proxy, first, gate = self.running()
+    def test_different_body_returns_422(self):
+        """[R53] A fingerprint mismatch takes precedence over 409 and does not affect the first request."""
+        upstream, proxy, first, gate = self.setup_in_flight()
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         gate.set()
         self.assert_replay_of(first.receive(), proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_other_keys_are_not_held_up(self):
-        """[R34] Another key runs beside it."""
-        upstream, proxy, first, gate = self.running()
-        upstream.answer(response_bytes(201, b"other"))
+    def test_other_keys_are_not_blocked(self):
+        """[R34] A request with a different key runs concurrently."""
+        upstream, proxy, first, gate = self.setup_in_flight()
+        upstream.respond_with(response_bytes(201, b"other"))
         self.assertEqual(proxy.post('"other"', BODY).body, b"other")
         gate.set()
         self.assertEqual(first.receive().body, b"first")
 
 
 @on_both_stores
-class Wait(Flights):
-    def test_waiters_get_the_first_ones_response(self):
-        """[R59] Several waiters, one execution, the same bytes."""
-        upstream, proxy, first, gate = self.running(WAIT)
-        waiters = [self.begin(proxy) for _ in range(5)]
+class Wait(InFlightCase):
+    def test_waiters_receive_first_response(self):
+        """[R59] The request is executed once, and every waiter receives an exact replay."""
+        upstream, proxy, first, gate = self.setup_in_flight(WAIT)
+        waiters = [self.start_request(proxy) for _ in range(5)]
         self.wait_for_in_flight(proxy, 6)
         gate.set()
         original = first.receive()
@@ -75,57 +76,57 @@ class Wait(Flights):
             self.assert_replay_of(original, waiter.receive())
         self.assertEqual(upstream.hits(), 1)
 
-    def test_wait_ends_with_409(self):
-        """[R59] Not longer than `wait`, and nothing of the proxy's own making but the refusal."""
-        upstream, proxy, first, gate = self.running({"in_flight": {"action": "wait", "wait": "300ms"}})
+    def test_wait_timeout_returns_409(self):
+        """[R59] The duplicate is rejected when `wait` expires, and the first request continues."""
+        upstream, proxy, first, gate = self.setup_in_flight({"in_flight": {"action": "wait", "wait": "300ms"}})
         self.assert_problem(proxy.post('"k"', BODY), "in-flight")
         gate.set()
         self.assertEqual(first.receive().status, 201)
         self.assertEqual(upstream.hits(), 1)
 
-    def test_waiter_takes_its_turn_after_a_freed_key(self):
-        """[R59][R92] The first ended in 429: one of the waiters runs, the others get its response."""
+    def test_one_waiter_claims_released_key(self):
+        """[R59][R92] After a 429 releases the key, one waiter is forwarded and the others receive its response."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy=WAIT)
-        upstream.answer_next(gate, response_bytes(429, b"not now"))
-        first = self.begin(proxy)
+        upstream.respond_once(gate, response_bytes(429, b"not now"))
+        first = self.start_request(proxy)
         upstream.wait_for(1)
-        waiters = [self.begin(proxy) for _ in range(3)]
+        waiters = [self.start_request(proxy) for _ in range(3)]
         self.wait_for_in_flight(proxy, 4)
-        upstream.answer(response_bytes(201, b"second"))
+        upstream.respond_with(response_bytes(201, b"second"))
         gate.set()
         self.assertEqual(first.receive().status, 429)
-        answers = [waiter.receive() for waiter in waiters]
-        self.assertEqual([answer.body for answer in answers], [b"second"] * 3)
-        self.assertEqual(sorted(answer.replayed for answer in answers), [False, True, True])
+        responses = [waiter.receive() for waiter in waiters]
+        self.assertEqual([response.body for response in responses], [b"second"] * 3)
+        self.assertEqual(sorted(response.replayed for response in responses), [False, True, True])
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(upstream.requests[1].all("Idempotency-Attempt"), [])
 
-    def test_waiter_learns_that_the_outcome_is_unknown(self):
-        """[R59][R62] The first broke off: the waiter is told, not forwarded."""
+    def test_waiter_receives_outcome_unknown(self):
+        """[R59][R62] The waiter is not forwarded if the upstream drops the first request's connection."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy=WAIT)
-        upstream.answer(gate, CLOSE)
-        first = self.begin(proxy)
+        upstream.respond_with(gate, CLOSE)
+        first = self.start_request(proxy)
         upstream.wait_for(1)
-        waiter = self.begin(proxy)
+        waiter = self.start_request(proxy)
         self.wait_for_in_flight(proxy, 2)
         gate.set()
         self.assert_problem(first.receive(), "upstream-failed")
         self.assert_problem(waiter.receive(), "outcome-unknown")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_other_payload_does_not_wait(self):
-        """[R53] 422 at once although the route waits."""
-        _, proxy, first, gate = self.running(WAIT)
+    def test_different_body_does_not_wait(self):
+        """[R53] A fingerprint mismatch returns 422 immediately, even with `in_flight.action: wait`."""
+        _, proxy, first, gate = self.setup_in_flight(WAIT)
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         gate.set()
         self.assertEqual(first.receive().status, 201)
 
-    def test_waiter_that_goes_away(self):
-        """[R59] Leaves nothing behind: the first is answered, the next gets the replay."""
-        upstream, proxy, first, gate = self.running(WAIT)
-        waiter = self.begin(proxy)
+    def test_waiter_disconnect_does_not_affect_other_requests(self):
+        """[R59] The first request completes, and the next retry receives a replay."""
+        upstream, proxy, first, gate = self.setup_in_flight(WAIT)
+        waiter = self.start_request(proxy)
         self.wait_for_in_flight(proxy, 2)
         waiter.reset()
         gate.set()
@@ -133,17 +134,17 @@ class Wait(Flights):
         self.assertEqual(upstream.hits(), 1)
 
 
-class TwoInstances(OnPostgres, Flights):
-    def two(self, policy=None, *steps):
+class TwoInstances(OnPostgres, InFlightCase):
+    def setup_instances(self, policy=None, *steps):
         upstream = self.upstream(*steps)
         config = self.config(upstream, policy)
         return upstream, self.proxy(config, "one"), self.proxy(config, "two")
 
     def test_rejected_by_the_other_instance(self):
-        """[R56][R53] In flight here is in flight there; another payload is told apart there too."""
+        """[R56][R53] The second instance returns 409 for a duplicate and 422 for a different body."""
         gate = Gate()
-        upstream, one, two = self.two(None, gate, response_bytes(201, b"first"))
-        first = self.begin(one)
+        upstream, one, two = self.setup_instances(None, gate, response_bytes(201, b"first"))
+        first = self.start_request(one)
         upstream.wait_for(1)
         self.assert_problem(two.post('"k"', BODY), "in-flight")
         self.assert_problem(two.post('"k"', b"other"), "key-reused")
@@ -152,12 +153,12 @@ class TwoInstances(OnPostgres, Flights):
         self.assertEqual(upstream.hits(), 1)
 
     def test_waiter_on_the_other_instance(self):
-        """[R59] Waits for a request that another process runs, and gets its bytes."""
+        """[R59] A duplicate waits for a request in another process and receives its response."""
         gate = Gate()
-        upstream, one, two = self.two(WAIT, gate, response_bytes(201, b"first"))
-        first = self.begin(one)
+        upstream, one, two = self.setup_instances(WAIT, gate, response_bytes(201, b"first"))
+        first = self.start_request(one)
         upstream.wait_for(1)
-        waiters = [self.begin(two) for _ in range(3)]
+        waiters = [self.start_request(two) for _ in range(3)]
         self.wait_for_in_flight(two, 3)
         gate.set()
         original = first.receive()
@@ -165,35 +166,35 @@ class TwoInstances(OnPostgres, Flights):
             self.assert_replay_of(original, waiter.receive())
         self.assertEqual(upstream.hits(), 1)
 
-    def test_waiter_on_the_other_instance_takes_its_turn(self):
-        """[R59][R92] The key was freed by the other process: the waiter claims afresh."""
+    def test_waiter_claims_key_released_by_other_instance(self):
+        """[R59][R92] The waiter is forwarded after the first request fails with 503."""
         gate = Gate()
-        upstream, one, two = self.two(WAIT)
-        upstream.answer_next(gate, response_bytes(503, b"down"))
-        first = self.begin(one)
+        upstream, one, two = self.setup_instances(WAIT)
+        upstream.respond_once(gate, response_bytes(503, b"down"))
+        first = self.start_request(one)
         upstream.wait_for(1)
-        waiter = self.begin(two)
+        waiter = self.start_request(two)
         self.wait_for_in_flight(two, 1)
         gate.set()
         self.assertEqual(first.receive().status, 503)
-        answer = waiter.receive()
-        self.assertEqual((answer.status, answer.replayed), (201, False))
+        response = waiter.receive()
+        self.assertEqual((response.status, response.replayed), (201, False))
         self.assertEqual(upstream.hits(), 2)
 
-    def test_instance_that_dies(self):
-        """[R66] Its key becomes unknown for the other one after the lease, not free."""
-        upstream, one, two = self.two({"lease": "1s"}, Gate())
-        self.begin(one)
+    def test_instance_crash_leaves_unknown_outcome(self):
+        """[R66] When the lease expires, the surviving instance reports an unknown outcome instead of forwarding."""
+        upstream, one, two = self.setup_instances({"lease": "1s"}, Gate())
+        self.start_request(one)
         upstream.wait_for(1)
         one.kill()
-        self.assert_problem(self.settle(lambda: two.post('"k"', BODY)), "outcome-unknown")
+        self.assert_problem(self.retry_while_in_flight(lambda: two.post('"k"', BODY)), "outcome-unknown")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_record_of_one_is_replayed_by_the_other(self):
-        """[R74] Small and large bodies."""
-        upstream, one, two = self.two()
+    def test_response_is_replayed_by_other_instance(self):
+        """[R74] Covers a small and a large body."""
+        upstream, one, two = self.setup_instances()
         for size in (10, 2 << 20):
-            upstream.answer(response_bytes(201, b"x" * size))
+            upstream.respond_with(response_bytes(201, b"x" * size))
             self.assert_replay_of(one.post(f'"{size}"'), two.post(f'"{size}"'))
 
 

@@ -1,4 +1,4 @@
-"""How long a key lives: ttl, tombstones, renewal of a running request's lease."""
+"""Tests for key expiry, tombstones and lease renewal."""
 
 import time
 import unittest
@@ -16,82 +16,84 @@ LEASE, LEASE_SECONDS = "1500ms", 1.5
 
 @on_both_stores
 class Lifetime(SystemCase):
-    def test_key_is_free_after_its_ttl(self):
-        """[R104][R105][R106] Replays do not extend it; afterwards it is a first request, counted, for any payload."""
-        # Remembered after its ttl, so that the removal in the background cannot take away what is to be counted.
+    def test_key_is_reusable_after_ttl(self):
+        """[R104][R105][R106] An expired key is treated as new, whatever the payload, and its reuse is counted."""
+        # Without a tombstone, the reaper could delete the expired record before its reuse is counted.
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "2s", "tombstone": "1h"})
-        began = time.monotonic()
+        start = time.monotonic()
         proxy.post('"k"', BODY)
-        # Replayed all the time until it expires: each replay must leave the lifetime as it is.
-        wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires although it is used")
-        self.assertGreaterEqual(time.monotonic() - began, 1.9)
-        self.assertLess(time.monotonic() - began, 10)
+        # Retry continuously to check that replays do not extend the TTL.
+        wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires despite replays")
+        self.assertGreaterEqual(time.monotonic() - start, 1.9)
+        self.assertLess(time.monotonic() - start, 10)
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(upstream.requests[1].all("Idempotency-Attempt"), [])
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
-        wait_until(lambda: proxy.post('"k"', b"other").status == 201, "free for another payload too")
+        wait_until(lambda: proxy.post('"k"', b"other").status == 201, "a different payload is accepted")
 
-    def test_tombstone(self):
-        """[R102][R106] `after_ttl: reject`: 412 #key-expired, never 410, nothing forwarded."""
+    def test_after_ttl_reject_returns_412(self):
+        """[R102][R106]"""
         upstream, proxy = self.setup_pair(
             policy={"lease": "1s", "ttl": "1s", "after_ttl": "reject", "tombstone": "1h"})
         proxy.post('"k"', BODY)
-        refused = wait_until(lambda: (answer := proxy.post('"k"', BODY)).status != 201 and answer, "the key expires")
-        self.assert_problem(refused, "key-expired")
+        rejected = wait_until(lambda: (response := proxy.post('"k"', BODY)).status != 201 and response,
+                              "the key expires")
+        self.assert_problem(rejected, "key-expired")
         self.assert_problem(proxy.post('"k"', b"other"), "key-expired")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_tombstone_executed(self):
-        """[R106] `after_ttl: execute` with a tombstone: executed again, and counted."""
+    def test_after_ttl_execute_forwards_and_logs_reuse(self):
+        """[R106]"""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s", "tombstone": "1h"})
         proxy.post('"k"', BODY)
         wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires")
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
-        self.assertIn(f"after its ttl, and its request is executed as a new one: key_hash {proxy.access_log(1)[0]['key_hash']}",
+        key_hash = proxy.access_log(1)[0]["key_hash"]
+        self.assertIn(f"key reused after its ttl; executing the request as a new request; key_hash {key_hash}",
                       proxy.stderr_text())
 
     def test_lease_of_a_running_request_is_renewed(self):
-        """[R66] The upstream takes several leases long: the key stays in flight and is completed."""
+        """[R66] The record stays in flight for several lease periods and is then completed."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
-            began = time.monotonic()
+            start = time.monotonic()
             self.assertEqual(proxy.post('"k"', BODY).summary(), (409, "in-flight"))
 
             def still_in_flight():
                 self.assertEqual(proxy.post('"k"', BODY).summary(), (409, "in-flight"))
-                return time.monotonic() - began > 3.5 * LEASE_SECONDS
+                return time.monotonic() - start > 3.5 * LEASE_SECONDS
 
-            wait_until(still_in_flight, "three leases and a half")
+            wait_until(still_in_flight, "3.5 lease periods")
             gate.set()
             first = connection.receive()
         self.assertEqual(first.body, b"slow")
         self.assert_replay_of(first, proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_ttl_does_not_end_a_running_request(self):
-        """[R104][R107] Older than its ttl and still in flight: refused, not executed a second time."""
+    def test_in_flight_record_does_not_expire(self):
+        """[R104][R107] Duplicates get 409 even after the TTL has elapsed."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE, "ttl": LEASE})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
-            began = time.monotonic()
+            start = time.monotonic()
 
             def still_in_flight():
                 self.assertEqual(proxy.post('"k"', BODY).summary(), (409, "in-flight"))
-                return time.monotonic() - began > 2.5 * LEASE_SECONDS
+                return time.monotonic() - start > 2.5 * LEASE_SECONDS
 
-            wait_until(still_in_flight, "twice the ttl")
+            wait_until(still_in_flight, "2.5 times the TTL")
             gate.set()
             self.assertEqual(connection.receive().body, b"slow")
         self.assertEqual(upstream.hits(), 1)
 
     def test_expired_records_are_removed_in_the_background(self):
-        """[R107] Removal is somebody's own work, and counted."""
+        """[R107]"""
         _, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
         for number in range(50):
             proxy.post(f'"{number}"', BODY)

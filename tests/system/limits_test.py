@@ -1,4 +1,4 @@
-"""Sizes, times and expectations: what is too large, too slow or not asked for."""
+"""Tests for request size limits, client timeouts and the Expect header."""
 
 import unittest
 
@@ -8,8 +8,8 @@ from malformed import CHUNKED, KEY, post
 
 
 class Limits(SystemCase):
-    def test_head_too_large(self):
-        """[R131] Over `limits.request_head`: 431 #head-too-large."""
+    def test_oversized_head_returns_431(self):
+        """[R131]"""
         upstream, proxy = self.setup_pair(server={"limits": {"request_head": "8KiB"}})
         many = [("X-Field", "v" * 100)] * 100
         for fields in ([("X-Big", "v" * 9000)], many):
@@ -17,39 +17,40 @@ class Limits(SystemCase):
         self.assertEqual(upstream.bytes_received, 0)
         self.assertEqual(proxy.post('"k"', fields=[("X-Fits", "v" * 6000)]).status, 201)
 
-    def test_target_length(self):
-        """[R131] 8000 octets are supported; far more is 414 (or 431)."""
+    def test_target_length_limit(self):
+        """[R131] A target of about 8000 bytes is accepted. A much longer target gets 414 or 431."""
         upstream, proxy = self.setup_pair()
         self.assertEqual(proxy.post('"k"', target="/pay?" + "q" * 7990).status, 201)
         self.assertIn(proxy.post('"k2"', target="/pay?" + "q" * 40_000).status, (414, 431))
         self.assertIn(proxy.post('"k3"', target="/pay?" + "q" * 100_000).status, (414, 431))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_body_too_large(self):
-        """[R131] Over `limits.request_body`: 413 before a record exists, by length and chunked."""
+    def test_oversized_body_returns_413(self):
+        """[R131] The limit also applies to chunked bodies, and no record is created."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         big = b"x" * 65_537
         self.assert_problem(proxy.post('"k"', big), "body-too-large")
         with proxy.connect() as connection:
-            connection.send_anyway(post(CHUNKED, body=b"10001\r\n" + big + b"\r\n0\r\n\r\n"))
+            connection.send_ignoring_errors(post(CHUNKED, body=b"10001\r\n" + big + b"\r\n0\r\n\r\n"))
             self.assert_problem(connection.receive(), "body-too-large")
         self.assertEqual(upstream.bytes_received, 0)
         self.assertEqual(proxy.post('"k"', big[1:]).status, 201)
 
-    def test_client_that_sends_all_before_it_reads(self):
-        """[R128] It hears of the 413 however large its body is, as most HTTP libraries do not look before they have sent it."""
+    def test_client_receives_413_after_sending_entire_body(self):
+        """[R128] Most HTTP libraries read the response only after they have sent the whole request."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         size = 32 << 20
         for target in (b"/pay", b"/plain"):
             with self.subTest(target), proxy.connect() as connection:
-                connection.send(b"POST " + target + b" HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nContent-Length: %d\r\n\r\n" % size)
+                connection.send(b"POST " + target
+                                + b" HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nContent-Length: %d\r\n\r\n" % size)
                 connection.send(bytes(size))
                 self.assert_problem(connection.receive(), "body-too-large")
                 self.assertTrue(connection.closed_by_peer())
         self.assertEqual(upstream.bytes_received, 0)
 
     def test_expect_continue(self):
-        """[R123] 100 at once for a head that is fine; 413 and 400 without reading the body; other expectations 417."""
+        """[R123] A valid head gets 100, an invalid head gets 413 or 400 without 100, and other expectations get 417."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         expect = b"Expect: 100-continue"
         with proxy.connect() as connection:
@@ -74,12 +75,13 @@ class Limits(SystemCase):
         self.assertEqual(upstream.hits(), 1)
         self.assertEqual(upstream.requests[0].all("Expect"), [])
 
-    def test_slow_head_and_slow_body(self):
-        """[R148] A head or body that stops coming ends the connection, and nothing is forwarded."""
-        upstream, proxy = self.setup_pair(server={"timeouts": {"head": "300ms", "body_idle": "300ms", "keep_alive": "300ms"}})
-        for beginning in (b"POST /pay HTT", b"", post(b"Content-Length: 5", body=b"he")):
-            with self.subTest(beginning), Connection(proxy.port) as connection:
-                connection.send(beginning)
+    def test_stalled_request_times_out_and_is_not_forwarded(self):
+        """[R148]"""
+        upstream, proxy = self.setup_pair(
+            server={"timeouts": {"head": "300ms", "body_idle": "300ms", "keep_alive": "300ms"}})
+        for partial in (b"POST /pay HTT", b"", post(b"Content-Length: 5", body=b"he")):
+            with self.subTest(partial), Connection(proxy.port) as connection:
+                connection.send(partial)
                 while connection.receive() is not None:
                     pass
         self.assertEqual(upstream.bytes_received, 0)
@@ -87,22 +89,21 @@ class Limits(SystemCase):
         self.assertEqual(proxy.post('"k"').status, 201)
 
 
-class Times(SystemCase):
-    def test_keep_alive(self):
-        """`timeouts.keep_alive`: between two requests, and without a word."""
+class Timeouts(SystemCase):
+    def test_idle_connection_closes_after_keep_alive_timeout(self):
         _, proxy = self.setup_pair(server={"timeouts": {"keep_alive": "300ms", "head": "120s"}})
         with proxy.connect() as connection:
-            self.assertEqual(connection.ask("GET", "/plain").status, 201)
+            self.assertEqual(connection.request("GET", "/plain").status, 201)
             self.assertTrue(connection.closed_by_peer())
 
-    def test_half_a_head(self):
-        """`timeouts.head`: from its first byte on; 408, and the connection ends."""
+    def test_incomplete_head_returns_408(self):
+        """`timeouts.head` starts at the first byte of the request."""
         upstream, proxy = self.setup_pair(server={"timeouts": {"keep_alive": "120s", "head": "1500ms"}})
         with proxy.connect() as connection:
-            self.assertEqual(connection.ask("GET", "/plain").status, 201)
+            self.assertEqual(connection.request("GET", "/plain").status, 201)
             connection.send(b"GET /plain HTTP/1.1\r\nHost: a\r\n")
-            answer = connection.receive("GET")
-            self.assertEqual((answer.status, answer.get("Connection").lower()), (408, "close"))
+            response = connection.receive("GET")
+            self.assertEqual((response.status, response.get("Connection").lower()), (408, "close"))
             self.assertTrue(connection.closed_by_peer())
         self.assertEqual(upstream.hits(), 1)
 

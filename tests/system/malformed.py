@@ -1,4 +1,4 @@
-"""Requests that no reading may accept, byte for byte."""
+"""Raw malformed requests that the proxy must reject."""
 
 KEY = b'Idempotency-Key: "k"\r\n'
 HOST = b"Host: api.example.com\r\n"
@@ -10,12 +10,12 @@ def post(*field_lines, body=b"", line=b"POST /pay HTTP/1.1", host=HOST):
 
 CHUNKED = b"Transfer-Encoding: chunked"
 
-# name -> bytes; each is refused with 400 (or a more precise 4xx/5xx) and the connection is closed.
-FRAMING_FAULTS = {
+# name -> raw request. The proxy must respond with 400, or a more specific error status, and close the connection.
+INVALID_FRAMING = {
     "both framings": post(CHUNKED, b"Content-Length: 5", body=b"0\r\n\r\n"),
     "both framings, length first": post(b"Content-Length: 5", CHUNKED, body=b"0\r\n\r\n"),
     "length list": post(b"Content-Length: 5, 6", body=b"hello"),
-    "length list of equals": post(b"Content-Length: 5, 5", body=b"hello"),
+    "list of equal lengths": post(b"Content-Length: 5, 5", body=b"hello"),
     "two different lengths": post(b"Content-Length: 5", b"Content-Length: 6", body=b"hello!"),
     "two equal lengths": post(b"Content-Length: 5", b"Content-Length: 5", body=b"hello"),
     "plus sign": post(b"Content-Length: +5", body=b"hello"),
@@ -38,7 +38,7 @@ FRAMING_FAULTS = {
     "chunked in HTTP/1.0": post(CHUNKED, body=b"0\r\n\r\n", line=b"POST /pay HTTP/1.0"),
 }
 
-HEAD_FAULTS = {
+INVALID_HEADS = {
     "no Host": post(host=b""),
     "two Hosts": post(host=HOST + b"Host: other.example\r\n"),
     "two equal Hosts": post(host=HOST + HOST),
@@ -47,7 +47,7 @@ HEAD_FAULTS = {
     "space before the colon": post(b"X-A : 1"),
     "tab before the colon": post(b"Content-Length\t: 0"),
     "obs-fold": post(b"X-A: 1\r\n  folded"),
-    "field line beginning with a space, first": post(host=b" X: 1\r\n" + HOST),
+    "space before the first header": post(host=b" X: 1\r\n" + HOST),
     "bare CR in a value": post(b"X-A: 1\rX-B: 2"),
     "bare LF line end": post(b"X-A: 1\nX-B: 2"),
     "NUL in a value": post(b"X-A: a\0b"),
@@ -68,13 +68,13 @@ HEAD_FAULTS = {
     "lower-case protocol": post(line=b"POST /pay http/1.1"),
     "bad version": post(line=b"POST /pay HTTP/1.x"),
     "future version": post(line=b"POST /pay HTTP/3.0"),
-    "ancient version": b"POST /pay\r\n\r\n",
+    "HTTP/0.9": b"POST /pay\r\n\r\n",
     "connect": b"CONNECT api.example.com:443 HTTP/1.1\r\nHost: api.example.com:443\r\n\r\n",
     "TLS hello": bytes.fromhex("16030100c8010000c40303") + bytes(190) + b"\r\n\r\n",
     "HTTP/2 preface": b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 }
 
-BODY_FAULTS = {
+INVALID_BODIES = {
     "bad chunk size": post(CHUNKED, body=b"x\r\nhello\r\n0\r\n\r\n"),
     "empty chunk size": post(CHUNKED, body=b"\r\nhello\r\n0\r\n\r\n"),
     "negative chunk size": post(CHUNKED, body=b"-5\r\nhello\r\n0\r\n\r\n"),

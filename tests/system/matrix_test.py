@@ -1,35 +1,35 @@
-"""Every preset in every situation: what the last request gets, how often the upstream ran, and whether it says that it is a replay.
+"""Tests every preset in every scenario, checking the final response, the execution count and the replay header.
 
-The expected values come from the table of presets in config/README.md and from the API that each preset is named after.
+The expected values come from deploy/docs/reference/policy.md and from the API that each preset is named after.
 """
 
 import itertools
 import unittest
 
 from harness.cases import SystemCase, on_both_stores
-from harness.client import MARKER
+from harness.client import REPLAY_HEADER
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
-# What happens in each situation; the row tells of the request that comes last.
-SITUATIONS = {
-    "first": "a request whose key was never seen",
-    "retry": "the same again",
-    "mismatch": "another request under the same key",
-    "in flight": "the same while the first one runs",
-    "unknown": "the same after the upstream took the first one and closed the connection",
-    "expired": "the same when the key's lifetime is over",
-    "2xx": "the same after the upstream answered 200",
-    "4xx": "the same after the upstream answered 404, and would again",
-    "5xx": "the same after the upstream answered 500, and would again",
-    "busy": "the same after the upstream answered 409, and would again",
-    "gateway": "the same after the upstream, a gateway itself, answered 502, and would again",
+# Each row of TABLE gives the expected result for the last request of one of these scenarios.
+SCENARIOS = {
+    "first": "a request with a new key",
+    "retry": "an identical retry",
+    "mismatch": "a different request with the same key",
+    "in flight": "a retry while the first request is in progress",
+    "unknown": "a retry after the upstream closed the connection without responding",
+    "expired": "a retry after the key has expired",
+    "2xx": "a retry when the upstream always returns 200",
+    "4xx": "a retry when the upstream always returns 404",
+    "5xx": "a retry when the upstream always returns 500",
+    "busy": "a retry when the upstream always returns 409",
+    "gateway": "a retry when the upstream is a gateway that always returns 502",
     "no key": "a request without a key",
 }
 
 TABLE = """
-preset            situation  status  problem          executions  marker
+preset            scenario   status  problem          executions  marker
 ietf              first      201     -                1           no
 ietf              retry      201     -                1           yes
 ietf              mismatch   422     key-reused       1           no
@@ -137,7 +137,7 @@ cloudevents       no key     400     key-missing      0           no
 
 
 def cells(line):
-    """Columns are two spaces or more apart."""
+    """Splits a table row into cells, which are separated by at least two spaces."""
     return tuple(cell.strip() for cell in line.split("  ") if cell.strip())
 
 
@@ -148,9 +148,9 @@ JSON = ("Content-Type", "application/json")
 FORM = ("Content-Type", "application/x-www-form-urlencoded")
 
 
-def as_idempotency_key(spelling, content_type=JSON, body=b'{"amount":%d}'):
+def header_key_builder(key_format, content_type=JSON, body=b'{"amount":%d}'):
     def request(key, number):
-        return ([("Idempotency-Key", spelling.format(key))] if key else []) + [content_type], body % number
+        return ([("Idempotency-Key", key_format.format(key))] if key else []) + [content_type], body % number
     return request
 
 
@@ -169,13 +169,13 @@ def cloudevents(key, number):
     return (event if key else []) + [JSON], b'{"order":%d}' % number
 
 
-# How a request of each kind is written: fields and body for a key (None: without one) and a number that makes it another one.
-SENDERS = {
-    "ietf": as_idempotency_key('"{}"'),
-    "stripe-v1": as_idempotency_key("{}", FORM, b"amount=%d&currency=eur"),
-    "stripe-v2": as_idempotency_key("{}"),
-    "brandur": as_idempotency_key("{}"),
-    "toss": as_idempotency_key("{}"),
+# Each builder takes a key (or None) and a number that varies the body, and returns (headers, body).
+REQUEST_BUILDERS = {
+    "ietf": header_key_builder('"{}"'),
+    "stripe-v1": header_key_builder("{}", FORM, b"amount=%d&currency=eur"),
+    "stripe-v2": header_key_builder("{}"),
+    "brandur": header_key_builder("{}"),
+    "toss": header_key_builder("{}"),
     "aws-client-token": client_token,
     "webhook": webhook,
     "cloudevents": cloudevents,
@@ -183,52 +183,53 @@ SENDERS = {
 
 
 def created(status=201):
-    """An upstream that creates at /NAME/items/1, and shows there what it has created."""
-    def answer(request):
+    """Returns an upstream handler that creates /NAME/items/1 on POST and returns that resource on GET."""
+    def respond(request):
         path = request.target.partition("?")[0]
         if request.method == "GET":
             return response_bytes(200, b'{"id":1,"state":"current"}', [JSON])
         return response_bytes(status, b'{"id":1,"state":"new"}', [JSON, ("Location", f"{path}/items/1")])
-    return answer
+    return respond
 
 
 @on_both_stores
 class Matrix(SystemCase):
     def start(self):
-        """Two routes a preset: the preset itself, and one whose keys live a second."""
-        self.upstream_now = self.upstream(created())
+        """Starts a proxy with two routes per preset: one with the defaults and one with a TTL of one second."""
+        self.app = self.upstream(created())
         routes = []
         for preset in PRESETS:
             routes.append(self.route(preset, preset, {}))
-            routes.append(self.route(f"{preset}-brief", preset, {"lease": "1s", "ttl": "1s"}))
-        self.proxy_now = self.proxy({**self.config(self.upstream_now), "routes": routes})
+            routes.append(self.route(f"{preset}-short-ttl", preset, {"lease": "1s", "ttl": "1s"}))
+        self.oncegate = self.proxy({**self.config(self.app), "routes": routes})
         self.keys = (f"key-{number:08}" for number in itertools.count(1))
 
     @staticmethod
-    def route(name, preset, more):
-        policy = {"preset": preset, "scope": ["route"], **more}
-        return {"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": "app", "idempotency": policy}
+    def route(name, preset, overrides):
+        policy = {"preset": preset, "scope": ["route"], **overrides}
+        return {"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": "app",
+                "idempotency": policy}
 
-    def ask(self, preset, key, number=100, brief=False):
-        fields, body = SENDERS[preset](key, number)
-        return self.proxy_now.ask("POST", f"/{preset}{'-brief' if brief else ''}", fields, body)
+    def send(self, preset, key, number=100, short_ttl=False):
+        fields, body = REQUEST_BUILDERS[preset](key, number)
+        return self.oncegate.request("POST", f"/{preset}{'-short-ttl' if short_ttl else ''}", fields, body)
 
     def executions(self):
-        return sum(1 for request in self.upstream_now.requests if request.method == "POST")
+        return sum(1 for request in self.app.requests if request.method == "POST")
 
-    # --- the situations: each gives the last answer
+    # --- Scenarios. Each method returns the last response.
 
     def first(self, preset):
-        return self.ask(preset, next(self.keys))
+        return self.send(preset, next(self.keys))
 
     def retry(self, preset, *steps, number=100):
-        """`steps`: what the upstream does with the first request, and with a second one should it get it."""
+        """Sends two requests with the same key. The upstream runs `steps` for each request that reaches it."""
         key = next(self.keys)
         if steps:
-            self.upstream_now.answer(*steps)
-        self.ask(preset, key)
-        last = self.ask(preset, key, number)
-        self.upstream_now.answer(created())
+            self.app.respond_with(*steps)
+        self.send(preset, key)
+        last = self.send(preset, key, number)
+        self.app.respond_with(created())
         return last
 
     def mismatch(self, preset):
@@ -236,75 +237,79 @@ class Matrix(SystemCase):
 
     def in_flight(self, preset):
         key, gate = next(self.keys), Gate()
-        fields, body = SENDERS[preset](key, 100)
-        before = len(self.upstream_now.requests)
-        self.upstream_now.answer_next(gate, created())
-        with self.proxy_now.connect() as first, self.proxy_now.connect() as second:
+        fields, body = REQUEST_BUILDERS[preset](key, 100)
+        before = len(self.app.requests)
+        self.app.respond_once(gate, created())
+        with self.oncegate.connect() as first, self.oncegate.connect() as second:
             first.send(request_bytes("POST", f"/{preset}", fields, body))
-            self.upstream_now.wait_for(before + 1)
+            self.app.wait_for(before + 1)
             second.send(request_bytes("POST", f"/{preset}", fields, body))
-            if preset == "aws-client-token":  # waits: the second has come as far as it can
-                wait_until(lambda: self.proxy_now.metric("oncegate_requests_in_flight", route=preset) == 2, "the second waits")
+            if preset == "aws-client-token":  # This preset makes duplicates wait.
+                wait_until(lambda: self.oncegate.metric("oncegate_requests_in_flight", route=preset) == 2,
+                           "the duplicate is waiting")
                 gate.set()
-            answer = second.receive()
+            response = second.receive()
             gate.set()
-            self.assertEqual((first.receive().status, answer.replayed), (201, preset == "aws-client-token"))
-        return answer
+            self.assertEqual((first.receive().status, response.replayed), (201, preset == "aws-client-token"))
+        return response
 
     def unknown(self, preset):
         key = next(self.keys)
-        self.upstream_now.answer_next(CLOSE)
-        self.assert_problem(self.ask(preset, key), "upstream-failed")
-        return self.ask(preset, key)
+        self.app.respond_once(CLOSE)
+        self.assert_problem(self.send(preset, key), "upstream-failed")
+        return self.send(preset, key)
 
     def no_key(self, preset):
-        return self.ask(preset, None)
+        return self.send(preset, None)
 
     def status(self, preset, status):
         return self.retry(preset, created(status))
 
-    def last_of(self, preset, situation):
+    def run_scenario(self, preset, scenario):
         statuses = {"2xx": 200, "4xx": 404, "5xx": 500, "busy": 409, "gateway": 502}
-        if situation in statuses:
-            return self.status(preset, statuses[situation])
-        return getattr(self, situation.replace(" ", "_"))(preset)
+        if scenario in statuses:
+            return self.status(preset, statuses[scenario])
+        return getattr(self, scenario.replace(" ", "_"))(preset)
 
-    def outcome(self, preset, situation):
-        """As a row of the table has it."""
+    def outcome(self, preset, scenario):
+        """Runs a scenario and returns the result as a table row."""
         before = self.executions()
-        return self.as_row(preset, situation, self.last_of(preset, situation), self.executions() - before)
+        return self.as_row(preset, scenario, self.run_scenario(preset, scenario), self.executions() - before)
 
     @staticmethod
-    def as_row(preset, situation, last, executions):
-        marked = any(name.lower() == MARKER for name, _ in last.pairs())
-        return (preset, situation, str(last.status), last.problem() or "-", str(executions), "yes" if marked else "no")
+    def as_row(preset, scenario, last, executions):
+        marked = any(name.lower() == REPLAY_HEADER for name, _ in last.pairs())
+        return (preset, scenario, str(last.status), last.problem() or "-", str(executions), "yes" if marked else "no")
 
-    def test_the_table(self):
-        """[R4][R5][R41][R55][R58][R59][R62][R63][R91][R109] All rows but those of expiry, on one proxy."""
+    def test_presets_match_table(self):
+        """[R4][R5][R41][R55][R58][R59][R62][R63][R91][R109] Covers all rows except "expired"."""
         self.start()
         for row in ROWS:
             if row[1] != "expired":
                 with self.subTest(" ".join(row[:2])):
                     self.assertEqual(self.outcome(*row[:2]), row)
 
-    def test_expired(self):
-        """[R102][R105][R106] The rows of expiry: all keys are made first, then asked for until they run again."""
+    def test_expired_keys_match_table(self):
+        """[R102][R105][R106] All keys are created first, so that their TTLs overlap."""
         self.start()
         keys = {preset: next(self.keys) for preset in PRESETS}
         for preset, key in keys.items():
-            self.ask(preset, key, brief=True)
+            self.send(preset, key, short_ttl=True)
         for row in (row for row in ROWS if row[1] == "expired"):
             with self.subTest(row[0]):
                 before = self.executions()
-                last = wait_until(lambda preset=row[0]: not (answer := self.ask(preset, keys[preset], brief=True)).replayed and answer,
-                                  "the key has expired")
+
+                def fresh_response(preset=row[0]):
+                    response = self.send(preset, keys[preset], short_ttl=True)
+                    return not response.replayed and response
+
+                last = wait_until(fresh_response, "the key has expired")
                 self.assertEqual(self.as_row(*row[:2], last, 1 + self.executions() - before), row)
 
 
 class Table(unittest.TestCase):
-    def test_every_preset_has_every_situation_once(self):
-        """No row is missing, none is there twice."""
-        self.assertEqual([row[:2] for row in ROWS], list(itertools.product(SENDERS, SITUATIONS)))
+    def test_table_has_one_row_per_preset_and_scenario(self):
+        self.assertEqual([row[:2] for row in ROWS], list(itertools.product(REQUEST_BUILDERS, SCENARIOS)))
         self.assertEqual({len(row) for row in ROWS}, {6})
 
 

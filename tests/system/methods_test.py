@@ -1,4 +1,4 @@
-"""Which methods a policy holds for, which requests have no key, and streams of events under a policy."""
+"""Tests for request methods, optional keys and event streams on keyed routes."""
 
 import unittest
 
@@ -8,7 +8,7 @@ from harness.http import request_bytes, response_bytes
 from harness.upstream import Gate
 
 BODY = b'{"amount":100}'
-EVERY_METHOD = ["GET", "HEAD", "OPTIONS", "TRACE", "POST", "PUT", "PATCH", "DELETE", "PURGE"]
+ALL_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE", "POST", "PUT", "PATCH", "DELETE", "PURGE"]
 SAFE = ("GET", "HEAD", "OPTIONS", "TRACE")
 
 
@@ -17,62 +17,63 @@ class Methods(SystemCase):
         return [{"name": "pay", "match": {"methods": methods, "path": "/pay/**"}, "upstream": "app",
                  "idempotency": {"scope": ["route"], "key": {"syntax": "any"}}}]
 
-    def test_methods_that_a_route_lists(self):
-        """[R2][R6] PUT, DELETE and any other are enforced when they are listed; safe methods never are, listed or not."""
+    def test_policy_applies_to_listed_unsafe_methods(self):
+        """[R2][R6] Safe methods are passed through even if the route lists them."""
         upstream = self.upstream()
-        proxy = self.proxy({**self.config(upstream), "routes": self.routes(EVERY_METHOD)})
-        for method in EVERY_METHOD:
+        proxy = self.proxy({**self.config(upstream), "routes": self.routes(ALL_METHODS)})
+        for method in ALL_METHODS:
             with self.subTest(method):
                 body = None if method in SAFE else BODY
                 before = upstream.hits()
-                answers = [proxy.ask(method, "/pay", [("Idempotency-Key", f'"{method}"')], body) for _ in range(2)]
-                self.assertEqual([answer.replayed for answer in answers], [False, method not in SAFE])
+                responses = [proxy.request(method, "/pay", [("Idempotency-Key", f'"{method}"')], body)
+                             for _ in range(2)]
+                self.assertEqual([response.replayed for response in responses], [False, method not in SAFE])
                 self.assertEqual(upstream.hits() - before, 2 if method in SAFE else 1)
 
-    def test_method_under_the_same_key(self):
-        """[R6][R44] DELETE after PUT with one key is another request."""
+    def test_same_key_with_different_method_is_rejected(self):
+        """[R6][R44]"""
         upstream = self.upstream()
         proxy = self.proxy({**self.config(upstream), "routes": self.routes(["PUT", "DELETE"])})
-        first = proxy.ask("PUT", "/pay/7", keyed('"k"'), BODY)
-        self.assert_problem(proxy.ask("DELETE", "/pay/7", keyed('"k"'), BODY), "key-reused")
-        self.assert_replay_of(first, proxy.ask("PUT", "/pay/7", keyed('"k"'), BODY))
+        first = proxy.request("PUT", "/pay/7", keyed('"k"'), BODY)
+        self.assert_problem(proxy.request("DELETE", "/pay/7", keyed('"k"'), BODY), "key-reused")
+        self.assert_replay_of(first, proxy.request("PUT", "/pay/7", keyed('"k"'), BODY))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_method_in_another_spelling(self):
-        """[R1] `patch`, which many servers take for PATCH, never reaches one past the policy; nor does a route's own method."""
+    def test_method_in_wrong_case_is_rejected(self):
+        """[R1] Many servers treat `patch` as PATCH, so forwarding it would bypass the policy."""
         upstream = self.upstream()
-        proxy = self.proxy({**self.config(upstream), "routes": [*self.routes(["PATCH", "PURGE"]),
-                                                                {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}]})
-        for sent, meant in (("patch", "PATCH"), ("Purge", "PURGE"), ("get", "GET"), ("head", "HEAD")):
+        fallback = {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}
+        proxy = self.proxy({**self.config(upstream), "routes": [*self.routes(["PATCH", "PURGE"]), fallback]})
+        for sent, expected in (("patch", "PATCH"), ("Purge", "PURGE"), ("get", "GET"), ("head", "HEAD")):
             with self.subTest(sent):
-                answer = proxy.ask(sent, "/pay", keyed('"k"'), BODY)
-                self.assert_problem(answer, "bad-request")
-                self.assertIn(f"send {meant}.", answer.json()["detail"])
+                response = proxy.request(sent, "/pay", keyed('"k"'), BODY)
+                self.assert_problem(response, "bad-request")
+                self.assertIn(f"send {expected}.", response.json()["detail"])
         self.assertEqual(upstream.hits(), 0)
-        self.assertEqual(proxy.ask("brew", "/pay", (), BODY).status, 201)
+        self.assertEqual(proxy.request("brew", "/pay", (), BODY).status, 201)
 
-    def test_mode_off(self):
-        """[R1] The policy is only checked: any key passes, nothing is recorded, and the page promises nothing."""
+    def test_mode_off_forwards_every_request(self):
+        """[R1] Keys are not validated, nothing is recorded, and the policy page omits the route."""
         upstream, proxy = self.setup_pair(policy={"mode": "off"})
         for key in ('"k"', '"k"', "a, b", ""):
-            answer = proxy.post(key, BODY)
-            self.assertEqual((answer.status, answer.replayed), (201, False))
+            response = proxy.post(key, BODY)
+            self.assertEqual((response.status, response.replayed), (201, False))
         self.assertEqual(upstream.hits(), 4)
-        page = proxy.ask("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
+        page = proxy.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
         self.assertEqual(page["routes"], [])
 
 
 class Keys(SystemCase):
     def test_keyless_requests_are_counted(self):
-        """[R5] Where the key is optional they pass, and can be seen."""
+        """[R5] If the key is optional, requests without one are forwarded."""
         upstream, proxy = self.setup_pair(policy={"key": {"required": False}})
         for _ in range(3):
-            self.assertEqual(proxy.ask("POST", "/pay", (), BODY).status, 201)
+            self.assertEqual(proxy.request("POST", "/pay", (), BODY).status, 201)
         proxy.post('"k"', BODY)
         self.assertEqual((upstream.hits(), proxy.metric("oncegate_keyless_requests_total", route="pay")), (4, 3))
 
-    def test_string_with_many_parameters(self):
-        """[R21][R23] 256 parameters of 64 characters: read, and no part of the key."""
+    def test_key_parameters_are_ignored(self):
+        """[R21][R23] The parser accepts 256 parameters of 64 characters each."""
         upstream, proxy = self.setup_pair(policy={"key": {"syntax": "string"}})
         parameters = "".join(f";{'p' * 61}{number:03}" for number in range(256))
         first = proxy.post('"k"' + parameters, BODY)
@@ -80,64 +81,68 @@ class Keys(SystemCase):
         self.assert_replay_of(first, proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_keys_that_differ_in_case_only(self):
-        """[R27] Are two keys."""
+    def test_keys_are_case_sensitive(self):
+        """[R27]"""
         upstream, proxy = self.setup_pair()
         self.assertEqual([proxy.post(key, BODY).replayed for key in ('"abc"', '"ABC"', '"abc"')], [False, False, True])
         self.assertEqual(upstream.hits(), 2)
 
-    def test_fields_that_signers_and_tracers_change(self):
-        """[R45] Each try has others; it is the same request."""
+    def test_signature_and_trace_headers_do_not_affect_fingerprint(self):
+        """[R45] These headers can change on every retry."""
         upstream, proxy = self.setup_pair()
-        names = ("Date", "traceparent", "tracestate", "Authorization", "User-Agent", "webhook-timestamp", "webhook-signature",
-                 "Signature", "Signature-Input", "Content-Digest", "X-Request-Id")
-        first, second = (proxy.post('"k"', BODY, fields=[(name, f"try-{number}") for name in names]) for number in (1, 2))
+        names = ("Date", "traceparent", "tracestate", "Authorization", "User-Agent", "webhook-timestamp",
+                 "webhook-signature", "Signature", "Signature-Input", "Content-Digest", "X-Request-Id")
+        first, second = (proxy.post('"k"', BODY, fields=[(name, f"try-{number}") for name in names])
+                         for number in (1, 2))
         self.assert_replay_of(first, second)
         self.assertEqual(upstream.hits(), 1)
 
 
 class Errors(SystemCase):
-    def test_whatever_the_client_accepts(self):
-        """[R95][R96][R99] A whole problem document with its Link, for browsers and for those who want something else."""
+    def test_errors_are_problem_documents_regardless_of_accept(self):
+        """[R95][R96][R99]"""
         _, proxy = self.setup_pair(policy={"key": {"max_length": 10}})
         proxy.post('"k"', BODY)
         for accept in ("text/html", "application/xml;q=1, */*;q=0", "image/*"):
-            wanted = [("Accept", accept)]
-            self.assert_problem(proxy.ask("POST", "/pay", wanted, BODY), "key-missing")
-            self.assert_problem(proxy.post('"12345678901"', BODY, fields=wanted), "key-invalid")
-            self.assert_problem(proxy.post('"k"', b"other", fields=wanted), "key-reused")
+            headers = [("Accept", accept)]
+            self.assert_problem(proxy.request("POST", "/pay", headers, BODY), "key-missing")
+            self.assert_problem(proxy.post('"12345678901"', BODY, fields=headers), "key-invalid")
+            self.assert_problem(proxy.post('"k"', b"other", fields=headers), "key-reused")
 
 
 class EventStreams(SystemCase):
-    def test_events_pass_as_they_come_and_are_replayed_as_one_answer(self):
-        """[R76][R89] The client gets each event at once, although the answer is being recorded; the retry gets them all."""
+    def test_events_are_streamed_and_replayed_as_one_response(self):
+        """[R76][R89] Recording must not delay individual events."""
         gates = [Gate(), Gate()]
         event = b"data: %d\n\n"
         chunk = b"A\r\n" + event + b"\r\n"
-        upstream, proxy = self.setup_pair(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
-                                          chunk % 11, gates[0], chunk % 12, gates[1], b"0\r\n\r\n")
+        upstream, proxy = self.setup_pair(
+            b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
+            chunk % 11, gates[0], chunk % 12, gates[1], b"0\r\n\r\n")
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             self.assertEqual(connection.receive_head().get("Content-Type"), "text/event-stream")
             for number, gate in zip((11, 12), gates):
-                connection.input.until(event % number)  # it is here although the answer has not ended
+                connection.input.read_until(event % number)  # The event arrives before the response ends.
                 gate.set()
-            connection.input.until(b"0\r\n\r\n")
-        replay = self.settle(lambda: proxy.post('"k"', BODY))
-        self.assertEqual((replay.replayed, replay.body, replay.get("Content-Length")), (True, event % 11 + event % 12, "20"))
+            connection.input.read_until(b"0\r\n\r\n")
+        replay = self.retry_while_in_flight(lambda: proxy.post('"k"', BODY))
+        self.assertEqual((replay.replayed, replay.body, replay.get("Content-Length")),
+                         (True, event % 11 + event % 12, "20"))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_stream_over_the_limit(self):
-        """[R86][R89] Delivered whole, and the retry is told that it cannot be given again."""
-        pieces = [b"3e8\r\n" + b"x" * 1000 + b"\r\n" for _ in range(100)]
-        upstream, proxy = self.setup_pair(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
-                                          *pieces, b"0\r\n\r\n", policy={"record": {"body_limit": "64KiB"}})
+    def test_stream_over_body_limit_is_delivered_but_not_replayable(self):
+        """[R86][R89]"""
+        chunks = [b"3e8\r\n" + b"x" * 1000 + b"\r\n" for _ in range(100)]
+        upstream, proxy = self.setup_pair(
+            b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
+            *chunks, b"0\r\n\r\n", policy={"record": {"body_limit": "64KiB"}})
         self.assertEqual(proxy.post('"k"', BODY).body, b"x" * 100_000)
-        self.assert_problem(self.settle(lambda: proxy.post('"k"', BODY)), "not-replayable")
+        self.assert_problem(self.retry_while_in_flight(lambda: proxy.post('"k"', BODY)), "not-replayable")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_not_a_stream(self):
-        """[R89] Any other answer under the limit is recorded before its end is delivered."""
+    def test_ordinary_response_is_recorded_before_delivery_ends(self):
+        """[R89]"""
         upstream, proxy = self.setup_pair(response_bytes(200, b"x" * 500_000))
         first = proxy.post('"k"', BODY)
         self.assert_replay_of(first, proxy.post('"k"', BODY))

@@ -1,4 +1,4 @@
-"""The policy page of a running proxy: everything a client must know, for browsers and for programs."""
+"""Tests for the HTML and JSON versions of the policy page."""
 
 import html.parser
 import unittest
@@ -6,11 +6,11 @@ import unittest
 from harness.cases import SystemCase
 
 PAGE = "/.well-known/idempotency"
-VOID = {"meta", "br", "link"}
+VOID_ELEMENTS = {"meta", "br", "link"}
 
 
-class Outline(html.parser.HTMLParser):
-    """Ids, links and text; fails on tags that do not nest."""
+class PageParser(html.parser.HTMLParser):
+    """Collects IDs, links and text. Raises AssertionError if tags are not properly nested."""
 
     def __init__(self, text):
         super().__init__()
@@ -27,12 +27,12 @@ class Outline(html.parser.HTMLParser):
             self.ids.append(attributes["id"])
         if "href" in attributes:
             self.links.append(attributes["href"])
-        if tag not in VOID:
+        if tag not in VOID_ELEMENTS:
             self._open.append(tag)
 
     def handle_endtag(self, tag):
         if self._open.pop() != tag:
-            raise AssertionError(f"</{tag}> closes another tag")
+            raise AssertionError(f"</{tag}> does not match the open tag")
 
     def handle_data(self, data):
         self.text.append(data)
@@ -43,17 +43,17 @@ class PolicyPage(SystemCase):
               "scope": ["route", "header:Authorization"], "in_flight": {"action": "wait", "wait": "5s"},
               "fingerprint": {"mismatch_status": 409}, "after_ttl": "reject", "tombstone": "24h"}
 
-    def served(self, policy=None, **sections):
+    def start(self, policy=None, **sections):
         self.use_new_store()
         upstream = self.upstream()
         return upstream, self.proxy(self.config(upstream, policy or self.POLICY, **sections))
 
-    def test_json(self):
-        """[R103] Required or not, syntax, length, scope, fingerprint, ttl, recorded statuses, error types."""
-        upstream, proxy = self.served(server={"limits": {"request_body": "2MiB"}})
-        answer = proxy.ask("GET", PAGE, [("Accept", "application/json")])
-        self.assertEqual((answer.status, answer.get("Content-Type")), (200, "application/json"))
-        page = answer.json()
+    def test_json_describes_policy_and_problem_types(self):
+        """[R103]"""
+        upstream, proxy = self.start(server={"limits": {"request_body": "2MiB"}})
+        response = proxy.request("GET", PAGE, [("Accept", "application/json")])
+        self.assertEqual((response.status, response.get("Content-Type")), (200, "application/json"))
+        page = response.json()
         self.assertEqual(page["limits"]["request_body"], 2 << 20)
         [route] = page["routes"]
         self.assertEqual((route["route"], route["mode"], route["path"], route["methods"]),
@@ -70,44 +70,45 @@ class PolicyPage(SystemCase):
                          {f"http://api.example.com{PAGE}#{problem['code']}" for problem in page["problems"]})
         self.assertEqual(upstream.hits(), 0)
 
-    def test_html(self):
-        """[R103] Sound HTML: every link leads somewhere, nothing runs, nothing is loaded, nothing inside shows."""
-        upstream, proxy = self.served()
-        answer = proxy.ask("GET", PAGE, [("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")])
-        self.assertEqual(answer.get("Content-Type"), "text/html; charset=utf-8")
-        self.assertTrue(answer.get("Content-Security-Policy").startswith("default-src 'none'"))
-        page = Outline(answer.body.decode())
+    def test_html_is_well_formed_and_self_contained(self):
+        """[R103] All links resolve, and the page has no scripts, external resources or upstream addresses."""
+        upstream, proxy = self.start()
+        response = proxy.request("GET", PAGE, [("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")])
+        self.assertEqual(response.get("Content-Type"), "text/html; charset=utf-8")
+        self.assertTrue(response.get("Content-Security-Policy").startswith("default-src 'none'"))
+        page = PageParser(response.body.decode())
         self.assertEqual(len(page.ids), len(set(page.ids)))
         self.assertEqual([link for link in page.links if not link.startswith("#") or link[1:] not in page.ids], [])
         self.assertTrue(page.tags.isdisjoint({"script", "img", "iframe", "link", "form"}))
         text = "".join(page.text)
-        for words in ("90m from the first acceptance", "8 to 64 characters", "the header Authorization", "waits up to 5s",
-                      "answered 409 (#key-reused)", "(412, #key-expired)", "the header Idempotency-Key"):
-            self.assertIn(words, text)
-        self.assertNotIn(str(upstream.port), answer.body.decode())
+        for phrase in ("90m after it is first accepted", "8 to 64 characters", "the header Authorization",
+                       "waits up to 5s", "returns 409 (#key-reused)", "(412, #key-expired)",
+                       "the header Idempotency-Key"):
+            self.assertIn(phrase, text)
+        self.assertNotIn(str(upstream.port), response.body.decode())
 
-    def test_fragments(self):
-        """[R97] The type of a problem leads to its explanation."""
-        _, proxy = self.served()
-        refused = proxy.ask("POST", "/pay", [("Authorization", "a")], b"{}")
-        fragment = refused.json()["type"].partition("#")[2]
-        self.assertIn(fragment, Outline(proxy.ask("GET", PAGE).body.decode()).ids)
+    def test_problem_type_fragment_exists_on_page(self):
+        """[R97]"""
+        _, proxy = self.start()
+        rejected = proxy.request("POST", "/pay", [("Authorization", "a")], b"{}")
+        fragment = rejected.json()["type"].partition("#")[2]
+        self.assertIn(fragment, PageParser(proxy.request("GET", PAGE).body.decode()).ids)
 
-    def test_head(self):
+    def test_head_matches_get(self):
         """[R103]"""
-        _, proxy = self.served()
+        _, proxy = self.start()
         for accept in ("text/html", "application/json"):
             with proxy.connect() as connection:
-                head = connection.ask("HEAD", PAGE, [("Accept", accept)])
-                full = connection.ask("GET", PAGE, [("Accept", accept)])
+                head = connection.request("HEAD", PAGE, [("Accept", accept)])
+                full = connection.request("GET", PAGE, [("Accept", accept)])
             self.assertEqual([head.get(name) for name in ("Content-Type", "Content-Length")],
                              [full.get(name) for name in ("Content-Type", "Content-Length")])
 
-    def test_reload(self):
-        """[R103] The page is of the policy in force."""
-        upstream, proxy = self.served()
+    def test_page_reflects_reloaded_policy(self):
+        """[R103]"""
+        upstream, proxy = self.start()
         proxy.reload(self.config(upstream, {**self.POLICY, "ttl": "2h"}))
-        page = proxy.ask("GET", PAGE, [("Accept", "application/json")]).json()
+        page = proxy.request("GET", PAGE, [("Accept", "application/json")]).json()
         self.assertEqual(page["routes"][0]["ttl_ms"], 7200_000)
 
 

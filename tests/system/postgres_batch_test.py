@@ -1,4 +1,4 @@
-"""An operation that the database refuses fails alone: whatever shares its batch is carried out."""
+"""Tests that an operation rejected by PostgreSQL does not fail the other operations in its batch."""
 
 import unittest
 
@@ -8,82 +8,85 @@ from harness.http import request_bytes, response_bytes
 from harness.load import BODY
 from harness.upstream import Gate
 
-NEIGHBOURS = 40
+VALID_REQUESTS = 40
 
-# Every table of the schema refuses rows that hold the word, in text or in bytes, as a constraint would.
+# Simulates a constraint violation for any row that contains "poison" in a text or bytea column.
 POISON = """
-CREATE FUNCTION oncegate.refuse_poison() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION oncegate.reject_poison() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF NEW::text ~ 'poison|706f69736f6e' THEN
-        RAISE EXCEPTION 'no poison here' USING ERRCODE = 'check_violation';
+        RAISE EXCEPTION 'row rejected by test trigger' USING ERRCODE = 'check_violation';
     END IF;
     RETURN NEW;
 END $$;
 DO $$ DECLARE found regclass; BEGIN
     FOR found IN SELECT oid FROM pg_class WHERE relnamespace = 'oncegate'::regnamespace AND relkind = 'r' LOOP
-        EXECUTE format('CREATE TRIGGER refuse_poison BEFORE INSERT OR UPDATE ON %s FOR EACH ROW EXECUTE FUNCTION oncegate.refuse_poison()', found);
+        EXECUTE format('CREATE TRIGGER reject_poison BEFORE INSERT OR UPDATE ON %s '
+                       'FOR EACH ROW EXECUTE FUNCTION oncegate.reject_poison()', found);
     END LOOP;
 END $$;
 """
 
 
-class OneOfABatch(OnPostgres, SystemCase):
+class BatchIsolation(OnPostgres, SystemCase):
     def setUp(self):
         super().setUp()
         self.gate = Gate()
         self.server = self.upstream(self.gate, response_bytes(201, b"fine"))
         config = self.config(self.server, server={"threads": 1}, store={"timeout": "4s"})
         pay = config["routes"][0]
-        poisoned = {**pay, "name": "poison", "match": {"methods": ["POST"], "path": "/refused/**"}}
+        poisoned = {**pay, "name": "poison", "match": {"methods": ["POST"], "path": "/rejected/**"}}
         config["routes"].insert(0, poisoned)
-        self.running = self.proxy(config)
+        self.oncegate = self.proxy(config)
         self.postgres.sql(self.store_url().rpartition("/")[2], POISON)
 
-    def begin(self, target, key):
-        connection = Connection(self.running.port)
+    def start_request(self, target, key):
+        connection = Connection(self.oncegate.port)
         self.addCleanup(connection.close)
         connection.send(request_bytes("POST", target, keyed(key), BODY))
         return connection
 
-    def batches_were_shared(self):
-        """Fewer batches than operations."""
-        count = self.running.metric("oncegate_store_batch_size_count")
-        self.assertLess(count, self.running.metric("oncegate_store_batch_size_sum"))
+    def assert_batched(self):
+        """Asserts that at least one batch contained several operations."""
+        count = self.oncegate.metric("oncegate_store_batch_size_count")
+        self.assertLess(count, self.oncegate.metric("oncegate_store_batch_size_sum"))
 
-    def test_a_claim(self):
-        """[R70] A row that the database refuses: 503 for that request, nothing of it forwarded; the others are served."""
-        with self.running.suspended():  # The requests must arrive together to share a batch.
-            others = [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2)]
-            refused = self.begin("/refused/x", '"bad"')
-            others += [self.begin("/pay", f'"{number}"') for number in range(NEIGHBOURS // 2, NEIGHBOURS)]
-        self.server.wait_for(NEIGHBOURS)
+    def test_rejected_claim_fails_only_its_request(self):
+        """[R70] The affected request gets 503 and is not forwarded."""
+        with self.oncegate.suspended():  # The requests must arrive together to share a batch.
+            others = [self.start_request("/pay", f'"{number}"') for number in range(VALID_REQUESTS // 2)]
+            rejected = self.start_request("/rejected/x", '"bad"')
+            others += [self.start_request("/pay", f'"{number}"')
+                       for number in range(VALID_REQUESTS // 2, VALID_REQUESTS)]
+        self.server.wait_for(VALID_REQUESTS)
         self.gate.set()
         self.assertEqual({connection.receive().summary() for connection in others}, {(201, None)})
-        self.assert_problem(refused.receive(), "store-unavailable")
+        self.assert_problem(rejected.receive(), "store-unavailable")
         self.assertEqual(self.server.hits('"bad"'), 0)
-        self.batches_were_shared()
+        self.assert_batched()
 
-    def test_a_completion(self):
-        """[R72] A response that the database refuses: its client has it, marked; the others are recorded, and none runs again."""
-        self.server.answer(self.gate, lambda request: response_bytes(201, b"poison" if request.key == '"bad"' else b"fine"))
-        keys = [f'"{number}"' for number in range(NEIGHBOURS)]
-        keys.insert(NEIGHBOURS // 2, '"bad"')
-        with self.running.suspended():  # The requests must arrive together to share a batch.
-            connections = {key: self.begin("/pay", key) for key in keys}
+    def test_rejected_completion_leaves_other_responses_recorded(self):
+        """[R72] The affected response has `Idempotency-Recorded: false`, and no request is executed twice."""
+        self.server.respond_with(self.gate,
+                                 lambda request: response_bytes(201, b"poison" if request.key == '"bad"' else b"fine"))
+        keys = [f'"{number}"' for number in range(VALID_REQUESTS)]
+        keys.insert(VALID_REQUESTS // 2, '"bad"')
+        with self.oncegate.suspended():  # The requests must arrive together to share a batch.
+            connections = {key: self.start_request("/pay", key) for key in keys}
         self.server.wait_for(len(keys))
         self.gate.set()
         for key, connection in connections.items():
-            answer = connection.receive()
-            marks = ["false"] if key == '"bad"' else []
-            self.assertEqual((answer.status, answer.all("Idempotency-Recorded")), (201, marks), key)
+            response = connection.receive()
+            expected = ["false"] if key == '"bad"' else []
+            self.assertEqual((response.status, response.all("Idempotency-Recorded")), (201, expected), key)
         for key in keys:
-            again = self.running.post(key, BODY)
+            retry = self.oncegate.post(key, BODY)
             if key == '"bad"':
-                self.assert_problem(again, "in-flight")
+                self.assert_problem(retry, "in-flight")
             else:
-                self.assertTrue(again.replayed)
+                self.assertTrue(retry.replayed)
         self.assertEqual(self.server.hits(), len(keys))
-        self.batches_were_shared()
+        self.assert_batched()
 
 
 if __name__ == "__main__":

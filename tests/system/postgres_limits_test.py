@@ -1,4 +1,5 @@
-"""PostgreSQL has no connection left, no disk left, or answers nobody: refusals in time, bounded memory, nothing lost, back by itself."""
+"""Tests a PostgreSQL server that runs out of connections, runs out of disk space or hangs. The proxy must reject
+requests promptly, use bounded memory and recover automatically."""
 
 import os
 import subprocess
@@ -9,26 +10,26 @@ import unittest
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
-from harness.load import BODY, Ask, Load, Watch, report, unique_answer
-from harness.postgres import UNSYNCED, Postgres
-from harness.postgres_sessions import take_all
-from harness.proxy import sanitized
+from harness.load import BODY, Load, RequestResult, ResourceMonitor, report, unique_response
+from harness.postgres import NO_FSYNC, Postgres
+from harness.postgres_sessions import exhaust_connections
+from harness.proxy import is_sanitized_build
 from harness.upstream import Gate
 from harness.waiting import wait_until
 
 MIB = 1 << 20
 
 
-class OnServer(SystemCase):
+class PostgresCase(SystemCase):
     settings = ()
     disk_size = None
 
     @classmethod
     def setUpClass(cls):
         try:
-            cls.postgres = Postgres([*UNSYNCED, *cls.settings], disk_size=cls.disk_size)
+            cls.postgres = Postgres([*NO_FSYNC, *cls.settings], disk_size=cls.disk_size)
         except OSError as error:
-            raise unittest.SkipTest(f"no file system of a bounded size can be made here: {error}") from None
+            raise unittest.SkipTest(f"cannot create a size-limited file system: {error}") from None
         cls.addClassCleanup(cls.postgres.remove)
         cls.postgres.start()
         cls.postgres.sql("postgres", "CREATE ROLE app LOGIN")
@@ -44,102 +45,104 @@ class OnServer(SystemCase):
     def database(self):
         return self._url.rpartition("/")[2]
 
-    def pair(self, *steps, until="ready", timeout="1s", threads=2):
-        upstream = self.upstream(*(steps or [unique_answer()]))
+    def start_pair(self, *steps, until="ready", timeout="1s", threads=2):
+        upstream = self.upstream(*(steps or [unique_response()]))
         config = self.config(upstream, store={"timeout": timeout}, server={"threads": threads},
                              upstreams={"app": {"pool": {"max_connections": 500}}})
         return upstream, self.proxy(config, until=until)
 
 
-class ConnectionsExhausted(OnServer):
+class ConnectionsExhausted(PostgresCase):
     settings = ("max_connections=12",)
 
-    def taken(self):
-        """All that the server has for roles that are no superuser, a hold on which is given back at the test's end."""
-        sessions = take_all(self.postgres.port, "app", "postgres")
+    def occupy_slots(self):
+        """Occupies all non-superuser connection slots until the test ends, and returns the sessions."""
+        sessions = exhaust_connections(self.postgres.port, "app", "postgres")
         self.addCleanup(lambda: [session.close() for session in sessions])
         return sessions
 
-    def all_taken(self, proxy, sessions):
-        """Ends the program's sessions, and has somebody else take their place, until it says that it has none."""
-        if (own := self.postgres.sessions(self.database())):
-            self.postgres.sql("postgres", f"SELECT pg_terminate_backend(pid, 1000) FROM unnest(ARRAY{own}) pid")
-        sessions += self.taken()
-        return not own and proxy.admin("/readyz").status == 503
+    def evict_proxy(self, proxy, sessions):
+        """Terminates the proxy's sessions and occupies their slots. Returns True once the proxy has no sessions and
+        is not ready."""
+        if (pids := self.postgres.sessions(self.database())):
+            self.postgres.sql("postgres", f"SELECT pg_terminate_backend(pid, 1000) FROM unnest(ARRAY{pids}) pid")
+        sessions += self.occupy_slots()
+        return not pids and proxy.admin("/readyz").status == 503
 
-    def test_at_the_start(self):
-        """[R70] The program starts, refuses, and works once there is room."""
-        sessions = self.taken()
-        upstream, proxy = self.pair(until="alive")
+    def test_recovers_from_exhaustion_at_startup(self):
+        """[R70] The proxy starts and returns 503 until a connection slot is available."""
+        sessions = self.occupy_slots()
+        upstream, proxy = self.start_pair(until="alive")
         self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
         self.assertEqual(upstream.hits(), 0)
         self.assertIn(b"connection", proxy.admin("/readyz").body)
         for session in sessions:
             session.close()
-        wait_until(lambda: proxy.post('"k"', BODY).status == 201, "there is room")
+        wait_until(lambda: proxy.post('"k"', BODY).status == 201, "the proxy connects to the store")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_meanwhile(self):
-        """[R57][R70] Other clients take every connection while the program has lost its own."""
-        upstream, proxy = self.pair()
-        with Watch(proxy) as watch, Load(upstream, [proxy]) as load:
+    def test_recovers_from_exhaustion_under_load(self):
+        """[R57][R70] The proxy loses its connections, and other clients occupy every slot."""
+        upstream, proxy = self.start_pair()
+        with ResourceMonitor(proxy) as monitor, Load(upstream, [proxy]) as load:
             load.wait_for(40)
-            sessions = self.taken()
-            load.wait_for(20)  # the connections that stand go on
-            wait_until(lambda: self.all_taken(proxy, sessions), "the program has lost its connections to others")
+            sessions = self.occupy_slots()
+            load.wait_for(20)  # Existing connections keep working.
+            wait_until(lambda: self.evict_proxy(proxy, sessions), "the proxy has no store connections")
             load.wait_for(20, (503, "store-unavailable"))
             for session in sessions:
                 session.close()
-            seconds = load.first_after(time.monotonic())
+            seconds = load.seconds_until_first(time.monotonic())
             load.wait_for(20)
         self.assertLess(seconds, 5)
-        load.settle(self)
-        self.assertLess(watch.descriptors, watch.descriptors_before + 60)
-        report(self, seconds_to_first_success=round(seconds, 3), descriptors=watch.descriptors)
+        load.verify(self)
+        self.assertLess(monitor.descriptors, monitor.descriptors_before + 60)
+        report(self, seconds_to_first_success=round(seconds, 3), descriptors=monitor.descriptors)
 
 
-class DiskFull(OnServer):
+class DiskFull(PostgresCase):
     settings = ("max_wal_size=4MB", "min_wal_size=2MB", "autovacuum=off")
     disk_size = "80M"
 
-    def test_no_byte_is_left(self):
-        """[R57][R70][R72] 503 and nothing forwarded, or the answer marked as not recorded; back when there is room, whether the
-        server lived or ended itself."""
-        upstream, proxy = self.pair(self.padded(unique_answer()))
-        with Watch(proxy) as watch, Load(upstream, [proxy]) as load:
+    def test_recovers_after_disk_space_is_freed(self):
+        """[R57][R70][R72] While the disk is full, requests get 503 or a response marked as unrecorded. PostgreSQL may
+        or may not crash."""
+        upstream, proxy = self.start_pair(self.padded(unique_response()))
+        with ResourceMonitor(proxy) as monitor, Load(upstream, [proxy]) as load:
             load.wait_for(40)
             self.postgres.disk.fill()
             load.wait_for(40, (503, "store-unavailable"))
             self.assertEqual(proxy.admin("/healthz").status, 200)
             self.postgres.disk.free()
             self.postgres.ensure_running()
-            seconds = load.first_after(time.monotonic())
+            seconds = load.seconds_until_first(time.monotonic())
             load.wait_for(40)
         self.assertIn("No space left on device", self.postgres.log_text())
         self.assertLess(seconds, 5)
-        unknown = load.settle(self)
-        self.assertLess(watch.descriptors, watch.descriptors_before + 60)
-        report(self, seconds_to_first_success=round(seconds, 3), unknown=len(unknown), server_ended_itself="PANIC" in self.postgres.log_text(),
-               memory_growth_kib=watch.memory_growth >> 10)
+        unknown = load.verify(self)
+        self.assertLess(monitor.descriptors, monitor.descriptors_before + 60)
+        report(self, seconds_to_first_success=round(seconds, 3), unknown=len(unknown),
+               server_panicked="PANIC" in self.postgres.log_text(),
+               memory_growth_kib=monitor.memory_growth >> 10)
 
-    def test_no_room_for_the_log_of_changes(self):
-        """[R57][R70] The server cannot write its log and ends itself, again at each start, until there is room."""
-        upstream, proxy = self.pair()
+    def test_recovers_after_wal_write_failure(self):
+        """[R57][R70] PostgreSQL panics when it cannot write the WAL, and cannot restart until space is freed."""
+        upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             load.wait_for(40)
             self.postgres.disk.fill()
-            wait_until(self.log_is_full, "the server has ended itself")
+            wait_until(self.fill_wal, "PostgreSQL panics")
             load.wait_for(20, (503, "store-unavailable"))
             self.postgres.disk.free()
             self.postgres.ensure_running()
-            seconds = load.first_after(time.monotonic())
+            seconds = load.seconds_until_first(time.monotonic())
             load.wait_for(40)
         self.assertLess(seconds, 5)
-        unknown = load.settle(self)
+        unknown = load.verify(self)
         report(self, seconds_to_first_success=round(seconds, 3), unknown=len(unknown))
 
-    def log_is_full(self):
-        """Writes to it what no table needs."""
+    def fill_wal(self):
+        """Writes padding to the WAL. Returns True if the server has panicked."""
         try:
             self.postgres.sql("postgres", "SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 900000)))")
         except subprocess.CalledProcessError:
@@ -147,97 +150,102 @@ class DiskFull(OnServer):
         return False
 
     @staticmethod
-    def padded(answer):
-        """Answers that need room: 4 KiB of what no compression makes small."""
-        return lambda request: response_bytes(201, answer(request).partition(b"\r\n\r\n")[2] + os.urandom(2048).hex().encode())
+    def padded(respond):
+        """Wraps the handler `respond` to append 4 KiB of random text, so that records use up disk space."""
+        return lambda request: response_bytes(
+            201, respond(request).partition(b"\r\n\r\n")[2] + os.urandom(2048).hex().encode())
 
 
-class Paused(OnServer):
+class Paused(PostgresCase):
     CLIENTS = 300
 
     def setUp(self):
         super().setUp()
         self.addCleanup(self.postgres.resume)
 
-    def test_many_clients_meet_a_server_that_does_not_answer(self):
-        """[R70] Each of 300 connections gets its refusal within the store's time, again and again; memory and descriptors stay."""
-        upstream, proxy = self.pair(timeout="1s")
+    def test_hung_server_causes_prompt_503_for_all_clients(self):
+        """[R70] With 300 clients sending repeatedly, latency, memory and file descriptors stay bounded."""
+        upstream, proxy = self.start_pair(timeout="1s")
         self.assertEqual(proxy.post('"before"', BODY).status, 201)
-        asks, lock = [], threading.Lock()
+        results, lock = [], threading.Lock()
 
         def work(number):
             with Connection(proxy.port) as connection:
-                for turn in range(6):
-                    begun = time.monotonic()
-                    ask = Ask(connection.ask("POST", "/pay", keyed(f'"{number}-{turn}"'), BODY), begun)
+                for iteration in range(6):
+                    start = time.monotonic()
+                    result = RequestResult(connection.request("POST", "/pay", keyed(f'"{number}-{iteration}"'), BODY),
+                                           start)
                     with lock:
-                        asks.append(ask)
+                        results.append(result)
 
         self.postgres.pause()
-        with Watch(proxy) as watch:
+        with ResourceMonitor(proxy) as monitor:
             threads = [threading.Thread(target=work, args=(number,)) for number in range(self.CLIENTS)]
             for thread in threads:
                 thread.start()
             for thread in threads:
                 thread.join()
-        self.assertEqual(len(asks), 6 * self.CLIENTS)
-        self.assertEqual({ask.summary for ask in asks}, {(503, "store-unavailable")})
-        self.assertTrue(all(ask.retry_after for ask in asks))
-        slowest = max(ask.seconds for ask in asks)
+        self.assertEqual(len(results), 6 * self.CLIENTS)
+        self.assertEqual({result.summary for result in results}, {(503, "store-unavailable")})
+        self.assertTrue(all(result.retry_after for result in results))
+        slowest = max(result.seconds for result in results)
         self.assertLess(slowest, 1 + 3)
         self.assertEqual(upstream.hits(), 1)
-        self.assertLess(watch.memory_growth, (400 if sanitized() else 60) * MIB)
-        self.assertLess(watch.descriptors, watch.descriptors_before + self.CLIENTS + 40)
+        self.assertLess(monitor.memory_growth, (400 if is_sanitized_build() else 60) * MIB)
+        self.assertLess(monitor.descriptors, monitor.descriptors_before + self.CLIENTS + 40)
         self.postgres.resume()
         resumed = time.monotonic()
-        wait_until(lambda: proxy.post('"after"', BODY).status == 201, "the store is back")
+        wait_until(lambda: proxy.post('"after"', BODY).status == 201, "the store recovers")
         self.assertLess(time.monotonic() - resumed, 5)
         self.assertEqual(upstream.hits('"after"'), 1)
-        report(self, slowest_answer_seconds=round(slowest, 3), memory_growth_kib=watch.memory_growth >> 10,
-               descriptors=watch.descriptors, seconds_to_first_success=round(time.monotonic() - resumed, 3))
+        report(self, slowest_response_seconds=round(slowest, 3), memory_growth_kib=monitor.memory_growth >> 10,
+               descriptors=monitor.descriptors, seconds_to_first_success=round(time.monotonic() - resumed, 3))
 
-    def test_answers_that_cannot_be_recorded_are_given_and_kept_within_bounds(self):
-        """[R72] 400 answers of 200 KiB come while the server is stopped: each client has its own in time, marked. What fits the bounds
-        (64 MiB wait to be recorded) is recorded afterwards, the rest stays without an answer, and none is executed again."""
+    def test_unrecorded_responses_are_delivered_with_bounded_memory(self):
+        """[R72] 400 responses of 200 KiB arrive while PostgreSQL is paused. Each is delivered and marked as unrecorded.
+        Up to 64 MiB of them are queued and recorded later, and no request is executed twice."""
         gate = Gate()
         body = b"x" * (200 << 10)
         # All 400 claims must succeed within the timeout before the server is paused.
-        upstream, proxy = self.pair(gate, response_bytes(201, body), timeout="3s", threads=1)
+        upstream, proxy = self.start_pair(gate, response_bytes(201, body), timeout="3s", threads=1)
         keys = [f'"{number}"' for number in range(400)]
         connections = [Connection(proxy.port) for _ in keys]
         self.addCleanup(lambda: [connection.close() for connection in connections])
         for key, connection in zip(keys, connections):
             connection.send(request_bytes("POST", "/pay", keyed(key), BODY))
         upstream.wait_for(len(keys))
-        with Watch(proxy) as watch:
+        with ResourceMonitor(proxy) as monitor:
             self.postgres.pause()
-            begun = time.monotonic()
+            start = time.monotonic()
             gate.set()
-            answers = [connection.receive() for connection in connections]
-            took = time.monotonic() - begun
-            self.assertEqual({(answer.status, answer.get("Idempotency-Recorded")) for answer in answers}, {(201, "false")})
-            self.assertTrue(all(answer.body == body for answer in answers))
-            self.assertLess(took, 15)
+            responses = [connection.receive() for connection in connections]
+            elapsed = time.monotonic() - start
+            self.assertEqual({(response.status, response.get("Idempotency-Recorded")) for response in responses},
+                             {(201, "false")})
+            self.assertTrue(all(response.body == body for response in responses))
+            self.assertLess(elapsed, 15)
             self.assert_problem(proxy.post('"new"', BODY), "store-unavailable")
-        self.assertGreater(proxy.metric("oncegate_store_errors_total", kind="overloaded"), 0, "the queue's bound was met")
+        self.assertGreater(proxy.metric("oncegate_store_errors_total", kind="overloaded"), 0, "the queue must overflow")
         self.postgres.resume()
-        recorded = wait_until(lambda: (found := self.replayed(proxy, keys, body)) >= 250 and found, "what waited is recorded")
+        recorded = wait_until(lambda: (count := self.count_replays(proxy, keys, body)) >= 250 and count,
+                              "the queued responses are recorded")
         self.assertEqual(upstream.hits(), len(keys))
-        self.assertLess(watch.memory_growth, (800 if sanitized() else 200) * MIB)
-        report(self, seconds_for_all_answers=round(took, 3), recorded=recorded, of=len(keys), memory_growth_kib=watch.memory_growth >> 10)
+        self.assertLess(monitor.memory_growth, (800 if is_sanitized_build() else 200) * MIB)
+        report(self, seconds_for_all_responses=round(elapsed, 3), recorded=recorded, total=len(keys),
+               memory_growth_kib=monitor.memory_growth >> 10)
 
-    def replayed(self, proxy, keys, body):
-        """How many are; the others are refused."""
-        found = 0
+    def count_replays(self, proxy, keys, body):
+        """Retries each key and returns the number of replays. All other retries must be rejected."""
+        count = 0
         with proxy.connect() as connection:
             for key in keys:
-                answer = connection.ask("POST", "/pay", keyed(key), BODY)
-                if answer.status == 201:
-                    self.assertTrue(answer.replayed and answer.body == body)
-                    found += 1
+                response = connection.request("POST", "/pay", keyed(key), BODY)
+                if response.status == 201:
+                    self.assertTrue(response.replayed and response.body == body)
+                    count += 1
                 else:
-                    self.assertIn(answer.summary(), {(503, "store-unavailable"), (409, "in-flight")})
-        return found
+                    self.assertIn(response.summary(), {(503, "store-unavailable"), (409, "in-flight")})
+        return count
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""PostgreSQL is restarted, killed, or loses its processes under a steady load: 503 meanwhile, back by itself within seconds."""
+"""Tests PostgreSQL restarts and crashes under load. The proxy must return 503 and then recover within seconds."""
 
 import os
 import signal
@@ -6,17 +6,17 @@ import time
 import unittest
 
 from harness.cases import SystemCase
-from harness.load import Load, Watch, report, unique_answer
-from harness.postgres import UNSYNCED, Postgres
+from harness.load import Load, ResourceMonitor, report, unique_response
+from harness.postgres import NO_FSYNC, Postgres
 from harness.waiting import wait_until
 
-BACK_WITHIN_SECONDS = 5
+MAX_RECOVERY_SECONDS = 5
 
 
 class UnderLoad(SystemCase):
     @classmethod
     def setUpClass(cls):
-        cls.postgres = Postgres(UNSYNCED).start()
+        cls.postgres = Postgres(NO_FSYNC).start()
         cls.addClassCleanup(cls.postgres.remove)
 
     def setUp(self):
@@ -33,71 +33,71 @@ class UnderLoad(SystemCase):
     def database(self):
         return self._url.rpartition("/")[2].partition("?")[0]
 
-    def pair(self):
-        upstream = self.upstream(unique_answer())
+    def start_pair(self):
+        upstream = self.upstream(unique_response())
         return upstream, self.proxy(self.config(upstream, store={"timeout": "1s"}))
 
-    def through(self, end, again):
-        """Load before, during and after: `end` takes the server away, `again` brings it back."""
-        upstream, proxy = self.pair()
-        with Watch(proxy) as watch, Load(upstream, [proxy]) as load:
+    def check_outage(self, stop, start):
+        """Calls `stop` and then `start` under load, and checks that the proxy recovers."""
+        upstream, proxy = self.start_pair()
+        with ResourceMonitor(proxy) as monitor, Load(upstream, [proxy]) as load:
             load.wait_for(50)
-            end()
-            gone = time.monotonic()
+            stop()
+            stopped_at = time.monotonic()
             load.wait_for(50, (503, "store-unavailable"))
-            load.first_after(gone, (503, "store-unavailable"))
-            self.assertEqual(wait_until(lambda: self.not_ready(proxy), "readyz tells").status, 503)
-            again()
-            back = time.monotonic()
-            seconds = load.first_after(back)
+            load.seconds_until_first(stopped_at, (503, "store-unavailable"))
+            self.assertEqual(wait_until(lambda: self.not_ready(proxy), "/readyz returns 503").status, 503)
+            start()
+            restarted_at = time.monotonic()
+            seconds = load.seconds_until_first(restarted_at)
             load.wait_for(50)
-        self.assertLess(seconds, BACK_WITHIN_SECONDS)
-        self.assertLess(max(ask.seconds for ask in load.every()), 4)
+        self.assertLess(seconds, MAX_RECOVERY_SECONDS)
+        self.assertLess(max(result.seconds for result in load.all_results()), 4)
         wait_until(lambda: proxy.admin("/readyz").status == 200, "ready again")
-        unknown = load.settle(self)
-        self.assertLess(watch.descriptors, watch.descriptors_before + 60)
+        unknown = load.verify(self)
+        self.assertLess(monitor.descriptors, monitor.descriptors_before + 60)
         report(self, seconds_to_first_success=round(seconds, 3), unknown=len(unknown),
-               memory_growth_kib=watch.memory_growth >> 10, descriptors=watch.descriptors)
+               memory_growth_kib=monitor.memory_growth >> 10, descriptors=monitor.descriptors)
 
     @staticmethod
     def not_ready(proxy):
-        answer = proxy.admin("/readyz")
-        return answer if answer.status == 503 else None
+        response = proxy.admin("/readyz")
+        return response if response.status == 503 else None
 
-    def test_fast_shutdown(self):
-        """[R57][R70] `pg_ctl stop -m fast`."""
-        self.through(self.postgres.stop, self.postgres.start)
+    def test_recovers_after_fast_shutdown(self):
+        """[R57][R70] Equivalent to `pg_ctl stop -m fast`."""
+        self.check_outage(self.postgres.stop, self.postgres.start)
 
-    def test_immediate_shutdown(self):
-        """[R57][R70] `pg_ctl stop -m immediate`: crash recovery at the next start."""
-        self.through(self.postgres.crash, self.postgres.start)
+    def test_recovers_after_immediate_shutdown(self):
+        """[R57][R70] `pg_ctl stop -m immediate` forces crash recovery at the next start."""
+        self.check_outage(self.postgres.crash, self.postgres.start)
 
-    def test_kill_of_the_postmaster(self):
-        """[R57][R70] kill -9: its children end by themselves."""
-        self.through(self.postgres.kill, self.postgres.start)
+    def test_recovers_after_postmaster_is_killed(self):
+        """[R57][R70] Only the postmaster receives SIGKILL. Its child processes then exit."""
+        self.check_outage(self.postgres.kill, self.postgres.start)
 
-    def test_kill_of_a_session(self):
-        """[R57][R70] kill -9 of a process that serves the proxy: the server ends all sessions and recovers."""
-        upstream, proxy = self.pair()
+    def test_recovers_after_backend_is_killed(self):
+        """[R57][R70] When a backend receives SIGKILL, PostgreSQL closes all sessions and runs crash recovery."""
+        upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             for _ in range(3):
                 load.wait_for(30)
-                victims = wait_until(lambda: self.postgres.sessions(self.database()), "a session")
-                os.kill(victims[0], signal.SIGKILL)
+                pids = wait_until(lambda: self.postgres.sessions(self.database()), "a session")
+                os.kill(pids[0], signal.SIGKILL)
                 killed = time.monotonic()
                 wait_until(self.postgres.is_ready, "the server has recovered")
-                self.assertLess(load.first_after(max(killed, time.monotonic())), BACK_WITHIN_SECONDS)
-        load.settle(self)
+                self.assertLess(load.seconds_until_first(max(killed, time.monotonic())), MAX_RECOVERY_SECONDS)
+        load.verify(self)
 
-    def test_sessions_ended_under_load(self):
-        """[R70] An administrator ends every session again and again."""
-        upstream, proxy = self.pair()
+    def test_recovers_after_repeated_session_termination(self):
+        """[R70]"""
+        upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             for _ in range(10):
                 load.wait_for(10)
                 self.postgres.sql("postgres", "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity "
                                               f"WHERE datname = '{self.database()}'")
-        load.settle(self)
+        load.verify(self)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Programs that people use, through the built program: curl, node's fetch, the stripe library."""
+"""Tests the proxy with real clients, including curl, Node.js fetch and the Stripe library."""
 
 import gzip
 import http.client
@@ -14,18 +14,18 @@ from harness.client import Response, keyed
 from harness.http import request_bytes, response_bytes
 from harness.programs import NODE, node, run
 from harness.upstream import CLOSE, Gate
-from harness.waiting import PATIENCE
+from harness.waiting import DEFAULT_TIMEOUT
 
 INTENTS = "/v1/payment_intents"
 
 
 def curl(proxy, key, data='{"amount":100}', *options):
-    """One POST; the answer as curl shows it with -i."""
-    shown = run("curl", "-sS", "-i", "-H", f"Idempotency-Key: {key}", "-H", "Content-Type: application/json", "--data-binary",
-                data, *options, f"http://127.0.0.1:{proxy.port}/pay")
-    while shown.startswith(b"HTTP/1.1 100 "):
-        shown = shown.partition(b"\r\n\r\n")[2]
-    head, _, body = shown.partition(b"\r\n\r\n")
+    """Sends a POST with curl and returns the parsed response."""
+    output = run("curl", "-sS", "-i", "-H", f"Idempotency-Key: {key}", "-H", "Content-Type: application/json",
+                 "--data-binary", data, *options, f"http://127.0.0.1:{proxy.port}/pay")
+    while output.startswith(b"HTTP/1.1 100 "):
+        output = output.partition(b"\r\n\r\n")[2]
+    head, _, body = output.partition(b"\r\n\r\n")
     response = Response(head + b"\r\n\r\n")
     response.body = body
     return response
@@ -36,15 +36,15 @@ def fetch(proxy, key, body='{"amount":100}'):
 
 
 def stripe(proxy, *calls, retries=0):
-    """Results of (amount, key) in turn; None as key: the library's own."""
-    listed = json.dumps([{"amount": amount, "key": key} for amount, key in calls])
-    return json.loads(node("stripe_client.mjs", proxy.port, listed, env={"STRIPE_RETRIES": str(retries)}))
+    """Makes one API call per (amount, key) and returns the results. The library generates a key if it is None."""
+    calls_json = json.dumps([{"amount": amount, "key": key} for amount, key in calls])
+    return json.loads(node("stripe_client.mjs", proxy.port, calls_json, env={"STRIPE_RETRIES": str(retries)}))
 
 
 @on_both_stores
 class RealClients(SystemCase):
-    def test_curl_quoted_and_bare(self):
-        """[R29][R30][R74] The same key in both spellings: the second answer is the first, marked."""
+    def test_curl_quoted_and_bare_keys_are_equivalent(self):
+        """[R29][R30][R74]"""
         upstream, proxy = self.setup_pair()
         key = "8e03978e-40d5-43e8-bc93-6894a57f9324"
         first = curl(proxy, f'"{key}"')
@@ -54,51 +54,51 @@ class RealClients(SystemCase):
         self.assert_problem(curl(proxy, key, '{"amount":999}'), "key-reused")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_curl_bare_key_on_a_strict_route(self):
-        """[R16][R141] 400 whose text says what to send and names the setting."""
+    def test_curl_bare_key_is_rejected_on_strict_route(self):
+        """[R16][R141] The error shows the expected format and mentions the `syntax` setting."""
         _, proxy = self.setup_pair(policy={"key": {"syntax": "string"}})
-        refused = curl(proxy, "8e03978e-40d5-43e8-bc93-6894a57f9324")
-        self.assert_problem(refused, "key-invalid")
-        self.assertIn('"', refused.json()["detail"])
-        self.assertIn("syntax", refused.json()["detail"])
+        rejected = curl(proxy, "8e03978e-40d5-43e8-bc93-6894a57f9324")
+        self.assert_problem(rejected, "key-invalid")
+        self.assertIn('"', rejected.json()["detail"])
+        self.assertIn("syntax", rejected.json()["detail"])
 
-    def test_curl_with_a_large_body(self):
-        """[R123] Expect: 100-continue is answered at once: curl would wait 20 seconds otherwise."""
+    def test_curl_upload_gets_immediate_100_continue(self):
+        """[R123] Without the interim response, curl would wait for 20 seconds."""
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, b"%d" % len(request.body)))
         path = os.path.join(self.directory, "large")
         with open(path, "wb") as file:
             file.write(bytes(range(256)) * 12_000)
-        shown = run("curl", "-sS", "-o", os.devnull, "-w", "%{time_total} %{http_code}", "-H", "Idempotency-Key: large",
-                    "-H", "Expect: 100-continue", "--expect100-timeout", "20",
-                    "--data-binary", f"@{path}", f"http://127.0.0.1:{proxy.port}/pay")
-        seconds, status = shown.split()
+        output = run("curl", "-sS", "-o", os.devnull, "-w", "%{time_total} %{http_code}",
+                     "-H", "Idempotency-Key: large", "-H", "Expect: 100-continue", "--expect100-timeout", "20",
+                     "--data-binary", f"@{path}", f"http://127.0.0.1:{proxy.port}/pay")
+        seconds, status = output.split()
         self.assertEqual(status, b"201")
         self.assertLess(float(seconds), 10)
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
-    def test_node_fetch(self):
-        """[R74][R41] First, replay, mismatch, and the quoted spelling of the same key."""
+    def test_node_fetch_gets_replay_and_mismatch_error(self):
+        """[R74][R41]"""
         upstream, proxy = self.setup_pair()
         first = fetch(proxy, "fetch-key-1")
         self.assertEqual((first["status"], first["body"]), (201, '{"id":"pay_1"}'))
         for key in ("fetch-key-1", '"fetch-key-1"'):
             replay = fetch(proxy, key)
-            marked = [pair for pair in replay["headers"] if pair[0] == "idempotent-replayed"]
-            self.assertEqual(marked, [["idempotent-replayed", "true"]])
-            own = ("connection", "keep-alive")
-            self.assertEqual([pair for pair in replay["headers"] if pair not in marked and pair[0] not in own],
-                             [pair for pair in first["headers"] if pair[0] not in own])
+            markers = [pair for pair in replay["headers"] if pair[0] == "idempotent-replayed"]
+            self.assertEqual(markers, [["idempotent-replayed", "true"]])
+            hop_by_hop = ("connection", "keep-alive")
+            self.assertEqual([pair for pair in replay["headers"] if pair not in markers and pair[0] not in hop_by_hop],
+                             [pair for pair in first["headers"] if pair[0] not in hop_by_hop])
             self.assertEqual((replay["status"], replay["body"]), (201, first["body"]))
-        refused = fetch(proxy, "fetch-key-1", '{"amount":999}')
-        self.assertEqual(refused["status"], 422)
-        self.assertTrue(json.loads(refused["body"])["type"].endswith("#key-reused"))
+        rejected = fetch(proxy, "fetch-key-1", '{"amount":999}')
+        self.assertEqual(rejected["status"], 422)
+        self.assertTrue(json.loads(rejected["body"])["type"].endswith("#key-reused"))
         self.assertEqual(upstream.hits(), 1)
 
 
 @on_both_stores
 class Stripe(SystemCase):
-    """The library sends bare keys, form bodies, telemetry that differs between calls, and takes an error body without
-    `error` for success."""
+    """Tests the proxy with the Stripe library, which sends unquoted keys, form bodies, and telemetry headers that
+    vary between calls. The library treats any response body without an `error` member as a success."""
 
     def stripe_pair(self, policy=None):
         numbers = itertools.count(1)
@@ -113,8 +113,8 @@ class Stripe(SystemCase):
         config["routes"][0]["match"]["path"] = "/v1/**"
         return config
 
-    def test_first_and_replay(self):
-        """[R45][R141] Two calls with one key resolve to one intent, the second marked."""
+    def test_calls_with_same_key_return_same_payment_intent(self):
+        """[R45][R141]"""
         upstream, proxy = self.stripe_pair()
         first, replay, other = stripe(proxy, (100, "order-1"), (100, "order-1"), (100, None))
         self.assertEqual(first, {"resolved": True, "id": "pi_1", "status": 200, "replayed": None})
@@ -124,14 +124,14 @@ class Stripe(SystemCase):
         self.assertTrue(upstream.requests[1].key.startswith("stripe-node-retry-"))
         self.assertEqual(upstream.hits(), 2)
 
-    def test_every_refusal_rejects(self):
-        """[R143] 422, 409 in flight, 409 unknown, 400: the promise rejects, with status and message."""
+    def test_proxy_errors_reject_the_promise(self):
+        """[R143] The library reports a status and a message for each of 422, 409 (in flight or unknown) and 400."""
         upstream, proxy = self.stripe_pair()
         gate = Gate()
         stripe(proxy, (100, "done"))
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         stripe(proxy, (100, "broken"))
-        upstream.answer_next(gate, response_bytes(200, b"{}"))
+        upstream.respond_once(gate, response_bytes(200, b"{}"))
         with proxy.connect() as connection:
             form = b"amount=100&currency=eur"
             connection.send(request_bytes("POST", INTENTS, [
@@ -147,27 +147,28 @@ class Stripe(SystemCase):
             self.assertNotIn("JSON", result["message"])
         self.assertEqual(upstream.hits(), 3)
 
-    def test_the_library_s_own_retries(self):
-        """[R62][R64] The connection breaks under the first attempt: its retries, same key, are not executed again."""
+    def test_automatic_retries_do_not_repeat_execution(self):
+        """[R62][R64] The upstream closes the connection on the first attempt, and the library retries with the same
+        key."""
         upstream, proxy = self.stripe_pair()
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         (result,) = stripe(proxy, (100, None), retries=2)
         self.assertEqual((result["resolved"], result["status"]), (False, 409))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_waiting_route(self):
-        """[R145] Two processes at once on a route that waits: both resolve to the one intent."""
+    def test_concurrent_calls_share_response_when_duplicates_wait(self):
+        """[R145]"""
         upstream, proxy = self.stripe_pair({"in_flight": {"action": "wait", "wait": "15s"}})
         command = ["node", os.path.join(NODE, "stripe_client.mjs"), str(proxy.port), '[{"amount":100,"key":"both"}]']
-        both = [subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for _ in range(2)]
-        results = [json.loads(process.communicate(timeout=3 * PATIENCE)[0])[0] for process in both]
+        processes = [subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for _ in range(2)]
+        results = [json.loads(process.communicate(timeout=3 * DEFAULT_TIMEOUT)[0])[0] for process in processes]
         self.assertEqual([result["id"] for result in results], ["pi_1", "pi_1"])
         self.assertEqual({result["replayed"] for result in results}, {None, "true"})
         self.assertEqual(upstream.hits(), 1)
 
 
-class PlainClients(SystemCase):
-    """Clients of a route without a policy: whatever they do by themselves works."""
+class PassThroughClients(SystemCase):
+    """Tests default client behaviour on a pass-through route."""
 
     def echo_pair(self):
         return self.setup_pair(lambda request: response_bytes(200, request.body or b"nothing"))
@@ -175,53 +176,52 @@ class PlainClients(SystemCase):
     def curl(self, proxy, *options, stdin=None, path="/plain"):
         return run("curl", "-sS", *options, f"http://127.0.0.1:{proxy.port}{path}", stdin=stdin)
 
-    def test_curl_versions(self):
-        """[R127] HTTP/1.0 and 1.1; a chunked answer reaches 1.0 as one that ends with its connection."""
+    def test_curl_http_versions(self):
+        """[R127] An HTTP/1.0 client receives a chunked response as a close-delimited one."""
         upstream, proxy = self.echo_pair()
-        upstream.answer(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nchunks\r\n0\r\n\r\n")
+        upstream.respond_with(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nchunks\r\n0\r\n\r\n")
         for option in ("--http1.0", "--http1.1"):
             self.assertEqual(self.curl(proxy, option), b"chunks")
             self.assertEqual(self.curl(proxy, option, "--data", "x"), b"chunks")
 
     def test_curl_upload_from_a_pipe(self):
-        """`-T -` sends chunks, for curl cannot know the length; with and without waiting for 100."""
+        """`-T -` uses chunked encoding because the length is unknown. It must work with and without Expect."""
         upstream, proxy = self.echo_pair()
         body = bytes(range(256)) * 8192
         for options in ((), ("--expect100-timeout", "20"), ("-H", "Expect:")):
-            shown = self.curl(proxy, "-T", "-", *options, "-w", "%{time_total}", stdin=body, path="/up/")
-            self.assertTrue(shown.startswith(body))
-            self.assertLess(float(shown[len(body):]), 10)  # nobody sat out the 20 seconds
+            output = self.curl(proxy, "-T", "-", *options, "-w", "%{time_total}", stdin=body, path="/up/")
+            self.assertTrue(output.startswith(body))
+            self.assertLess(float(output[len(body):]), 10)  # curl did not wait for the 20-second Expect timeout.
         for number in (1, 2, 3):
             request = upstream.wait_for(number)
             self.assertEqual((request.method, request.get("Transfer-Encoding")), ("PUT", "chunked"))
 
     def test_curl_compressed(self):
-        """[R85] A content coding is between the client and the upstream."""
+        """[R85] The proxy passes content codings through unchanged."""
         upstream, proxy = self.echo_pair()
-        upstream.answer(response_bytes(200, gzip.compress(b"plain text"), [("Content-Encoding", "gzip")]))
+        upstream.respond_with(response_bytes(200, gzip.compress(b"plain text"), [("Content-Encoding", "gzip")]))
         self.assertEqual(self.curl(proxy, "--compressed"), b"plain text")
         self.assertIn("gzip", upstream.wait_for(1).get("Accept-Encoding"))
 
-    def test_curl_keeps_its_connection(self):
-        """Several URLs in one call go over one connection."""
+    def test_curl_reuses_connection(self):
         _, proxy = self.echo_pair()
         url = f"http://127.0.0.1:{proxy.port}/again"
-        shown = self.curl(proxy, url, url, "-o", os.devnull, "-o", os.devnull, "-o", os.devnull, "-w", "%{num_connects}")
-        self.assertEqual(shown, b"100")
+        output = self.curl(proxy, url, url, "-o", os.devnull, "-o", os.devnull, "-o", os.devnull,
+                           "-w", "%{num_connects}")
+        self.assertEqual(output, b"100")
 
-    def test_node_agents(self):
-        """node's http agent and fetch, many requests at once over kept connections."""
+    def test_node_concurrent_requests_over_keep_alive_connections(self):
         upstream, proxy = self.echo_pair()
-        said = json.loads(node("keep_alive_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 40))
+        output = json.loads(node("keep_alive_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 40))
         expected = [[200, f"number {number}"] for number in range(40)]
-        self.assertEqual((said["byAgent"], said["byFetch"]), (expected, expected))
-        self.assertLessEqual(said["sockets"], 2)
+        self.assertEqual((output["byAgent"], output["byFetch"]), (expected, expected))
+        self.assertLessEqual(output["sockets"], 2)
         self.assertEqual(upstream.hits(), 80)
 
     def test_python_http_client(self):
-        """http.client: lengths, chunks from an iterator, and one connection throughout."""
+        """Fixed-length, chunked and empty requests all use the same connection."""
         _, proxy = self.echo_pair()
-        connection = http.client.HTTPConnection("127.0.0.1", proxy.port, timeout=PATIENCE)
+        connection = http.client.HTTPConnection("127.0.0.1", proxy.port, timeout=DEFAULT_TIMEOUT)
         self.addCleanup(connection.close)
         for body, expected in ((b"whole", b"whole"), (iter([b"in ", b"pieces"]), b"in pieces"), (None, b"nothing")):
             connection.request("POST", "/plain", body=body, encode_chunked=True)
@@ -231,25 +231,23 @@ class PlainClients(SystemCase):
             self.assertIs(connection.sock, sock)
 
     @unittest.skipUnless(shutil.which("wrk"), "wrk is not installed")
-    def test_wrk(self):
-        """A second of load without a failed request."""
+    def test_wrk_reports_no_errors(self):
         _, proxy = self.echo_pair()
-        said = run("wrk", "-t1", "-c16", "-d1s", f"http://127.0.0.1:{proxy.port}/plain").decode()
-        self.assertNotIn("Socket errors", said)
-        self.assertNotIn("Non-2xx", said)
-        self.assertIn("requests in", said)
+        output = run("wrk", "-t1", "-c16", "-d1s", f"http://127.0.0.1:{proxy.port}/plain").decode()
+        self.assertNotIn("Socket errors", output)
+        self.assertNotIn("Non-2xx", output)
+        self.assertIn("requests in", output)
 
     @unittest.skipUnless(shutil.which("h2load"), "h2load is not installed")
-    def test_h2load(self):
-        """The same with h2load speaking HTTP/1.1."""
+    def test_h2load_over_http1_reports_no_errors(self):
         _, proxy = self.echo_pair()
-        said = run("h2load", "--h1", "-n", "500", "-c", "8", f"http://127.0.0.1:{proxy.port}/plain").decode()
-        self.assertIn("500 succeeded, 0 failed, 0 errored", said)
+        output = run("h2load", "--h1", "-n", "500", "-c", "8", f"http://127.0.0.1:{proxy.port}/plain").decode()
+        self.assertIn("500 succeeded, 0 failed, 0 errored", output)
 
 
 class RealClientsOnTwoInstances(OnPostgres, SystemCase):
-    def test_first_here_replay_there(self):
-        """[R74] curl, fetch and back again over two instances on one database."""
+    def test_response_is_replayed_by_second_instance(self):
+        """[R74] Both instances use the same database."""
         upstream = self.upstream()
         config = self.config(upstream)
         one, two = self.proxy(config), self.proxy(config)
@@ -259,7 +257,7 @@ class RealClientsOnTwoInstances(OnPostgres, SystemCase):
         self.assertEqual((replay["status"], replay["body"].encode()), (first.status, first.body))
         self.assertIn(["idempotent-replayed", "true"], replay["headers"])
         self.assert_problem(curl(two, "shared-key", '{"amount":999}'), "key-reused")
-        self.assert_replay_of(first, one.ask("POST", "/pay", keyed("shared-key"), b'{"amount":100}'))
+        self.assert_replay_of(first, one.request("POST", "/pay", keyed("shared-key"), b'{"amount":100}'))
         self.assertEqual(upstream.hits(), 1)
 
 

@@ -1,9 +1,9 @@
-"""`replay.mode: refresh`: a retry of a completed create is told how that what was created stands today."""
+"""Tests `replay.mode: refresh`, in which a retry receives the current state of the created resource."""
 
 import unittest
 
 from harness.cases import SystemCase
-from harness.client import MARKER
+from harness.client import REPLAY_HEADER
 from harness.http import response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
@@ -21,135 +21,140 @@ def current(body=b'{"id":7,"state":"settled"}', status=200):
     return response_bytes(status, body, [JSON, ("ETag", '"v2"'), ("Cache-Control", "max-age=5")])
 
 
-class Refreshing(SystemCase):
-    def created_once(self, answer=None, policy=None, **sections):
-        """An upstream and a proxy; the create is done and recorded."""
-        upstream, proxy = self.setup_pair(answer or created(), policy={**REFRESH, **(policy or {})}, **sections)
+class RefreshCase(SystemCase):
+    def create_resource(self, response=None, policy=None, **sections):
+        """Starts an upstream and a proxy, records one POST, and returns (upstream, proxy, response)."""
+        upstream, proxy = self.setup_pair(response or created(), policy={**REFRESH, **(policy or {})}, **sections)
         first = proxy.post('"k"', BODY)
         self.assertEqual([name for name, _ in first.pairs() if name.lower().startswith(b"idempoten")], [])
         return upstream, proxy, first
 
-    def gets(self, upstream):
+    def get_requests(self, upstream):
         return [request for request in upstream.requests if request.method == "GET"]
 
-    def assert_marked(self, answer, refreshed):
-        markers = [line for line in answer.lines if line.partition(b":")[0].lower() == MARKER]
+    def assert_marked(self, response, refreshed):
+        markers = [line for line in response.lines if line.partition(b":")[0].lower() == REPLAY_HEADER]
         self.assertEqual(markers, [b"Idempotent-Replayed: true"])
-        self.assertEqual(answer.all("Idempotency-Refreshed"), ["true" if refreshed else "false"])
+        self.assertEqual(response.all("Idempotency-Refreshed"), ["true" if refreshed else "false"])
 
-    def assert_stored(self, first, answer):
-        """As it was recorded, and it says that it is not today's."""
-        self.assert_marked(answer, refreshed=False)
-        self.assertEqual((answer.status, answer.body), (first.status, first.body))
-        recorded = [line for line in answer.end_to_end() if not line.startswith(b"Idempotency-Refreshed:")]
+    def assert_stored(self, first, response):
+        """Asserts that `response` is the recorded response, with `Idempotency-Refreshed: false`."""
+        self.assert_marked(response, refreshed=False)
+        self.assertEqual((response.status, response.body), (first.status, first.body))
+        recorded = [line for line in response.end_to_end() if not line.startswith(b"Idempotency-Refreshed:")]
         self.assertEqual(recorded, first.end_to_end())
 
 
-class Current(Refreshing):
-    def test_todays_state(self):
-        """[R81] Status and Location as recorded, everything else from the GET; anew for each retry; executed once."""
-        upstream, proxy, _ = self.created_once()
+class SuccessfulRefresh(RefreshCase):
+    def test_each_retry_returns_current_state(self):
+        """[R81] The status and Location come from the record. The body and other headers come from a new GET."""
+        upstream, proxy, _ = self.create_resource()
         for state in (b'{"id":7,"state":"settled"}', b'{"id":7,"state":"refunded","by":"someone"}'):
-            upstream.answer(current(state))
-            answer = proxy.post('"k"', BODY)
-            self.assert_marked(answer, refreshed=True)
-            self.assertEqual((answer.status, answer.get("Location"), answer.body), (201, "/pay/7", state))
-            self.assertEqual((answer.get("ETag"), answer.get("Cache-Control"), answer.all("X-Created")), ('"v2"', "max-age=5", []))
-        self.assertEqual([request.target for request in self.gets(upstream)], ["/pay/7"] * 2)
+            upstream.respond_with(current(state))
+            response = proxy.post('"k"', BODY)
+            self.assert_marked(response, refreshed=True)
+            self.assertEqual((response.status, response.get("Location"), response.body), (201, "/pay/7", state))
+            self.assertEqual((response.get("ETag"), response.get("Cache-Control"), response.all("X-Created")),
+                             ('"v2"', "max-age=5", []))
+        self.assertEqual([request.target for request in self.get_requests(upstream)], ["/pay/7"] * 2)
         self.assertEqual(upstream.hits(), 3)
-        wait_until(lambda: proxy.metric("oncegate_requests_total", route="pay", outcome="refreshed") == 2, "two are counted")
+        wait_until(lambda: proxy.metric("oncegate_requests_total", route="pay", outcome="refreshed") == 2,
+                   "two refreshes are counted")
         outcomes = [entry["outcome"] for entry in proxy.access_log(3)]
         self.assertEqual(sorted(outcomes), ["forwarded", "refreshed", "refreshed"])
 
-    def test_what_was_recorded_stays(self):
-        """[R74] After a refreshed answer the stored one is still there when today's cannot be had."""
-        upstream, proxy, first = self.created_once()
-        upstream.answer_next(current())
+    def test_refresh_does_not_overwrite_recorded_response(self):
+        """[R74]"""
+        upstream, proxy, first = self.create_resource()
+        upstream.respond_once(current())
         self.assert_marked(proxy.post('"k"', BODY), refreshed=True)
-        upstream.answer(CLOSE)
+        upstream.respond_with(CLOSE)
         self.assert_stored(first, proxy.post('"k"', BODY))
 
 
-class FallBack(Refreshing):
-    def test_get_that_does_not_help(self):
-        """[R74] Not found, refused, broken, cut off, redirected: what is stored."""
-        upstream, proxy, first = self.created_once(upstreams={"app": {"timeouts": {"response": "1500ms"}}})
-        useless = {"404": (current(status=404),), "403": (current(status=403),), "500": (current(status=500),),
-                   "304": (current(status=304),),
-                   "302": (response_bytes(302, b"", [("Location", "/pay/7")]),), "204": (response_bytes(204),),
-                   "closed": (CLOSE,), "cut off": (current()[:-3], CLOSE), "not HTTP": (b"hello\r\n\r\n", CLOSE), "late": (Gate(),)}
-        for name, steps in useless.items():
+class Fallback(RefreshCase):
+    def test_failed_get_falls_back_to_recorded_response(self):
+        """[R74]"""
+        upstream, proxy, first = self.create_resource(upstreams={"app": {"timeouts": {"response": "1500ms"}}})
+        failures = {"404": (current(status=404),), "403": (current(status=403),), "500": (current(status=500),),
+                    "304": (current(status=304),),
+                    "302": (response_bytes(302, b"", [("Location", "/pay/7")]),), "204": (response_bytes(204),),
+                    "closed": (CLOSE,), "truncated": (current()[:-3], CLOSE), "not HTTP": (b"hello\r\n\r\n", CLOSE),
+                    "timeout": (Gate(),)}
+        for name, steps in failures.items():
             with self.subTest(name):
-                before = len(self.gets(upstream))
-                upstream.answer(*steps)
+                before = len(self.get_requests(upstream))
+                upstream.respond_with(*steps)
                 self.assert_stored(first, proxy.post('"k"', BODY))
-                # A GET may be sent again when a kept connection turns out to be dead.
-                self.assertIn(len(self.gets(upstream)) - before, (1, 2))
-        self.assertEqual(upstream.hits() - len(self.gets(upstream)), 1)
+                # The proxy may retry a GET that fails on a pooled connection.
+                self.assertIn(len(self.get_requests(upstream)) - before, (1, 2))
+        self.assertEqual(upstream.hits() - len(self.get_requests(upstream)), 1)
 
-    def test_location_elsewhere(self):
-        """[R88][R101] Another host is never asked, and never gets the caller's credentials."""
-        for location in ("http://other.example.com/pay/7", "//other.example.com/pay/7", "https://api.example.com:444/pay/7",
+    def test_cross_origin_location_is_not_fetched(self):
+        """[R88][R101] The client's credentials must not be sent to another host."""
+        for location in ("http://other.example.com/pay/7", "//other.example.com/pay/7",
+                         "https://api.example.com:444/pay/7",
                          "http://api.example.com@127.0.0.1/7", "ftp://api.example.com/7", "not a reference"):
             with self.subTest(location):
-                upstream, proxy, first = self.created_once(created(location))
+                upstream, proxy, first = self.create_resource(created(location))
                 self.assert_stored(first, proxy.post('"k"', BODY, fields=[("Authorization", "Bearer a")]))
                 self.assertEqual(upstream.hits(), 1)
 
-    def test_no_location(self):
-        """[R74] Nowhere to ask."""
-        upstream, proxy, first = self.created_once(response_bytes(201, b"made"))
-        answer = proxy.post('"k"', BODY)
-        self.assertEqual((answer.status, answer.body, answer.replayed), (201, b"made", True))
-        self.assertNotEqual(answer.get("Idempotency-Refreshed"), "true")
+    def test_response_without_location_is_not_refreshed(self):
+        """[R74]"""
+        upstream, proxy, first = self.create_resource(response_bytes(201, b"created"))
+        response = proxy.post('"k"', BODY)
+        self.assertEqual((response.status, response.body, response.replayed), (201, b"created", True))
+        self.assertNotEqual(response.get("Idempotency-Refreshed"), "true")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_what_is_no_create(self):
-        """[R74][R88] Errors and redirects are replayed as recorded, Location or not."""
+    def test_errors_and_redirects_are_not_refreshed(self):
+        """[R74][R88]"""
         for status in (303, 302, 400, 422, 500):
             with self.subTest(status):
-                upstream, proxy, first = self.created_once(created(status=status))
-                answer = proxy.post('"k"', BODY)
-                self.assertEqual((answer.status, answer.body, answer.replayed), (status, first.body, True))
-                self.assertNotEqual(answer.get("Idempotency-Refreshed"), "true")
+                upstream, proxy, first = self.create_resource(created(status=status))
+                response = proxy.post('"k"', BODY)
+                self.assertEqual((response.status, response.body, response.replayed), (status, first.body, True))
+                self.assertNotEqual(response.get("Idempotency-Refreshed"), "true")
                 self.assertEqual(upstream.hits(), 1)
 
 
-class Asking(Refreshing):
-    def test_where_a_location_leads(self):
-        """Paths with a query, this host by name, and references relative to the request's own target (RFC 3986 section 5)."""
+class RefreshRequest(RefreshCase):
+    def test_location_is_resolved_against_request_target(self):
+        """See RFC 3986, section 5."""
         for location, target in (("/orders/7?full=1", "/orders/7?full=1"), ("http://api.example.com/pay/7", "/pay/7"),
-                                 ("//API.example.com/pay/7#part", "/pay/7"), ("pay/7", "/pay/7"), ("./a%2Fb", "/a%2Fb")):
+                                 ("//API.example.com/pay/7#part", "/pay/7"), ("pay/7", "/pay/7"),
+                                 ("./a%2Fb", "/a%2Fb")):
             with self.subTest(location):
-                upstream, proxy, _ = self.created_once(created(location))
-                upstream.answer_next(current())
-                answer = proxy.post('"k"', BODY)
-                self.assert_marked(answer, refreshed=True)
-                self.assertEqual(answer.get("Location"), location)
-                self.assertEqual([get.target for get in self.gets(upstream)], [target])
+                upstream, proxy, _ = self.create_resource(created(location))
+                upstream.respond_once(current())
+                response = proxy.post('"k"', BODY)
+                self.assert_marked(response, refreshed=True)
+                self.assertEqual(response.get("Location"), location)
+                self.assertEqual([get.target for get in self.get_requests(upstream)], [target])
 
-    def test_it_is_asked_with_the_callers_credentials(self):
-        """Those of the retry; no content, and the host that was asked for."""
-        upstream, proxy, _ = self.created_once()
-        upstream.answer_next(current())
+    def test_get_has_credentials_and_host_of_retry_and_no_body(self):
+        upstream, proxy, _ = self.create_resource()
+        upstream.respond_once(current())
         proxy.post('"k"', BODY, fields=[("Authorization", "Bearer second"), ("Cookie", "session=1")])
-        get = self.gets(upstream)[0]
-        self.assertEqual((get.get("Authorization"), get.get("Cookie"), get.get("Host")), ("Bearer second", "session=1", "api.example.com"))
+        get = self.get_requests(upstream)[0]
+        self.assertEqual((get.get("Authorization"), get.get("Cookie"), get.get("Host")),
+                         ("Bearer second", "session=1", "api.example.com"))
         self.assertEqual((get.body, get.all("Content-Length"), get.all("Transfer-Encoding")), (b"", [], []))
 
-    def test_conditions_of_the_client_are_not_passed_on(self):
-        """[R137] A 304 or 206 of the GET would be no answer to a POST."""
-        upstream, proxy, _ = self.created_once()
-        upstream.answer_next(current())
+    def test_conditional_and_range_headers_are_not_forwarded(self):
+        """[R137] A 304 or 206 from the GET could not be used as the response to a POST."""
+        upstream, proxy, _ = self.create_resource()
+        upstream.respond_once(current())
         conditions = [("If-None-Match", '"v2"'), ("If-Modified-Since", "Sun, 06 Nov 1994 08:49:37 GMT"),
                       ("Range", "bytes=0-1"), ("If-Match", '"v1"')]
         self.assert_marked(proxy.post('"k"', BODY, fields=conditions), refreshed=True)
         for name, _ in conditions:
-            self.assertEqual(self.gets(upstream)[0].all(name), [], name)
+            self.assertEqual(self.get_requests(upstream)[0].all(name), [], name)
 
-    def test_another_request_under_the_key(self):
-        """[R41] Refused without asking."""
-        upstream, proxy, _ = self.created_once()
+    def test_fingerprint_mismatch_is_rejected_without_get(self):
+        """[R41]"""
+        upstream, proxy, _ = self.create_resource()
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         self.assertEqual(upstream.hits(), 1)
 

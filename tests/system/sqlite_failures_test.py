@@ -1,4 +1,4 @@
-"""The embedded store in trouble: a second process, a full disk, a file that is taken away, a log that was torn by a crash."""
+"""Tests SQLite store failures: a second process, a full disk, a deleted file and a corrupt write-ahead log."""
 
 import ctypes
 import os
@@ -16,14 +16,14 @@ from harness.upstream import Gate
 from harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
-QUICK = {"timeout": "500ms"}
-COULD_NOT_RUN = 2
+SHORT_TIMEOUT = {"timeout": "500ms"}
+EXIT_STARTUP_ERROR = 2
 CLONE_NEWNS, CLONE_NEWUSER, MS_REC, MS_PRIVATE = 0x20000, 0x10000000, 0x4000, 0x40000
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 
-def own_mounts():
-    """This process sees mounts of its own from now on; False where that is not allowed."""
+def enter_mount_namespace():
+    """Moves this process into a private mount namespace. Returns False if that is not permitted."""
     user, group = os.getuid(), os.getgid()
     if LIBC.unshare(CLONE_NEWNS) != 0:
         if LIBC.unshare(CLONE_NEWNS | CLONE_NEWUSER) != 0:
@@ -34,123 +34,123 @@ def own_mounts():
     return LIBC.mount(None, b"/", None, MS_REC | MS_PRIVATE, None) == 0
 
 
-MOUNTS = own_mounts()
+CAN_MOUNT = enter_mount_namespace()
 
 
-class Embedded(SystemCase):
+class SqliteCase(SystemCase):
     def file(self):
         return self.store_url().removeprefix("sqlite:")
 
-    def begin(self, proxy, key='"k"'):
+    def start_request(self, proxy, key='"k"'):
         connection = proxy.connect()
         self.addCleanup(connection.close)
         connection.send(request_bytes("POST", "/pay", keyed(key), BODY))
         return connection
 
-    def until_served(self, proxy, key):
-        return wait_until(lambda: (answer := proxy.post(key, BODY)).status == 201 and answer, "the store is back")
+    def retry_until_success(self, proxy, key):
+        return wait_until(lambda: (response := proxy.post(key, BODY)).status == 201 and response, "the store recovers")
 
 
-class AnotherFolder(Embedded):
-    def test_a_new_database_is_told_of(self):
-        """A start in another folder knows none of the keys: the log says that it began a database, and where."""
+class NewDatabase(SqliteCase):
+    def test_database_creation_is_logged_with_absolute_path(self):
+        """With a relative path, starting in the wrong directory creates an empty database."""
         proxy = self.proxy(self.config(self.upstream(), store={"url": "sqlite:here.db"}))
 
-        def said():
-            return [line for line in proxy.stderr_text().splitlines() if "a new database" in line]
+        def creation_messages():
+            return [line for line in proxy.stderr_text().splitlines() if "created new database" in line]
 
-        self.assertEqual(len(said()), 1)
-        self.assertIn(f"{os.path.realpath(self.directory)}/here.db", said()[0])
+        self.assertEqual(len(creation_messages()), 1)
+        self.assertIn(f"{os.path.realpath(self.directory)}/here.db", creation_messages()[0])
         self.assertIsNone(proxy.stop())
         proxy.restart()
-        self.assertEqual(len(said()), 1)
+        self.assertEqual(len(creation_messages()), 1)
 
 
-class SecondProcess(Embedded):
-    def test_refused_at_the_start(self):
-        """With `store.required` exit 2, and the words name the file and its holder; the first goes on."""
+class SecondProcess(SqliteCase):
+    def test_second_process_exits_if_store_is_required(self):
+        """The error identifies the file and the process that holds the lock. That process is unaffected."""
         upstream, first = self.setup_pair()
-        second = self.proxy(self.config(upstream, store={**QUICK, "required": True}), until="spawned")
-        self.assertEqual(second.wait(), COULD_NOT_RUN)
+        second = self.proxy(self.config(upstream, store={**SHORT_TIMEOUT, "required": True}), until="spawned")
+        self.assertEqual(second.wait(), EXIT_STARTUP_ERROR)
         self.assertIn(f"records{self._stores}.db is in use by process {first.process.pid} on ", second.stderr_text())
         self.assertEqual(first.post('"k"', BODY).status, 201)
         self.assertEqual(upstream.hits(), 1)
 
-    def test_waits_unready_and_takes_over(self):
-        """Without it: keyed requests are 503 until the first has gone, which the second notices by itself."""
+    def test_second_process_takes_over_when_first_exits(self):
+        """Without `store.required`, the second process returns 503 until it acquires the lock."""
         upstream, first = self.setup_pair()
         before = first.post('"k"', BODY)
-        second = self.proxy(self.config(upstream, store=QUICK), until="alive")
+        second = self.proxy(self.config(upstream, store=SHORT_TIMEOUT), until="alive")
         self.assert_problem(second.post('"k"', BODY), "store-unavailable")
         ready = second.admin("/readyz")
         self.assertEqual(ready.status, 503)
         self.assertIn(f"process {first.process.pid}".encode(), ready.body)
         first.kill()
-        self.assert_replay_of(before, self.until_served(second, '"k"'))
+        self.assert_replay_of(before, self.retry_until_success(second, '"k"'))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_migrate_beside_a_running_proxy(self):
-        """The command says why it does nothing."""
-        _, proxy = self.setup_pair(store=QUICK)
-        done = run_command("migrate", "-c", proxy.config_path)
-        self.assertEqual(done.returncode, COULD_NOT_RUN)
-        self.assertIn(f"is in use by process {proxy.process.pid}", done.stderr)
+    def test_migrate_fails_while_proxy_holds_lock(self):
+        _, proxy = self.setup_pair(store=SHORT_TIMEOUT)
+        result = run_command("migrate", "-c", proxy.config_path)
+        self.assertEqual(result.returncode, EXIT_STARTUP_ERROR)
+        self.assertIn(f"is in use by process {proxy.process.pid}", result.stderr)
 
 
-@unittest.skipUnless(MOUNTS, "no mounts of one's own here")
-class FullDisk(Embedded):
+@unittest.skipUnless(CAN_MOUNT, "cannot create a mount namespace")
+class FullDisk(SqliteCase):
     def setUp(self):
         super().setUp()
         self.disk = os.path.join(self.directory, "disk")
         os.mkdir(self.disk)
         if LIBC.mount(b"tmpfs", self.disk.encode(), b"tmpfs", 0, b"size=2m") != 0:
-            self.skipTest("no tmpfs of one's own here")
+            self.skipTest("cannot mount tmpfs")
         self.addCleanup(LIBC.umount2, self.disk.encode(), 2)
 
     def store_url(self):
         return f"sqlite:{self.disk}/records.db"
 
     def fill(self):
-        """Takes what room there is."""
-        ballast = os.path.join(self.disk, "ballast")
-        with open(ballast, "ab", buffering=0) as file:
+        """Fills the disk with a file and returns its path."""
+        filler = os.path.join(self.disk, "ballast")
+        with open(filler, "ab", buffering=0) as file:
             for size in (65536, 4096, 512, 1):
                 try:
                     while True:
                         file.write(b"x" * size)
                 except OSError:
                     pass
-        return ballast
+        return filler
 
-    def until_refused(self, proxy):
-        """Claims until the log has used up what was allocated to it."""
+    def post_until_write_fails(self, proxy):
+        """Sends new keys until the space already allocated to the write-ahead log runs out."""
         for number in range(3000):
-            answer = proxy.post(f'"filler-{number}"', BODY)
-            if answer.status != 201 or answer.get("Idempotency-Recorded") == "false":
-                return answer
+            response = proxy.post(f'"filler-{number}"', BODY)
+            if response.status != 201 or response.get("Idempotency-Recorded") == "false":
+                return response
         raise AssertionError("the disk did not become full")
 
-    def test_full(self):
-        """[R57][R70][R72] Claims 503, replays as ever, an answer under way is given and recorded later, no damage."""
+    def test_full_disk_rejects_claims_and_recovers(self):
+        """[R57][R70][R72] Replays keep working. A pending response is delivered, and recorded once space is freed."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"before"', BODY)
         gate = Gate()
-        upstream.answer_next(gate, response_bytes(201, b"late"))
-        waiting = self.begin(proxy, '"late"')
+        upstream.respond_once(gate, response_bytes(201, b"late"))
+        waiting = self.start_request(proxy, '"late"')
         upstream.wait_for(2)
-        ballast = self.fill()
-        self.until_refused(proxy)
-        wait_until(lambda: proxy.post('"none"', BODY).status == 503, "claims are refused")
+        filler = self.fill()
+        self.post_until_write_fails(proxy)
+        wait_until(lambda: proxy.post('"none"', BODY).status == 503, "claims fail")
         self.assert_problem(proxy.post('"none"', BODY), "store-unavailable")
         self.assertEqual(upstream.hits('"none"'), 0)
         self.assert_replay_of(first, proxy.post('"before"', BODY))
         gate.set()
-        answer = waiting.receive()
-        self.assertEqual((answer.status, answer.body, answer.get("Idempotency-Recorded")), (201, b"late", "false"))
+        response = waiting.receive()
+        self.assertEqual((response.status, response.body, response.get("Idempotency-Recorded")),
+                         (201, b"late", "false"))
         self.assert_replay_of(first, proxy.post('"before"', BODY))
-        os.remove(ballast)
-        self.until_served(proxy, '"fresh"')
-        replay = self.until_served(proxy, '"late"')
+        os.remove(filler)
+        self.retry_until_success(proxy, '"fresh"')
+        replay = self.retry_until_success(proxy, '"late"')
         self.assertEqual((replay.body, replay.replayed), (b"late", True))
         self.assertEqual(upstream.hits('"late"'), 1)
         self.assertIsNone(proxy.stop())
@@ -159,62 +159,61 @@ class FullDisk(Embedded):
         database.close()
 
 
-class TakenAway(Embedded):
-    def test_file_removed(self):
-        """[R57] Nothing is recorded into a file without a name; a restart is needed to begin anew."""
-        upstream, proxy = self.setup_pair(store=QUICK)
+class DeletedFile(SqliteCase):
+    def test_deleted_database_makes_store_unavailable(self):
+        """[R57] Writes to an unlinked file would be lost. Only a restart creates a new database."""
+        upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT)
         proxy.post('"before"', BODY)
         os.remove(self.file())
         for key in ('"a"', '"b"'):
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
         self.assertEqual((upstream.hits('"a"'), upstream.hits('"b"')), (0, 0))
-        wait_until(lambda: b"removed or replaced" in proxy.admin("/readyz").body, "readyz says why")
+        wait_until(lambda: b"removed or replaced" in proxy.admin("/readyz").body, "/readyz reports the deleted file")
         self.assertFalse(os.path.exists(self.file()))
 
 
-class TornByACrash(Embedded):
-    def killed_with_records(self, count=40):
+class CrashRecovery(SqliteCase):
+    def record_and_kill(self, count=40):
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"), policy={"lease": "1s"})
         first = {f'"{number}"': proxy.post(f'"{number}"', BODY) for number in range(count)}
         proxy.kill()
         return upstream, proxy, first
 
-    def test_torn_log(self):
-        """[R57] The last frames of the log cut off or damaged: the start works, and what was written before is there."""
-        chance = random.Random(7)
-        for damage in ("cut", "flipped", "garbage behind"):
-            with self.subTest(damage):
-                upstream, proxy, first = self.killed_with_records()
+    def test_earlier_records_survive_corrupt_wal_tail(self):
+        """[R57]"""
+        rng = random.Random(7)
+        for corruption in ("truncated", "overwritten", "trailing garbage"):
+            with self.subTest(corruption):
+                upstream, proxy, first = self.record_and_kill()
                 log = self.file() + "-wal"
                 size = os.path.getsize(log)
                 with open(log, "r+b") as file:
-                    if damage == "cut":
-                        file.truncate(size - chance.randrange(1, 4000))
-                    elif damage == "flipped":
+                    if corruption == "truncated":
+                        file.truncate(size - rng.randrange(1, 4000))
+                    elif corruption == "overwritten":
                         file.seek(size - 2000)
-                        file.write(bytes(chance.randrange(256) for _ in range(64)))
+                        file.write(bytes(rng.randrange(256) for _ in range(64)))
                     else:
                         file.seek(size)
-                        file.write(bytes(chance.randrange(256) for _ in range(9000)))
+                        file.write(bytes(rng.randrange(256) for _ in range(9000)))
                 proxy.restart()
-                for key, answer in list(first.items())[:-1]:
-                    self.assert_replay_of(answer, proxy.post(key, BODY))
+                for key, response in list(first.items())[:-1]:
+                    self.assert_replay_of(response, proxy.post(key, BODY))
                 self.assertEqual(upstream.hits('"0"'), 1)
                 self.assertIsNone(proxy.stop())
 
-    def test_damaged_database(self):
-        """A header that is none: a clear error that names the file, not a crash."""
-        _, proxy, _ = self.killed_with_records(3)
+    def test_corrupt_database_header_fails_startup_with_file_name(self):
+        _, proxy, _ = self.record_and_kill(3)
         with open(self.file(), "r+b") as file:
             file.write(b"\0" * 4096)
         os.remove(self.file() + "-wal")
         proxy._config["store"]["required"] = True
         proxy.start("spawned")
-        self.assertEqual(proxy.wait(), COULD_NOT_RUN)
+        self.assertEqual(proxy.wait(), EXIT_STARTUP_ERROR)
         self.assertIn(f"{self.file()}: file is not a database", proxy.stderr_text())
 
-    def test_copy_of_a_backup(self):
-        """A backup taken while the proxy works is a store that another start takes, once it is private."""
+    def test_online_backup_can_be_restored(self):
+        """The restored file must be accessible only to its owner."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"k"', BODY)
         source, copy = sqlite3.connect(self.file()), sqlite3.connect(self.file() + ".backup")

@@ -1,9 +1,9 @@
-"""Bodies that pass through: constant memory, nothing held back, an early end stays an early end."""
+"""Tests that bodies are streamed without delay in constant memory, and that clients can detect truncation."""
 
 import unittest
 
 from harness.cases import SystemCase
-from harness.http import Broken, request_bytes, response_bytes
+from harness.http import ProtocolError, request_bytes
 from harness.upstream import CLOSE, RESET, Gate
 
 MIB = 1 << 20
@@ -11,48 +11,46 @@ MIB = 1 << 20
 
 class Streaming(SystemCase):
     SIZE = 64 * MIB
-    GROWTH = 24 * MIB  # far below the body; sanitizers keep freed memory for a while
+    MAX_MEMORY_GROWTH = 24 * MIB  # Well below SIZE, with a margin because sanitizers retain freed memory.
 
-    def test_large_upload(self):
-        """64 MiB and more go through in constant memory."""
+    def test_large_upload_uses_constant_memory(self):
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "1GiB"}})
-        proxy.ask("POST", "/warm", (), b"x")
+        proxy.request("POST", "/warm", (), b"x")
         before = proxy.memory_bytes()
-        piece = b"u" * MIB
+        block = b"u" * MIB
         with proxy.connect() as connection:
             connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % self.SIZE)
-            highest = 0
+            peak = 0
             for _ in range(self.SIZE // MIB):
-                connection.send(piece)
-                highest = max(highest, proxy.memory_bytes())
+                connection.send(block)
+                peak = max(peak, proxy.memory_bytes())
             self.assertEqual(connection.receive().status, 201)
         self.assertEqual(len(upstream.wait_for(2).body), self.SIZE)
-        self.assertLess(highest - before, self.GROWTH)
+        self.assertLess(peak - before, self.MAX_MEMORY_GROWTH)
 
-    def test_large_download(self):
-        """The same the other way, by length and chunked, to a reader that is slower than the upstream."""
-        piece = b"d" * MIB
+    def test_large_download_uses_constant_memory(self):
+        """The client reads more slowly than the upstream writes."""
+        block = b"d" * MIB
         count = self.SIZE // MIB
-        by_length = (b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % self.SIZE, *[piece] * count)
-        chunk = b"%x\r\n%s\r\n" % (MIB, piece)
-        by_chunks = (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", *[chunk] * count, b"0\r\n\r\n")
+        fixed_length = (b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % self.SIZE, *[block] * count)
+        chunk = b"%x\r\n%s\r\n" % (MIB, block)
+        chunked = (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", *[chunk] * count, b"0\r\n\r\n")
         upstream, proxy = self.setup_pair()
-        proxy.ask("GET", "/warm")
+        proxy.request("GET", "/warm")
         before = proxy.memory_bytes()
-        for name, steps in (("length", by_length), ("chunked", by_chunks)):
+        for name, steps in (("length", fixed_length), ("chunked", chunked)):
             with self.subTest(name), proxy.connect() as connection:
-                upstream.answer(*steps)
+                upstream.respond_with(*steps)
                 connection.send(request_bytes("GET", "/down"))
                 connection.receive_head()
-                self.assertLess(proxy.memory_bytes() - before, self.GROWTH)
+                self.assertLess(proxy.memory_bytes() - before, self.MAX_MEMORY_GROWTH)
                 received = 0
                 while received < self.SIZE:
                     self.assertTrue(connection.input.fill())
-                    received += len(connection.input.take(len(connection.input.data)))
-                self.assertLess(proxy.memory_bytes() - before, self.GROWTH)
+                    received += len(connection.input.consume(len(connection.input.data)))
+                self.assertLess(proxy.memory_bytes() - before, self.MAX_MEMORY_GROWTH)
 
-    def test_first_bytes_are_not_held_back(self):
-        """A response is passed on as it comes, not when it is whole; so is a request."""
+    def test_partial_requests_and_responses_are_forwarded_immediately(self):
         gate = Gate()
         upstream, proxy = self.setup_pair(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nearly\r\n", gate,
                                           b"4\r\nlate\r\n0\r\n\r\n")
@@ -62,8 +60,8 @@ class Streaming(SystemCase):
             while b"early" not in connection.input.data:
                 self.assertTrue(connection.input.fill())
             gate.set()
-            content, _ = connection.input.chunked()
-            self.assertEqual(content, b"earlylate")
+            body, _ = connection.input.read_chunked()
+            self.assertEqual(body, b"earlylate")
         with proxy.connect() as connection:
             connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\nfirst")
             upstream.wait_for_head(2)
@@ -71,8 +69,8 @@ class Streaming(SystemCase):
             self.assertEqual(upstream.wait_for(2).body, b"first" + b"later" * 19_999)
             self.assertEqual(connection.receive("GET").body, b"earlylate")
 
-    def test_large_enforced_upload(self):
-        """[R69] An enforced body beyond `limits.memory_body` is spilled, not kept in memory, and arrives whole."""
+    def test_large_keyed_upload_is_spooled_to_disk(self):
+        """[R69] A body larger than `limits.memory_body` reaches the upstream intact."""
         upstream, proxy = self.setup_pair()
         proxy.post('"warm"')
         before = proxy.memory_bytes()
@@ -80,22 +78,22 @@ class Streaming(SystemCase):
         self.assertEqual(proxy.post('"k"', body).status, 201)
         self.assertTrue(upstream.wait_for(2).body == body)
         self.assertTrue(proxy.post('"k"', body).replayed)
-        self.assertLess(proxy.memory_bytes() - before, self.GROWTH)
+        self.assertLess(proxy.memory_bytes() - before, self.MAX_MEMORY_GROWTH)
         self.assertEqual(upstream.hits(), 2)
 
-    def test_cut_off_is_passed_on(self):
-        """[R147] What ends early upstream ends early downstream, never cleanly."""
+    def test_truncated_response_never_appears_complete(self):
+        """[R147]"""
         upstream, proxy = self.setup_pair()
         for end in (CLOSE, RESET):
             for head in (b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n",
                          b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n100000\r\n"):
                 with self.subTest(head), proxy.connect() as connection:
-                    upstream.answer(head, b"x" * 50_000, end)
+                    upstream.respond_with(head, b"x" * 50_000, end)
                     connection.send(request_bytes("GET", "/cut"))
                     try:
                         response = connection.receive()
-                        self.assert_problem(response, "upstream-failed")  # the reset may overtake the head
-                    except (Broken, ConnectionResetError):
+                        self.assert_problem(response, "upstream-failed")  # The reset can discard the unread head.
+                    except (ProtocolError, ConnectionResetError):
                         pass
 
 

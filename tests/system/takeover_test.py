@@ -1,4 +1,4 @@
-"""Attempts that lose their key, and those that take it over."""
+"""Tests for takeovers and for responses that arrive after the lease has expired."""
 
 import re
 import unittest
@@ -13,8 +13,8 @@ BODY = b'{"amount":100}'
 
 
 class SuspendedOwner(OnPostgres, SystemCase):
-    def test_late_completion(self):
-        """[R68] The owner's lease passed while it was suspended: the truth that arrives late still completes the record."""
+    def test_late_response_completes_unknown_record(self):
+        """[R68] The lease expires while the owner is suspended."""
         gate = Gate()
         upstream = self.upstream(gate, response_bytes(201, b"late"))
         config = self.config(upstream, {"lease": "1s"})
@@ -24,26 +24,27 @@ class SuspendedOwner(OnPostgres, SystemCase):
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
             with owner.suspended():
-                self.assert_problem(self.settle(lambda: observer.post('"k"', BODY)), "outcome-unknown")
+                self.assert_problem(self.retry_while_in_flight(lambda: observer.post('"k"', BODY)), "outcome-unknown")
                 gate.set()
             first = connection.receive()
         self.assertEqual(first.body, b"late")
-        replay = wait_until(lambda: (answer := observer.post('"k"', BODY)).status == 201 and answer, "completed late")
+        replay = wait_until(lambda: (response := observer.post('"k"', BODY)).status == 201 and response,
+                            "the late response is recorded")
         self.assertEqual((replay.body, replay.replayed), (b"late", True))
         self.assertEqual(upstream.hits(), 1)
 
-    def test_late_completion_after_a_question(self):
-        """[R68] Under `ask` another instance has asked, and was told nothing: the late answer counts all the same."""
+    def test_late_response_is_recorded_after_inconclusive_probe(self):
+        """[R68] Another instance sends the outcome probe while the owner is suspended."""
         gate = Gate()
         upstream = self.upstream(response_bytes(500))
-        upstream.answer_next(gate, response_bytes(201, b"late"))
+        upstream.respond_once(gate, response_bytes(201, b"late"))
         config = self.config(upstream, {"lease": "1s", "unknown_outcome": "ask", "ask": {"get": "/by-key/{key}"}})
         owner, other = self.proxy(config), self.proxy(config)
         with owner.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
             with owner.suspended():
-                self.assert_problem(self.settle(lambda: other.post('"k"', BODY)), "outcome-unknown")
+                self.assert_problem(self.retry_while_in_flight(lambda: other.post('"k"', BODY)), "outcome-unknown")
                 self.assertEqual(upstream.wait_for(2).method, "GET")
                 gate.set()
             self.assertEqual(connection.receive().body, b"late")
@@ -51,24 +52,24 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual((replay.body, replay.replayed), (b"late", True))
         self.assertEqual(owner.metric("oncegate_stale_completions_total", route="pay"), 0)
 
-    def test_late_completion_of_a_key_that_was_taken_over(self):
-        """[R68] Under `retry` another instance has taken over and completed: the late result changes nothing."""
+    def test_late_response_is_not_recorded_after_takeover(self):
+        """[R68] With `unknown_outcome: retry`, another instance has already completed the record."""
         gate = Gate()
         upstream = self.upstream(response_bytes(201, b"second"))
-        upstream.answer_next(gate, response_bytes(201, b"late"))
+        upstream.respond_once(gate, response_bytes(201, b"late"))
         config = self.config(upstream, {"lease": "1s", "unknown_outcome": "retry"})
         owner, other = self.proxy(config), self.proxy(config)
         with owner.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
             with owner.suspended():
-                taken_over = self.settle(lambda: other.post('"k"', BODY))
-                self.assertEqual((taken_over.status, taken_over.body), (201, b"second"))
+                second = self.retry_while_in_flight(lambda: other.post('"k"', BODY))
+                self.assertEqual((second.status, second.body), (201, b"second"))
                 gate.set()
             self.assertEqual(connection.receive().status, 201)
         self.assertEqual(upstream.wait_for(2).get("Idempotency-Attempt"), "2")
-        self.assert_replay_of(taken_over, other.post('"k"', BODY))
-        self.assert_replay_of(taken_over, self.settle(lambda: owner.post('"k"', BODY)))
+        self.assert_replay_of(second, other.post('"k"', BODY))
+        self.assert_replay_of(second, self.retry_while_in_flight(lambda: owner.post('"k"', BODY)))
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(owner.metric("oncegate_stale_completions_total", route="pay"), 1)
         self.assertEqual(other.metric("oncegate_takeovers_total", route="pay"), 1)
@@ -77,12 +78,12 @@ class SuspendedOwner(OnPostgres, SystemCase):
 
 
 @on_both_stores
-class TakingOver(SystemCase):
-    def test_only_one_of_many_takes_over(self):
-        """[R56][R63] Fifty retries of an unknown attempt at once: one second attempt, no third."""
+class Takeover(SystemCase):
+    def test_only_one_concurrent_retry_takes_over(self):
+        """[R56][R63]"""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"second"), policy={"unknown_outcome": "retry"})
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         self.assert_problem(proxy.post('"k"', BODY), "upstream-failed")
         connections = [proxy.connect() for _ in range(50)]
         for connection in connections:
@@ -90,31 +91,32 @@ class TakingOver(SystemCase):
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
         upstream.wait_for(2)
         gate.set()
-        answers = [connection.receive() for connection in connections]
-        self.assertEqual([answer.status for answer in answers if not answer.replayed and answer.status != 409], [201])
-        self.assertLessEqual({answer.summary() for answer in answers}, {(201, None), (409, "in-flight")})
+        responses = [connection.receive() for connection in connections]
+        self.assertEqual(
+            [response.status for response in responses if not response.replayed and response.status != 409], [201])
+        self.assertLessEqual({response.summary() for response in responses}, {(201, None), (409, "in-flight")})
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(upstream.requests[1].get("Idempotency-Attempt"), "2")
 
-    def test_other_payload_does_not_take_over(self):
+    def test_different_payload_does_not_take_over(self):
         """[R41][R63] The unknown record keeps its fingerprint."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_second_attempt_that_never_reaches_the_upstream(self):
-        """[R61][R62] Nothing was sent this time, but the first attempt may have acted: unknown, not free."""
+    def test_unsent_second_attempt_keeps_outcome_unknown(self):
+        """[R61][R62] The key cannot be released, because the first attempt may have been executed."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
-        upstream.answer_next(CLOSE)
+        upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
         upstream.stop()
         self.assert_problem(proxy.post('"k"', BODY), "upstream-unreachable")
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
-        revived = self.upstream(port=upstream.port)
+        restarted = self.upstream(port=upstream.port)
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
-        self.assertIn(revived.requests[0].get("Idempotency-Attempt"), ("2", "3"))
+        self.assertIn(restarted.requests[0].get("Idempotency-Attempt"), ("2", "3"))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""WebSocket through a route that opts in: a server and a client of node, echoes both ways, back-pressure, drain."""
+"""Tests WebSocket tunnels on routes with `upgrade: true`, including backpressure and drain."""
 
 import json
 import unittest
@@ -10,8 +10,8 @@ from harness.upstream import Gate
 from harness.waiting import wait_until
 
 MIB = 1 << 20
-ASKS = request_bytes("GET", "/ws/raw", [("Connection", "Upgrade"), ("Upgrade", "websocket")])
-SWITCHES = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+UPGRADE_REQUEST = request_bytes("GET", "/ws/raw", [("Connection", "Upgrade"), ("Upgrade", "websocket")])
+UPGRADE_RESPONSE = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
 
 class Upgrade(SystemCase):
@@ -26,61 +26,60 @@ class Upgrade(SystemCase):
         return server, self.proxy(self.config_for(server))
 
     def test_websocket_echo(self):
-        """[R135] Text, a MiB of binary and the closing handshake, through frames of every length form."""
+        """[R135] Covers text and binary frames, all three payload length encodings, and the closing handshake."""
         _, proxy = self.echo_pair()
         for size in (10, 1000, MIB):
             with self.subTest(size):
-                said = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/ws/echo", size))
-                self.assertEqual((said["status"], said["accepted"]), (101, True))
-                self.assertEqual(said["echoes"][:2], said["sent"])
+                output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/ws/echo", size))
+                self.assertEqual((output["status"], output["accepted"]), (101, True))
+                self.assertEqual(output["echoes"][:2], output["sent"])
         entry = proxy.access_log(3)[2]
         self.assertEqual((entry["route"], entry["status"], entry["outcome"]), ("chat", 101, "passthrough"))
         self.assertGreater(entry["bytes_in"], MIB)
         self.assertGreater(entry["bytes_out"], MIB)
 
-    def test_other_routes(self):
-        """[R90][R135] Without the route's consent the server sees an ordinary request."""
+    def test_upgrade_is_disabled_by_default(self):
+        """[R90][R135] The upstream receives an ordinary request."""
         _, proxy = self.echo_pair()
-        said = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 10))
-        self.assertEqual(said["status"], 426)
+        output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 10))
+        self.assertEqual(output["status"], 426)
 
     def tunnel(self, upstream, **sections):
         proxy = self.proxy(self.config_for(upstream, **sections))
         connection = proxy.connect()
         self.addCleanup(connection.close)
-        connection.send(ASKS)
+        connection.send(UPGRADE_REQUEST)
         self.assertEqual(connection.receive_head().status, 101)
         return proxy, connection
 
-    def test_counted_while_open(self):
-        """A tunnel is a request in flight."""
-        proxy, connection = self.tunnel(self.upstream(SWITCHES))
+    def test_open_tunnel_counts_as_in_flight_request(self):
+        proxy, connection = self.tunnel(self.upstream(UPGRADE_RESPONSE))
         self.assertEqual(proxy.metric("oncegate_requests_in_flight", route="chat"), 1)
         connection.close()
-        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="chat") == 0, "the tunnel is over")
+        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="chat") == 0, "the tunnel closes")
 
-    def test_drain(self):
-        """[R148] A tunnel may go on until `timeouts.drain` is over, and does not keep the program from ending well."""
-        proxy, connection = self.tunnel(self.upstream(SWITCHES), server={"timeouts": {"drain": "300ms"}})
+    def test_tunnel_is_closed_at_drain_timeout(self):
+        """[R148] The proxy still exits with code 0."""
+        proxy, connection = self.tunnel(self.upstream(UPGRADE_RESPONSE), server={"timeouts": {"drain": "300ms"}})
         proxy.terminate()
         self.assertTrue(connection.closed_by_peer())
         self.assertEqual(proxy.wait(), 0)
 
-    def test_back_pressure(self):
-        """A server that does not read stops the client; the proxy holds a bounded part of what is between them."""
-        upstream = self.upstream(SWITCHES, never := Gate())
-        self.addCleanup(never.set)
+    def test_tunnel_applies_backpressure(self):
+        """If the upstream stops reading, the client blocks and the proxy's memory stays bounded."""
+        upstream = self.upstream(UPGRADE_RESPONSE, gate := Gate())
+        self.addCleanup(gate.set)
         proxy, connection = self.tunnel(upstream)
         before = proxy.memory_bytes()
         connection.sock.setblocking(False)
-        piece, sent, refused = b"x" * MIB, 0, 0
-        while refused < 20 and sent < 256 * MIB:
+        chunk, sent, blocked_sends = b"x" * MIB, 0, 0
+        while blocked_sends < 20 and sent < 256 * MIB:
             try:
-                sent += connection.sock.send(piece)
-                refused = 0
+                sent += connection.sock.send(chunk)
+                blocked_sends = 0
             except BlockingIOError:
-                refused += 1
-                never.wait(0.01)
+                blocked_sends += 1
+                gate.wait(0.01)
         self.assertLess(sent, 256 * MIB)
         self.assertLess(proxy.memory_bytes() - before, 16 * MIB)
 

@@ -1,4 +1,4 @@
-"""Servers that people run, behind the built program: nginx and node, with every framing that they choose by themselves."""
+"""Tests the proxy with nginx and Node.js as upstream servers, and load balancing across threads."""
 
 import gzip
 import os
@@ -6,7 +6,7 @@ import unittest
 
 from harness.cases import SystemCase
 from harness.http import request_bytes, response_bytes
-from harness.programs import NGINX, NodeServer, Nginx
+from harness.programs import NGINX, Nginx, NodeServer
 from harness.upstream import Gate
 
 TEXT = b"a line of text\n" * 1000
@@ -17,46 +17,46 @@ class NodeUpstream(SystemCase):
         super().setUp()
         self.server = NodeServer("http_server.mjs")
         self.addCleanup(self.server.stop)
-        self.front = self.proxy(self.config(self.server, server={"threads": 1}))
+        self.oncegate = self.proxy(self.config(self.server, server={"threads": 1}))
 
     def test_every_framing_on_one_connection(self):
-        """Lengths, chunks, no content, HEAD, 304, gzip left as it is: all over one connection on either side."""
-        with self.front.connect() as connection:
+        """Fixed-length, chunked, 204, HEAD, 304 and gzip responses share one client and one upstream connection."""
+        with self.oncegate.connect() as connection:
             for method, path, status, body in (("GET", "/length", 200, b"hello"), ("GET", "/chunked", 200, b"hello"),
                                                ("GET", "/empty", 204, b""), ("HEAD", "/length", 200, b""),
                                                ("HEAD", "/chunked", 200, b""), ("GET", "/tagged", 200, b"tagged")):
                 with self.subTest(method=method, path=path):
-                    answer = connection.ask(method, path)
-                    self.assertEqual((answer.status, answer.body), (status, body))
-            self.assertEqual(connection.ask("HEAD", "/length").get("Content-Length"), "5")
-            self.assertEqual(connection.ask("GET", "/tagged", [("If-None-Match", '"one"')]).status, 304)
-            zipped = connection.ask("GET", "/zipped", [("Accept-Encoding", "gzip")])
-            self.assertEqual((zipped.get("Content-Encoding"), gzip.decompress(zipped.body)), ("gzip", b"zipped " * 1000))
-            self.assertEqual(connection.ask("GET", "/connections").body, b"1")
+                    response = connection.request(method, path)
+                    self.assertEqual((response.status, response.body), (status, body))
+            self.assertEqual(connection.request("HEAD", "/length").get("Content-Length"), "5")
+            self.assertEqual(connection.request("GET", "/tagged", [("If-None-Match", '"one"')]).status, 304)
+            compressed = connection.request("GET", "/zipped", [("Accept-Encoding", "gzip")])
+            self.assertEqual((compressed.get("Content-Encoding"), gzip.decompress(compressed.body)),
+                             ("gzip", b"zipped " * 1000))
+            self.assertEqual(connection.request("GET", "/connections").body, b"1")
 
     def test_early_hints_and_trailers(self):
         """[R124][R78]"""
-        with self.front.connect() as connection:
-            hinted = connection.ask("GET", "/hints")
-            self.assertEqual([head.status for head in hinted.interim], [103])
-            self.assertEqual(hinted.interim[0].get("Link"), "</style.css>; rel=preload")
-            traced = connection.ask("GET", "/trailers")
-            self.assertEqual((traced.body, traced.trailers), (b"content", [b"X-Sum: 7"]))
+        with self.oncegate.connect() as connection:
+            with_hints = connection.request("GET", "/hints")
+            self.assertEqual([head.status for head in with_hints.interim], [103])
+            self.assertEqual(with_hints.interim[0].get("Link"), "</style.css>; rel=preload")
+            with_trailers = connection.request("GET", "/trailers")
+            self.assertEqual((with_trailers.body, with_trailers.trailers), (b"content", [b"X-Sum: 7"]))
 
-    def test_echo_while_sending(self):
-        """A server that answers while it reads: both directions flow at once, on plain and on enforced routes."""
+    def test_upstream_can_respond_during_upload(self):
+        """Full-duplex transfer works on both pass-through and keyed routes."""
         body = os.urandom(8 << 20)
         for path in ("/echo", "/pay/echo"):
-            answer = self.front.ask("POST", path, [("Idempotency-Key", "echo")], body)
-            self.assertEqual(answer.status, 200)
-            self.assertTrue(answer.body == body)
+            response = self.oncegate.request("POST", path, [("Idempotency-Key", "echo")], body)
+            self.assertEqual(response.status, 200)
+            self.assertTrue(response.body == body)
 
-    def test_close(self):
-        """A server that closes after its answer: the client's connection is its own."""
-        with self.front.connect() as connection:
+    def test_upstream_close_keeps_client_connection_open(self):
+        with self.oncegate.connect() as connection:
             for _ in range(3):
-                answer = connection.ask("GET", "/close")
-                self.assertEqual((answer.body, answer.get("Connection")), (b"bye", None))
+                response = connection.request("GET", "/close")
+                self.assertEqual((response.body, response.get("Connection")), (b"bye", None))
 
 
 @unittest.skipUnless(NGINX, "nginx is not installed")
@@ -67,64 +67,67 @@ class NginxUpstream(SystemCase):
         os.mkdir(root)
         with open(os.path.join(root, "text.txt"), "wb") as file:
             file.write(TEXT)
-        self.server = Nginx(self.directory, "gzip on; gzip_proxied any; gzip_min_length 1; gzip_types *; types { text/plain txt; } server { "
-                            f"listen 127.0.0.1:{{port}}; listen unix:{self.directory}/app.sock; root {root}; location /moved {{ return 302 /text.txt; }} "
-                            'location /up { client_max_body_size 1m; return 200 "up $request_method"; } }')
+        self.server = Nginx(
+            self.directory,
+            "gzip on; gzip_proxied any; gzip_min_length 1; gzip_types *; types { text/plain txt; } server { "
+            f"listen 127.0.0.1:{{port}}; listen unix:{self.directory}/app.sock; root {root}; "
+            "location /moved { return 302 /text.txt; } "
+            'location /up { client_max_body_size 1m; return 200 "up $request_method"; } }')
         self.addCleanup(self.server.stop)
-        self.front = self.proxy(self.config(self.server, server={"threads": 1}))
+        self.oncegate = self.proxy(self.config(self.server, server={"threads": 1}))
 
-    def test_files(self):
-        """Whole, in part, unchanged, only the head, compressed in chunks, and the connection stays."""
-        with self.front.connect() as connection:
-            whole = connection.ask("GET", "/text.txt")
-            self.assertEqual((whole.status, whole.body, whole.get("Content-Length")), (200, TEXT, str(len(TEXT))))
-            part = connection.ask("GET", "/text.txt", [("Range", "bytes=5-9")])
-            self.assertEqual((part.status, part.body), (206, TEXT[5:10]))
-            same = connection.ask("GET", "/text.txt", [("If-None-Match", whole.get("ETag"))])
-            self.assertEqual((same.status, same.get("ETag")), (304, whole.get("ETag")))
-            head = connection.ask("HEAD", "/text.txt")
+    def test_static_files(self):
+        """Full, range, conditional, HEAD and compressed requests all work on one connection."""
+        with self.oncegate.connect() as connection:
+            full = connection.request("GET", "/text.txt")
+            self.assertEqual((full.status, full.body, full.get("Content-Length")), (200, TEXT, str(len(TEXT))))
+            partial = connection.request("GET", "/text.txt", [("Range", "bytes=5-9")])
+            self.assertEqual((partial.status, partial.body), (206, TEXT[5:10]))
+            not_modified = connection.request("GET", "/text.txt", [("If-None-Match", full.get("ETag"))])
+            self.assertEqual((not_modified.status, not_modified.get("ETag")), (304, full.get("ETag")))
+            head = connection.request("HEAD", "/text.txt")
             self.assertEqual((head.status, head.get("Content-Length")), (200, str(len(TEXT))))
-            zipped = connection.ask("GET", "/text.txt", [("Accept-Encoding", "gzip")])
-            self.assertEqual(zipped.get("Transfer-Encoding"), "chunked")
-            self.assertEqual(gzip.decompress(zipped.body), TEXT)
-            moved = connection.ask("GET", "/moved")
+            compressed = connection.request("GET", "/text.txt", [("Accept-Encoding", "gzip")])
+            self.assertEqual(compressed.get("Transfer-Encoding"), "chunked")
+            self.assertEqual(gzip.decompress(compressed.body), TEXT)
+            moved = connection.request("GET", "/moved")
             self.assertEqual(moved.status, 302)
-            self.assertEqual(connection.ask("GET", "/missing").status, 404)
+            self.assertEqual(connection.request("GET", "/missing").status, 404)
 
-    def test_unix_socket(self):
-        """The same server over its socket file: relayed and recorded like any other."""
-        self.use_new_store()  # an SQLite file serves one process
+    def test_forwarding_and_replay_over_unix_socket(self):
+        self.use_new_store()  # Only one process can use an SQLite file.
         config = self.config(self.server)
         config["upstreams"]["app"]["servers"] = [f"unix:{self.directory}/app.sock"]
-        front = self.proxy(config)
-        with front.connect() as connection:
+        oncegate = self.proxy(config)
+        with oncegate.connect() as connection:
             for _ in range(2):
-                self.assertEqual(connection.ask("GET", "/text.txt").body, TEXT)
-        first = front.post('"k"', target="/pay/../pay/missing")
+                self.assertEqual(connection.request("GET", "/text.txt").body, TEXT)
+        first = oncegate.post('"k"', target="/pay/../pay/missing")
         self.assertEqual(first.status, 404)
-        self.assert_replay_of(first, front.post('"k"', target="/pay/../pay/missing"))
+        self.assert_replay_of(first, oncegate.post('"k"', target="/pay/../pay/missing"))
 
-    def test_refused_body(self):
-        """[R128] nginx answers 413 to what it will not read, and closes."""
-        with self.front.connect() as connection:
+    def test_early_413_reaches_client(self):
+        """[R128] nginx responds without reading the body and closes the connection."""
+        with self.oncegate.connect() as connection:
             connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 5000000\r\n\r\n" + bytes(100_000))
             self.assertEqual(connection.receive().status, 413)
-        self.assertEqual(self.front.ask("POST", "/up", (), b"small").body, b"up POST")
+        self.assertEqual(self.oncegate.request("POST", "/up", (), b"small").body, b"up POST")
 
 
 class Balancing(SystemCase):
     def test_least_requests_counts_across_threads(self):
         gate = Gate()
         first, second = self.upstream(), self.upstream()
-        first.answer_next(gate, response_bytes(200, b"slow"))
-        app = {"servers": [f"http://127.0.0.1:{server.port}" for server in (first, second)], "balance": "least_requests"}
+        first.respond_once(gate, response_bytes(200, b"slow"))
+        app = {"servers": [f"http://127.0.0.1:{server.port}" for server in (first, second)],
+               "balance": "least_requests"}
         proxy = self.proxy(self.config(first, server={"threads": 4}, upstreams={"app": app}))
         with proxy.connect() as slow:
             slow.send(request_bytes("GET", "/slow"))
             first.wait_for(1)
             # Each request has its own connection, so the kernel distributes them among the threads.
             for _ in range(6):
-                self.assertEqual(proxy.ask("GET", "/fast").status, 201)
+                self.assertEqual(proxy.request("GET", "/fast").status, 201)
             self.assertEqual((first.hits(), second.hits()), (1, 6))
             gate.set()
             self.assertEqual(slow.receive().body, b"slow")

@@ -1,4 +1,4 @@
-// Log lines on their way out: nobody is held up by a reader that has stopped, and what cannot be written is counted.
+// Tests that a stalled log reader does not block writers and that dropped lines are counted.
 
 #include "telemetry/async_writer.hpp"
 
@@ -21,11 +21,11 @@ using telemetry::LogSink;
 
 namespace {
 
-/// A pipe whose writing end is the log's alone.
+/// A pipe whose write end is transferred to a LogSink.
 class Pipe {
  public:
     Pipe() {
-        std::signal(SIGPIPE, SIG_IGN);  // as in the program
+        std::signal(SIGPIPE, SIG_IGN);  // The server also ignores SIGPIPE.
         REQUIRE(::pipe2(ends_, O_CLOEXEC) == 0);
     }
     ~Pipe() { ::close(ends_[0]); }
@@ -37,16 +37,16 @@ class Pipe {
         ::close(ends_[1]);
         return output;
     }
-    std::string read_to_the_end() const {
+    std::string read_all() const {
         std::string all;
-        char piece[65536];
+        char buffer[65536];
         for (ssize_t bytes = 1; bytes > 0;) {
-            bytes = ::read(ends_[0], piece, sizeof piece);
-            if (bytes > 0) all.append(piece, static_cast<std::size_t>(bytes));
+            bytes = ::read(ends_[0], buffer, sizeof buffer);
+            if (bytes > 0) all.append(buffer, static_cast<std::size_t>(bytes));
         }
         return all;
     }
-    void stop_reading() {
+    void close_read_end() {
         ::close(ends_[0]);
         ends_[0] = -1;
     }
@@ -57,54 +57,54 @@ class Pipe {
 
 std::string line(int number) { return "line " + std::to_string(number) + std::string(990, '.') + "\n"; }
 
-std::string content_of(const std::filesystem::path& path) {
+std::string read_file(const std::filesystem::path& path) {
     std::ifstream file(path, std::ios::binary);
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
 }  // namespace
 
-TEST_CASE("a reader that has stopped holds nobody up, and gets whole lines when it goes on") {
-    constexpr int lines = 9'000;  // twice what may wait
+TEST_CASE("a stalled reader does not block writes and receives complete lines when it resumes") {
+    constexpr int lines = 9'000;  // About twice the queue limit.
     Pipe pipe;
     auto writer = std::make_unique<AsyncWriter>(pipe.output());
     for (int i = 0; i < lines; ++i) writer->write(line(i));
     const auto dropped = writer->dropped().load();
     CHECK(dropped > 0);
-    std::thread ending([&] { writer.reset(); });
-    const auto text = pipe.read_to_the_end();
-    ending.join();
-    std::size_t at = 0;
-    std::size_t came = 0;
-    for (int i = 0; i < lines && at < text.size(); ++i) {
+    std::thread closer([&] { writer.reset(); });
+    const auto text = pipe.read_all();
+    closer.join();
+    std::size_t offset = 0;
+    std::size_t received = 0;
+    for (int i = 0; i < lines && offset < text.size(); ++i) {
         const auto expected = line(i);
-        if (text.compare(at, expected.size(), expected) != 0) continue;  // dropped
-        at += expected.size();
-        ++came;
+        if (text.compare(offset, expected.size(), expected) != 0) continue;  // This line was dropped.
+        offset += expected.size();
+        ++received;
     }
-    CHECK(at == text.size());
-    CHECK(came + dropped == lines);
+    CHECK(offset == text.size());
+    CHECK(received + dropped == lines);
 }
 
-TEST_CASE("the end does not wait for a reader that never goes on") {
+TEST_CASE("the writer's destructor returns even if the reader never resumes") {
     Pipe pipe;
     {
         AsyncWriter writer(pipe.output());
         for (int i = 0; i < 200; ++i) writer.write(line(i));
     }
-    const auto text = pipe.read_to_the_end();
+    const auto text = pipe.read_all();
     CHECK(text.starts_with(line(0)));
     CHECK(text.size() < 200 * line(0).size());
 }
 
-TEST_CASE("a critical line is kept when the queue is full") {
+TEST_CASE("a critical line is not dropped when the queue is full") {
     Pipe pipe;
     auto writer = std::make_unique<AsyncWriter>(pipe.output());
     for (int i = 0; i < 9'000; ++i) writer->write(line(i), AsyncWriter::Priority::immediate);
     CHECK(writer->dropped() > 0);
     writer->write(line(100'000), AsyncWriter::Priority::critical);
     const std::jthread closer([&] { writer.reset(); });
-    const bool found = pipe.read_to_the_end().find(line(100'000)) != std::string::npos;
+    const bool found = pipe.read_all().find(line(100'000)) != std::string::npos;
     CHECK(found);
 }
 
@@ -115,27 +115,27 @@ TEST_CASE("a critical line reaches a ready sink before write returns") {
     CHECK(::lseek(fileno(file.get()), 0, SEEK_END) == 6);
 }
 
-TEST_CASE("lines for a reader that is gone are counted as dropped") {
+TEST_CASE("lines written to a closed pipe are counted as dropped") {
     Pipe pipe;
     AsyncWriter writer(pipe.output());
-    pipe.stop_reading();
+    pipe.close_read_end();
     for (int i = 0; i < 3; ++i) writer.write(line(i));
     writer.flush();
     CHECK(writer.dropped() == 3);
 }
 
-TEST_CASE("what comes after a turn goes to the new file") {
+TEST_CASE("lines written after set_sink go to the new file") {
     std::string pattern = (std::filesystem::temp_directory_path() / "oncegate-lines-XXXXXX").string();
     REQUIRE(mkdtemp(pattern.data()) != nullptr);
     const std::filesystem::path folder(pattern);
     {
-        AsyncWriter writer(*LogSink::open(folder / "made" / "one"));
+        AsyncWriter writer(*LogSink::open(folder / "subdir" / "one"));
         writer.write("before\n");
         writer.set_sink(*LogSink::open(folder / "two"));
         writer.write("after\n");
         writer.flush();
-        CHECK(content_of(folder / "made" / "one") == "before\n");
-        CHECK(content_of(folder / "two") == "after\n");
+        CHECK(read_file(folder / "subdir" / "one") == "before\n");
+        CHECK(read_file(folder / "two") == "after\n");
     }
     std::filesystem::remove_all(folder);
     CHECK(LogSink::open("/dev/null/none").has_error());

@@ -1,4 +1,4 @@
-// The text that Prometheus scrapes.
+// Tests the Prometheus text output.
 
 #include "telemetry/metrics.hpp"
 

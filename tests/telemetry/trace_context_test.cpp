@@ -1,4 +1,4 @@
-// W3C Trace Context: whose word counts, what is made where there is none, and what the next party reads.
+// Tests W3C Trace Context parsing, sampling and propagation.
 
 #include "telemetry/trace_context.hpp"
 
@@ -16,17 +16,17 @@ const std::string caller = "00f067aa0ba902b7";
 const std::string sampled = "00-" + trace + "-" + caller + "-01";
 const std::string not_sampled = "00-" + trace + "-" + caller + "-00";
 
-std::optional<config::Tracing> share(double sample) {
-    config::Tracing wanted;
-    wanted.sample = sample;
-    return wanted;
+std::optional<config::Tracing> sample_ratio(double sample) {
+    config::Tracing options;
+    options.sample = sample;
+    return options;
 }
 
-Tracing begun(const http::Fields& fields, const std::optional<config::Tracing>& wanted) {
-    return telemetry::begin_trace(fields, wanted);
+Tracing start_trace(const http::Fields& fields, const std::optional<config::Tracing>& options) {
+    return telemetry::begin_trace(fields, options);
 }
 
-std::string handed_on(const Tracing& tracing, http::Fields fields) {
+std::string outgoing_traceparent(const Tracing& tracing, http::Fields fields) {
     telemetry::inject_trace(tracing, telemetry::child_number(telemetry::Dependency::upstream, 0), fields);
     CHECK(fields.count("traceparent") == 1);
     return std::string(fields.find("traceparent").value_or(""));
@@ -34,57 +34,57 @@ std::string handed_on(const Tracing& tracing, http::Fields fields) {
 
 }  // namespace
 
-TEST_CASE("a traceparent is read as the recommendation has it") {
-    const auto read = telemetry::read_traceparent(sampled);
-    REQUIRE(read);
-    CHECK(read->trace == trace);
-    CHECK(read->span == caller);
-    CHECK(read->sampled == true);
+TEST_CASE("a valid traceparent is parsed into its IDs and sampled flag") {
+    const auto parsed = telemetry::read_traceparent(sampled);
+    REQUIRE(parsed);
+    CHECK(parsed->trace == trace);
+    CHECK(parsed->span == caller);
+    CHECK(parsed->sampled == true);
     CHECK(telemetry::read_traceparent(not_sampled)->sampled == false);
-    // Only the last bit says "sampled"; a later version may go on behind the flags.
+    // Only the lowest flag bit means "sampled". A later version may add fields after the flags.
     CHECK(telemetry::read_traceparent("00-" + trace + "-" + caller + "-fe")->sampled == false);
     CHECK(telemetry::read_traceparent("cc-" + trace + "-" + caller + "-01-what-the-future-will-be"));
 }
 
-TEST_CASE("what is no traceparent counts for nothing") {
+TEST_CASE("a malformed traceparent is rejected") {
     const std::string zeros(32, '0');
-    const auto wrong = {std::string(),
-                        "00-" + trace + "-" + caller,
-                        "00-" + zeros + "-" + caller + "-01",
-                        "00-" + trace + "-" + zeros.substr(16) + "-01",
-                        "ff-" + trace + "-" + caller + "-01",
-                        "00-" + trace + "-" + caller + "-01-more",
-                        "cc-" + trace + "-" + caller + "-01more",
-                        "00-4BF92F3577B34DA6A3CE929D0E0E4736-" + caller + "-01",
-                        "00-" + trace + "-" + caller + "-0x"};
-    for (const auto& value : wrong) {
+    const auto invalid = {std::string(),
+                          "00-" + trace + "-" + caller,
+                          "00-" + zeros + "-" + caller + "-01",
+                          "00-" + trace + "-" + zeros.substr(16) + "-01",
+                          "ff-" + trace + "-" + caller + "-01",
+                          "00-" + trace + "-" + caller + "-01-more",
+                          "cc-" + trace + "-" + caller + "-01more",
+                          "00-4BF92F3577B34DA6A3CE929D0E0E4736-" + caller + "-01",
+                          "00-" + trace + "-" + caller + "-0x"};
+    for (const auto& value : invalid) {
         CAPTURE(value);
         CHECK_FALSE(telemetry::read_traceparent(value));
     }
 }
 
-TEST_CASE("the caller's decision holds whatever the share, and the share decides where there is none") {
-    CHECK(begun({{"traceparent", sampled}}, share(0)).sampling == Tracing::Sampling::sampled);
-    CHECK(begun({{"traceparent", not_sampled}}, share(1)).sampling == Tracing::Sampling::not_sampled);
-    CHECK(begun({{"traceparent", sampled}}, std::nullopt).sampling == Tracing::Sampling::off);
-    CHECK(begun({}, share(0)).sampling == Tracing::Sampling::not_sampled);
-    int told = 0;
+TEST_CASE("the sample ratio applies only if the caller made no sampling decision") {
+    CHECK(start_trace({{"traceparent", sampled}}, sample_ratio(0)).sampling == Tracing::Sampling::sampled);
+    CHECK(start_trace({{"traceparent", not_sampled}}, sample_ratio(1)).sampling == Tracing::Sampling::not_sampled);
+    CHECK(start_trace({{"traceparent", sampled}}, std::nullopt).sampling == Tracing::Sampling::off);
+    CHECK(start_trace({}, sample_ratio(0)).sampling == Tracing::Sampling::not_sampled);
+    int sampled_count = 0;
     for (int i = 0; i < 4000; ++i) {
-        CHECK(begun({}, share(1)).sampling == Tracing::Sampling::sampled);
-        if (begun({}, share(0.25)).sampling == Tracing::Sampling::sampled) ++told;
+        CHECK(start_trace({}, sample_ratio(1)).sampling == Tracing::Sampling::sampled);
+        if (start_trace({}, sample_ratio(0.25)).sampling == Tracing::Sampling::sampled) ++sampled_count;
     }
-    CHECK(told > 800);  // seven standard deviations off would be 808
-    CHECK(told < 1200);
+    CHECK(sampled_count > 800);  // The bounds are about seven standard deviations from the mean of 1000.
+    CHECK(sampled_count < 1200);
 }
 
-TEST_CASE("a told trace goes on from a span of the proxy's own") {
-    const http::Fields received{{"traceparent", sampled}, {"tracestate", "a=b"}};  // parent lies in them
-    const auto tracing = begun(received, share(1));
+TEST_CASE("a sampled trace is propagated with a new child span ID") {
+    const http::Fields received{{"traceparent", sampled}, {"tracestate", "a=b"}};  // Must outlive `tracing`.
+    const auto tracing = start_trace(received, sample_ratio(1));
     CHECK(tracing.span.trace() == trace);
     CHECK(tracing.parent == caller);
     CHECK(tracing.span.span().size() == 16);
-    const auto told = handed_on(tracing, {{"traceparent", sampled}});
-    const auto next = telemetry::read_traceparent(told);
+    const auto header = outgoing_traceparent(tracing, {{"traceparent", sampled}});
+    const auto next = telemetry::read_traceparent(header);
     REQUIRE(next);
     CHECK(next->trace == trace);
     CHECK(next->span == tracing.span.child(0x20).span());
@@ -93,24 +93,24 @@ TEST_CASE("a told trace goes on from a span of the proxy's own") {
     CHECK(next->sampled == true);
 }
 
-TEST_CASE("a trace that is not told of passes through untouched") {
-    for (const auto& wanted : {std::optional<config::Tracing>(), share(1)}) {
-        const auto tracing = begun({{"traceparent", not_sampled}}, wanted);
-        CHECK(handed_on(tracing, {{"traceparent", not_sampled}}) == not_sampled);
+TEST_CASE("an unsampled traceparent is forwarded unchanged") {
+    for (const auto& options : {std::optional<config::Tracing>(), sample_ratio(1)}) {
+        const auto tracing = start_trace({{"traceparent", not_sampled}}, options);
+        CHECK(outgoing_traceparent(tracing, {{"traceparent", not_sampled}}) == not_sampled);
     }
 }
 
-TEST_CASE("a trace begins here when the caller has none") {
+TEST_CASE("a new trace starts if the caller sends no valid traceparent") {
     http::Fields fields{{"traceparent", "00-nonsense"}, {"tracestate", "a=b"}};
-    const auto tracing = begun(fields, std::nullopt);
+    const auto tracing = start_trace(fields, std::nullopt);
     CHECK(tracing.parent.empty());
     telemetry::inject_trace(tracing, 0, fields);
-    const auto made = telemetry::read_traceparent(fields.find("traceparent").value_or(""));
-    REQUIRE(made);
-    CHECK(made->trace == tracing.span.trace());
-    CHECK(made->sampled == true);
-    CHECK_FALSE(fields.contains("tracestate"));  // it was about another trace
-    CHECK(telemetry::read_traceparent(handed_on(begun({}, share(0)), {}))->sampled == false);
+    const auto generated = telemetry::read_traceparent(fields.find("traceparent").value_or(""));
+    REQUIRE(generated);
+    CHECK(generated->trace == tracing.span.trace());
+    CHECK(generated->sampled == true);
+    CHECK_FALSE(fields.contains("tracestate"));  // The tracestate belonged to a different trace.
+    CHECK(telemetry::read_traceparent(outgoing_traceparent(start_trace({}, sample_ratio(0)), {}))->sampled == false);
 }
 
 }  // namespace trace_context_test

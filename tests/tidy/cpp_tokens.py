@@ -1,6 +1,6 @@
-"""C++ source as tokens with line numbers, without comments and preprocessor lines, and what its braces open.
+"""A minimal C++ tokenizer for the lint checks. It skips comments and preprocessor directives.
 
-No parser: just enough structure for rules about statements and functions.
+The module does not parse C++. It classifies braces heuristically, which is enough to find statements and functions.
 """
 
 import re
@@ -18,7 +18,7 @@ TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
-KEPT = ("raw", "string", "word", "number", "sign")
+CODE_KINDS = ("raw", "string", "word", "number", "sign")
 
 
 class Token(NamedTuple):
@@ -27,40 +27,40 @@ class Token(NamedTuple):
     kind: str
 
 
-def tokens_of(source: str) -> list[Token]:
-    found, line, at = [], 1, 0
+def tokenize(source: str) -> list[Token]:
+    tokens, line, pos = [], 1, 0
     for match in TOKEN.finditer(source):
-        line += source.count("\n", at, match.start())
-        at = match.start()
-        kind = next(name for name in ("comment", "directive", *KEPT) if match.group(name) is not None)
-        if kind in KEPT:
-            found.append(Token(match.group(), line, "string" if kind == "raw" else kind))
-    return found
+        line += source.count("\n", pos, match.start())
+        pos = match.start()
+        kind = next(name for name in ("comment", "directive", *CODE_KINDS) if match.group(name) is not None)
+        if kind in CODE_KINDS:
+            tokens.append(Token(match.group(), line, "string" if kind == "raw" else kind))
+    return tokens
 
 
-BEFORE_A_BLOCK = {")", "}", ";", "{", ":", "else", "do", "try", "const", "noexcept", "override", "final", "mutable", "]"}
+BLOCK_PREFIXES = {")", "}", ";", "{", ":", "else", "do", "try", "const", "noexcept", "override", "final", "mutable", "]"}
 SCOPE_WORDS = {"namespace", "class", "struct", "union", "enum", "extern"}
 
 
-def brace_kind(tokens: list[Token], at: int) -> str:
-    """What the brace at `at` opens: 'scope' (namespace, class), 'block' (statements) or 'list' (initialisation)."""
-    header = _header(tokens, at)
+def brace_kind(tokens: list[Token], pos: int) -> str:
+    """Classifies the brace at `pos` as 'scope' (namespace or class), 'block' (statements) or 'list' (initialiser)."""
+    header = _header(tokens, pos)
     if header and any(word in SCOPE_WORDS for word in header) and ")" not in header[-1:]:
         if "(" not in header and "=" not in header:
             return "scope"
-    if at == 0 or tokens[at - 1].text in BEFORE_A_BLOCK:
+    if pos == 0 or tokens[pos - 1].text in BLOCK_PREFIXES:
         return "block"
     if "->" in header and _is_type(header[len(header) - 1 - header[::-1].index("->") + 1 :]):
         return "block"
     return "list"
 
 
-def _header(tokens: list[Token], at: int) -> list[str]:
-    """The words from the last statement end up to the brace, template parameter lists left out."""
-    start = at
+def _header(tokens: list[Token], pos: int) -> list[str]:
+    """Returns the tokens between the previous statement and the brace, excluding template parameter lists."""
+    start = pos
     while start > 0 and tokens[start - 1].text not in ("{", "}", ";"):
         start -= 1
-    words = [token.text for token in tokens[start:at]]
+    words = [token.text for token in tokens[start:pos]]
     while "template" in words:
         opening = words.index("template")
         depth = 0
@@ -78,11 +78,11 @@ def _is_type(words: list[str]) -> bool:
     return bool(words) and all(re.fullmatch(r"\w+|::|<|>|,|\*|&", word) for word in words)
 
 
-def matching(tokens: list[Token], at: int) -> int:
-    """Index of the token that closes the bracket at `at`."""
+def find_closing(tokens: list[Token], pos: int) -> int:
+    """Returns the index of the token that closes the bracket at `pos`."""
     pairs = {"(": ")", "{": "}", "[": "]"}
-    opening, closing, depth = tokens[at].text, pairs[tokens[at].text], 0
-    for index in range(at, len(tokens)):
+    opening, closing, depth = tokens[pos].text, pairs[tokens[pos].text], 0
+    for index in range(pos, len(tokens)):
         depth += {opening: 1, closing: -1}.get(tokens[index].text, 0)
         if depth == 0:
             return index

@@ -1,4 +1,4 @@
-"""The project's files as the tidy rules see them: which there are, and what a finding looks like."""
+"""File access and the Finding type for the lint checks."""
 
 import os
 import pathlib
@@ -18,18 +18,18 @@ class Finding(NamedTuple):
         return f"{self.path}:{self.line}: {self.message}"
 
 
-def files(*folders: str, endings: tuple[str, ...] = ()) -> Iterator[str]:
-    """Paths relative to the root, in order, of the files below `folders` (the whole project when none is named)."""
+def files(*folders: str, suffixes: tuple[str, ...] = ()) -> Iterator[str]:
+    """Yields the files under `folders` (default: the whole repository) in a stable order, relative to the root."""
     for folder in folders or (".",):
-        for place, below, names in os.walk(ROOT / folder):
-            below[:] = sorted(name for name in below if name not in SKIPPED_FOLDERS and not name.startswith("build-"))
+        for directory, subfolders, names in os.walk(ROOT / folder):
+            subfolders[:] = sorted(name for name in subfolders if name not in SKIPPED_FOLDERS and not name.startswith("build-"))
             for name in sorted(names):
-                if not endings or name.endswith(endings):
-                    yield (pathlib.Path(place) / name).relative_to(ROOT).as_posix()
+                if not suffixes or name.endswith(suffixes):
+                    yield (pathlib.Path(directory) / name).relative_to(ROOT).as_posix()
 
 
-def text_of(path: str) -> str:
-    """The file as text; empty for what is not UTF-8 (test data)."""
+def read_text(path: str) -> str:
+    """Returns the contents of a file, or an empty string if it is not UTF-8, as with binary test data."""
     try:
         return (ROOT / path).read_text(encoding="utf-8")
     except UnicodeDecodeError:

@@ -1,97 +1,104 @@
-"""GCC 12 miscompiles some expressions around co_await, silently: a temporary is destroyed twice, or a frame's own memory is freed.
+"""Rejects co_await expressions that GCC 12 miscompiles by destroying a temporary twice or freeing the frame's memory.
 
-In one statement with co_await there must be no braced aggregate temporary, no lambda that captures by value, and no conditional
-whose branches make temporaries as an argument or await themselves, nor a member of an awaited temporary, `(co_await x).y`. Named locals and std::move are safe. (A class with a constructor would be safe in
-braces too, but the rule cannot tell it from an aggregate: write it with parentheses.)
+A statement that contains co_await must not also contain:
+
+- a braced aggregate temporary;
+- a lambda that captures by value;
+- a conditional expression that awaits in a branch, or that creates a temporary as a function argument;
+- a member access on an awaited temporary, as in `(co_await x).y`.
+
+Use a named local variable and std::move instead. Call constructors with parentheses, because this check cannot
+distinguish a braced constructor call from aggregate initialisation.
 """
 
 import re
 import unittest
 from typing import Iterator
 
-from cpp_tokens import Token, brace_kind, matching, tokens_of
-from source_tree import CPP, Finding, files, report, text_of
+from cpp_tokens import Token, brace_kind, find_closing, tokenize
+from source_tree import CPP, Finding, files, report, read_text
 
 CONTROL = {"if", "while", "for", "switch"}
-# Value types of the standard library whose braces construct and do not aggregate.
+# These standard library types are not aggregates, so braces call a constructor.
 SAFE_IN_BRACES = {"milliseconds", "seconds", "microseconds", "string", "string_view", "error_code"}
 
 
 def statements(tokens: list[Token]) -> Iterator[list[Token]]:
-    """Each statement's own tokens: a lambda's body inside it is left out, being statements of its own."""
+    """Yields the tokens of each statement. Statements in a lambda body are yielded separately."""
     yield from _statements(tokens, 0, len(tokens))
 
 
-def _statements(tokens: list[Token], at: int, end: int) -> Iterator[list[Token]]:
-    own: list[Token] = []
+def _statements(tokens: list[Token], pos: int, end: int) -> Iterator[list[Token]]:
+    statement: list[Token] = []
     depth = 0
-    while at < end:
-        text = tokens[at].text
-        if text == "{" and brace_kind(tokens, at) != "list":
-            close = matching(tokens, at)
-            yield from _statements(tokens, at + 1, close)
+    while pos < end:
+        text = tokens[pos].text
+        if text == "{" and brace_kind(tokens, pos) != "list":
+            close = find_closing(tokens, pos)
+            yield from _statements(tokens, pos + 1, close)
             if depth == 0:  # the body of a function, a class or a control statement
-                yield own
-                own = []
-            at = close + 1
+                yield statement
+                statement = []
+            pos = close + 1
             continue
         depth += {"(": 1, ")": -1, "{": 1, "}": -1}.get(text, 0)
         if text == ";" and depth == 0:
-            yield own
-            own = []
+            yield statement
+            statement = []
         else:
-            own.append(tokens[at])
-        at += 1
-        if text == ")" and depth == 0 and _is_control_head(own):
-            yield own
-            own = []
-    yield own
+            statement.append(tokens[pos])
+        pos += 1
+        if text == ")" and depth == 0 and _is_control_head(statement):
+            yield statement
+            statement = []
+    yield statement
 
 
-def _is_control_head(own: list[Token]) -> bool:
-    """`if (...)` and its like are statements of their own: what follows is another."""
-    words = [token.text for token in own[:3]]
+def _is_control_head(statement: list[Token]) -> bool:
+    """Returns whether the tokens start with if, while, for or switch. Such conditions are checked separately."""
+    words = [token.text for token in statement[:3]]
     if words[:1] == ["else"]:
         words = words[1:]
     return bool(words) and words[0] in CONTROL
 
 
 def trap_findings(path: str, source: str) -> list[Finding]:
-    found = []
-    for own in statements(tokens_of(source)):
-        if any(token.text == "co_await" for token in own):
-            found += [Finding(path, line, f"{what} in one statement with co_await: name it first") for line, what in _traps(own)]
-    return found
+    findings = []
+    for statement in statements(tokenize(source)):
+        if any(token.text == "co_await" for token in statement):
+            findings += [Finding(path, line, f"{description} in a statement with co_await; use a named local variable")
+                      for line, description in _traps(statement)]
+    return findings
 
 
-def _traps(own: list[Token]) -> Iterator[tuple[int, str]]:
-    for at, token in enumerate(own):
-        before = own[at - 1].text if at > 0 else ""
+def _traps(statement: list[Token]) -> Iterator[tuple[int, str]]:
+    for pos, token in enumerate(statement):
+        before = statement[pos - 1].text if pos > 0 else ""
         if token.text == "{" and before not in SAFE_IN_BRACES:
             yield token.line, f"'{before}{{...}}'"
-        if token.text == "[" and _opens_a_lambda(before) and _captures_by_value(own, at):
+        if token.text == "[" and _starts_lambda(before) and _captures_by_value(statement, pos):
             yield token.line, "a lambda that captures by value"
-        if token.text == "co_await" and before == "(" and _member_of_result(own, at - 1):
+        if token.text == "co_await" and before == "(" and _member_of_result(statement, pos - 1):
             yield token.line, "a member of an awaited temporary"
-        if token.text == "co_await" and before in ("?", ":") and any(earlier.text == "?" for earlier in own[:at]):
+        if token.text == "co_await" and before in ("?", ":") and any(earlier.text == "?" for earlier in statement[:pos]):
             yield token.line, "a branch of a conditional that awaits"
-        if token.text == "?" and _inside_a_call(own, at) and _makes_a_temporary(own, at):
+        if token.text == "?" and _is_call_argument(statement, pos) and _creates_temporary(statement, pos):
             yield token.line, "a conditional with a temporary"
 
 
-def _member_of_result(own: list[Token], opening: int) -> bool:
-    """`(co_await x).member`: met in a loop's condition, where the rest of the frame was overwritten."""
-    after = matching(own, opening) + 1
-    return after < len(own) and own[after].text in (".", "->")
+def _member_of_result(statement: list[Token], opening: int) -> bool:
+    """Detects `(co_await x).member`, which has corrupted the coroutine frame when used in a loop condition."""
+    after = find_closing(statement, opening) + 1
+    return after < len(statement) and statement[after].text in (".", "->")
 
 
-def _opens_a_lambda(before: str) -> bool:
+def _starts_lambda(before: str) -> bool:
     return before in ("co_await", "co_return", "return") or not re.match(r"\w|[\])>]", before)
 
 
-def _captures_by_value(own: list[Token], at: int) -> bool:
+def _captures_by_value(statement: list[Token], pos: int) -> bool:
     captures, depth = [[]], 0
-    for token in own[at + 1 : matching(own, at)]:
+    for token in statement[pos + 1 : find_closing(statement, pos)]:
         depth += {"(": 1, ")": -1, "{": 1, "}": -1}.get(token.text, 0)
         if token.text == "," and depth == 0:
             captures.append([])
@@ -100,18 +107,18 @@ def _captures_by_value(own: list[Token], at: int) -> bool:
     return any(words and words[0] not in ("&", "this") for words in captures)
 
 
-def _inside_a_call(own: list[Token], at: int) -> bool:
+def _is_call_argument(statement: list[Token], pos: int) -> bool:
     depth = 0
-    for index in range(at - 1, 0, -1):
-        depth += {")": 1, "(": -1}.get(own[index].text, 0)
+    for index in range(pos - 1, 0, -1):
+        depth += {")": 1, "(": -1}.get(statement[index].text, 0)
         if depth < 0:
-            return bool(re.match(r"(\w+|>|\))$", own[index - 1].text)) and own[index - 1].text not in CONTROL | {"co_await"}
+            return bool(re.match(r"(\w+|>|\))$", statement[index - 1].text)) and statement[index - 1].text not in CONTROL | {"co_await"}
     return False
 
 
-def _makes_a_temporary(own: list[Token], at: int) -> bool:
+def _creates_temporary(statement: list[Token], pos: int) -> bool:
     depth = 0
-    for token in own[at + 1 :]:
+    for token in statement[pos + 1 :]:
         if token.text in "([{" or token.kind == "string":
             return True
         depth -= token.text == ")"
@@ -125,7 +132,7 @@ class CoroutineTraps(unittest.TestCase):
         source = f"Task<void> Thing::run(int n) const {{\n{body}\n}}\n"
         return len(trap_findings("src/net/a.cpp", source))
 
-    def test_the_rule_sees_the_expressions_that_gcc_12_gets_wrong(self):
+    def test_miscompiled_expressions_are_reported(self):
         for bad in (
             "co_await f(Agg{s, 3});",
             "while ((co_await state()).cancelled() == none) { work(); }",
@@ -146,7 +153,7 @@ class CoroutineTraps(unittest.TestCase):
         ):
             self.assertEqual(self.traps(bad), 1, bad)
 
-    def test_the_rule_accepts_what_is_safe(self):
+    def test_safe_expressions_are_accepted(self):
         for good in (
             "Agg agg{s, 3}; co_await f(std::move(agg));",
             "co_await f(Thing(s, 3), make(s));",
@@ -163,9 +170,9 @@ class CoroutineTraps(unittest.TestCase):
         ):
             self.assertEqual(self.traps(good), 0, good)
 
-    def test_the_sources_and_tests_hold_none(self):
-        found = [f for path in files("src", "tests", endings=CPP) for f in trap_findings(path, text_of(path))]
-        self.assertEqual(found, [], report(found))
+    def test_sources_contain_no_miscompiled_expressions(self):
+        findings = [f for path in files("src", "tests", suffixes=CPP) for f in trap_findings(path, read_text(path))]
+        self.assertEqual(findings, [], report(findings))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Every C++ file is as clang-format 14 (Debian 12's) writes it; other versions differ in details and are not asked."""
+"""Checks C++ formatting with clang-format 14 (Debian 12). Other versions format differently and are not used."""
 
 import re
 import shutil
@@ -23,13 +23,13 @@ class Format(unittest.TestCase):
         command = [formatter(), "--dry-run", "-Werror", "--style=file", *arguments]
         return subprocess.run(command, cwd=ROOT, input=source, capture_output=True, text=True, check=False)
 
-    def test_the_check_sees_a_misformatted_file(self):
+    def test_misformatted_file_is_reported(self):
         self.assertNotEqual(self.check("--assume-filename=src/core/a.cpp", source="int  f( ){return 1;}\n").returncode, 0)
         self.assertEqual(self.check("--assume-filename=src/core/a.cpp", source="int f() { return 1; }\n").returncode, 0)
 
-    def test_the_sources_are_formatted(self):
-        done = self.check(*files("src", "tests", endings=CPP))
-        self.assertEqual(done.returncode, 0, "\n" + done.stderr)
+    def test_sources_are_formatted(self):
+        result = self.check(*files("src", "tests", suffixes=CPP))
+        self.assertEqual(result.returncode, 0, "\n" + result.stderr)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import re
 import unittest
 from typing import Iterable, Iterator
 
-from source_tree import CPP, Finding, files, report, text_of
+from source_tree import CPP, Finding, files, report, read_text
 
 MAX_MODULES_PER_FOLDER = 17
 
@@ -69,29 +69,29 @@ def allowed_layers(layer: str) -> set[str]:
     return {layer}.union(*map(allowed_layers, DEPENDENCIES[layer]))
 
 
-def module_of(path: str) -> str:
+def module_name(path: str) -> str:
     return posixpath.splitext(path.removeprefix("src/"))[0]
 
 
 def layering_findings(path: str, source: str) -> list[Finding]:
-    found = []
+    findings = []
     layer = path.split("/")[1]
     for number, quoted, target in includes(source):
         if quoted and layer in DEPENDENCIES and "/" in target:
             if target.split("/")[0] not in allowed_layers(layer) or target.startswith(FORBIDDEN.get(layer, ())):
-                found.append(Finding(path, number, f"{layer} must not include {target}"))
+                findings.append(Finding(path, number, f"{layer} must not include {target}"))
         for library, users in LIBRARY_USERS.items():
             if re.match(library, target) and not re.match(users, path):
-                found.append(Finding(path, number, f"only {users} may include {target}"))
-    return found
+                findings.append(Finding(path, number, f"only {users} may include {target}"))
+    return findings
 
 
 def find_cycle(sources: dict[str, str]) -> list[str]:
     """Returns the modules of one include cycle in include order, or an empty list."""
     graph = graphlib.TopologicalSorter()
     for path, source in sources.items():
-        included = {module_of(target) for _, quoted, target in includes(source) if quoted}
-        graph.add(module_of(path), *sorted(included - {module_of(path)}))
+        included = {module_name(target) for _, quoted, target in includes(source) if quoted}
+        graph.add(module_name(path), *sorted(included - {module_name(path)}))
     try:
         graph.prepare()
     except graphlib.CycleError as error:
@@ -100,7 +100,7 @@ def find_cycle(sources: dict[str, str]) -> list[str]:
 
 
 def oversized_folders(paths: Iterable[str]) -> dict[str, int]:
-    counts = collections.Counter(map(posixpath.dirname, set(map(module_of, paths))))
+    counts = collections.Counter(map(posixpath.dirname, set(map(module_name, paths))))
     return {folder: count for folder, count in counts.items() if count > MAX_MODULES_PER_FOLDER}
 
 
@@ -128,20 +128,20 @@ class Rules(unittest.TestCase):
         self.assertEqual(set(find_cycle(sources | {"src/net/b.hpp": '#include "net/a.hpp"'})), {"net/a", "net/b"})
 
     def test_a_source_file_and_its_header_count_as_one_module(self):
-        paths = [f"src/net/m{n}{ending}" for n in range(MAX_MODULES_PER_FOLDER) for ending in CPP]
+        paths = [f"src/net/m{n}{suffix}" for n in range(MAX_MODULES_PER_FOLDER) for suffix in CPP]
         self.assertEqual(oversized_folders([*paths, "src/net/tls/a.hpp"]), {})
         self.assertEqual(oversized_folders([*paths, "src/net/a.hpp"]), {"net": MAX_MODULES_PER_FOLDER + 1})
 
 
 class Layering(unittest.TestCase):
-    sources = {path: text_of(path) for path in files("src", endings=CPP)}
+    sources = {path: read_text(path) for path in files("src", suffixes=CPP)}
 
     def test_every_layer_is_known(self):
         self.assertEqual({path.split("/")[1] for path in self.sources if path.count("/") > 1}, set(DEPENDENCIES))
 
     def test_every_include_is_allowed(self):
-        found = [finding for path, source in self.sources.items() for finding in layering_findings(path, source)]
-        self.assertEqual(found, [], report(found))
+        findings = [finding for path, source in self.sources.items() for finding in layering_findings(path, source)]
+        self.assertEqual(findings, [], report(findings))
 
     def test_modules_form_no_include_cycle(self):
         cycle = find_cycle(self.sources)

@@ -1,5 +1,4 @@
-# The rules that people forget, one test program each. They read the sources, not the build: once is enough, so the sanitizer
-# builds leave them out.
+# Lint checks, registered as one test each. They read only the sources, so the sanitizer builds do not repeat them.
 if(ONCEGATE_SANITIZE)
   return()
 endif()
@@ -9,10 +8,11 @@ foreach(rule layering lengths banned_calls coroutine_traps leftovers tree format
       COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/tidy/test_${rule}.py)
   set_tests_properties("tidy: ${rule}" PROPERTIES LABELS tidy TIMEOUT 60)
 endforeach()
-# A skip (no clang-format 14) shows as one, not as a pass.
+# Report the test as skipped, not passed, if clang-format 14 is missing.
 set_tests_properties("tidy: format" PROPERTIES SKIP_REGULAR_EXPRESSION "OK \\(skipped=")
 
-# Every header of the pure layers compiles alone, included twice. The others take seconds each and are left to their .cpp.
+# Checks that the headers in the layers without I/O are self-contained and can be included twice. Other headers take
+# several seconds each, so they are compiled only through their source files.
 file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/src
     ${PROJECT_SOURCE_DIR}/src/base/*.hpp ${PROJECT_SOURCE_DIR}/src/http/*.hpp
     ${PROJECT_SOURCE_DIR}/src/core/*.hpp ${PROJECT_SOURCE_DIR}/src/config/*.hpp)

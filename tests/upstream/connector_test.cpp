@@ -5,7 +5,7 @@
 #include <map>
 
 #include "support/catch.hpp"
-#include "support/net/fake_names.hpp"
+#include "support/net/fake_dns.hpp"
 #include "support/net/listening_socket.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/net/test_certificates.hpp"
@@ -18,7 +18,7 @@ using namespace oncegate;
 namespace asio = boost::asio;
 using namespace std::chrono_literals;
 using base::Endpoint;
-using test::FakeNames;
+using test::FakeDns;
 using test::ListeningSocket;
 using test::run;
 using upstream::ConnectError;
@@ -26,33 +26,33 @@ using upstream::Connector;
 
 namespace {
 
-Endpoint named(std::uint16_t port, Endpoint::Scheme scheme = Endpoint::Scheme::http) {
+Endpoint named_endpoint(std::uint16_t port, Endpoint::Scheme scheme = Endpoint::Scheme::http) {
     return {"app.test", port, "app.test", scheme, {}};
 }
 
-Endpoint at_path(const std::string& path) {
+Endpoint unix_endpoint(const std::string& path) {
     Endpoint server;
     server.authority = "localhost";
     server.unix_path = path;
     return server;
 }
 
-upstream::ConnectorOptions asking(FakeNames& names) {
+upstream::ConnectorOptions options_with_dns(FakeDns& dns) {
     upstream::ConnectorOptions options;
-    options.look_up = names.look_up();
+    options.lookup = dns.lookup();
     return options;
 }
 
-std::string exchange(asio::io_context& io, net::Stream& stream, const std::string& question) {
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(question)};
-    run(io, stream.write(pieces));
-    std::array<char, 64> answer;
-    const auto read = run(io, stream.read_some(asio::buffer(answer)));
-    return {answer.data(), read.bytes};
+std::string exchange(asio::io_context& io, net::Stream& stream, const std::string& request) {
+    const std::array<asio::const_buffer, 1> buffers{asio::buffer(request)};
+    run(io, stream.write(buffers));
+    std::array<char, 64> response;
+    const auto read = run(io, stream.read_some(asio::buffer(response)));
+    return {response.data(), read.bytes};
 }
 
-/// Trusts the authority's certificates, or the system's alone.
-std::shared_ptr<const net::TlsClient> trusting(const test::TestAuthority* authority) {
+/// Returns a client that trusts `authority`, or the system CAs if `authority` is null.
+std::shared_ptr<const net::TlsClient> make_tls_client(const test::TestAuthority* authority) {
     net::TlsClientOptions options;
     if (authority != nullptr) options.ca = authority->certificate();
     auto loaded = net::TlsClient::load(options);
@@ -62,13 +62,13 @@ std::shared_ptr<const net::TlsClient> trusting(const test::TestAuthority* author
 
 }  // namespace
 
-TEST_CASE("a unix socket is connected by its path") {
+TEST_CASE("the connector connects to a unix socket by path") {
     asio::io_context io;
-    ListeningSocket listening = ListeningSocket::unix_domain();
+    ListeningSocket listener = ListeningSocket::unix_domain();
     Connector connector(io.get_executor(), {});
-    auto stream = run(io, connector.connect(at_path(listening.path()), 5s));
+    auto stream = run(io, connector.connect(unix_endpoint(listener.path()), 5s));
     REQUIRE(stream.has_value());
-    auto peer = listening.accept();
+    auto peer = listener.accept();
     peer.send("pong");
     CHECK(exchange(io, **stream, "ping") == "pong");
     peer.expect("ping");
@@ -78,127 +78,127 @@ TEST_CASE("a unix socket is connected by its path") {
     CHECK_FALSE((*stream)->is_idle());
 }
 
-TEST_CASE("a socket file that is missing or cannot be one is refused") {
+TEST_CASE("a missing or overlong unix socket path is reported as refused") {
     asio::io_context io;
     Connector connector(io.get_executor(), {});
     for (const std::string& path : {std::string("/nonexistent/app.sock"), std::string(200, 'x')}) {
-        const auto none = run(io, connector.connect(at_path(path), 5s));
-        REQUIRE(none.has_error());
-        CHECK(none.error().kind == ConnectError::Kind::refused);
-        CHECK_FALSE(none.error().is_local());
+        const auto result = run(io, connector.connect(unix_endpoint(path), 5s));
+        REQUIRE(result.has_error());
+        CHECK(result.error().kind == ConnectError::Kind::refused);
+        CHECK_FALSE(result.error().is_local());
     }
-    const auto missing = run(io, connector.connect(at_path("/nonexistent/app.sock"), 5s));
-    CHECK(missing.error().text() == "the connect failed: No such file or directory");
+    const auto missing = run(io, connector.connect(unix_endpoint("/nonexistent/app.sock"), 5s));
+    CHECK(missing.error().text() == "cannot connect: No such file or directory");
 }
 
-TEST_CASE("a unix socket whose queue is full is waited for, within the limit") {
+TEST_CASE("a connect to a unix socket with a full backlog is retried until the timeout") {
     asio::io_context io;
-    ListeningSocket listening = ListeningSocket::unix_domain(0);
-    listening.fill_queue();
+    ListeningSocket listener = ListeningSocket::unix_domain(0);
+    listener.fill_backlog();
     Connector connector(io.get_executor(), {});
-    const auto late = run(io, connector.connect(at_path(listening.path()), 30ms));
-    REQUIRE(late.has_error());
-    CHECK(late.error().kind == ConnectError::Kind::timed_out);
+    const auto timed_out = run(io, connector.connect(unix_endpoint(listener.path()), 30ms));
+    REQUIRE(timed_out.has_error());
+    CHECK(timed_out.error().kind == ConnectError::Kind::timed_out);
 
-    std::optional<Result<std::unique_ptr<net::Stream>, ConnectError>> patient;
-    const auto server = at_path(listening.path());
-    asio::co_spawn(io, test::keep_result(connector.connect(server, 20s), patient), asio::detached);
-    for (int turn = 0; turn < 8; ++turn) io.poll();
-    CHECK_FALSE(patient.has_value());
-    listening.accept();
-    test::run_until(io, [&] { return patient.has_value(); });
-    CHECK(patient->has_value());
+    std::optional<Result<std::unique_ptr<net::Stream>, ConnectError>> pending;
+    const auto server = unix_endpoint(listener.path());
+    asio::co_spawn(io, test::capture_result(connector.connect(server, 20s), pending), asio::detached);
+    for (int i = 0; i < 8; ++i) io.poll();
+    CHECK_FALSE(pending.has_value());
+    listener.accept();
+    test::run_until(io, [&] { return pending.has_value(); });
+    CHECK(pending->has_value());
 }
 
-TEST_CASE("connections to a name with several addresses are shared between them") {
+TEST_CASE("connections are distributed evenly across the addresses of a name") {
     asio::io_context io;
     const ListeningSocket first = ListeningSocket::tcp("127.0.0.2", 0);
     const ListeningSocket second = ListeningSocket::tcp("127.0.0.3", first.port());
-    FakeNames names(io, {"127.0.0.2", "127.0.0.3"});
-    Connector connector(io.get_executor(), asking(names));
-    std::map<std::string, int> shares;
+    FakeDns dns(io, {"127.0.0.2", "127.0.0.3"});
+    Connector connector(io.get_executor(), options_with_dns(dns));
+    std::map<std::string, int> counts;
     for (int i = 0; i < 6; ++i) {
-        const auto stream = run(io, connector.connect(named(first.port()), 5s));
+        const auto stream = run(io, connector.connect(named_endpoint(first.port()), 5s));
         REQUIRE(stream.has_value());
-        ++shares[(*stream)->peer_address()];
+        ++counts[(*stream)->peer_address()];
     }
-    CHECK(shares == std::map<std::string, int>{{"127.0.0.2", 3}, {"127.0.0.3", 3}});
+    CHECK(counts == std::map<std::string, int>{{"127.0.0.2", 3}, {"127.0.0.3", 3}});
 }
 
-TEST_CASE("an address that gives no answer does not eat the whole limit and comes last from then on", "[R61]") {
+TEST_CASE("an unresponsive address uses only part of the timeout and is tried last afterwards", "[R61]") {
     asio::io_context io;
     const test::SilentPort silent;
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", silent.port());
-    FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
-    Connector connector(io.get_executor(), asking(names));
-    // The second address is tried only if the process runs during the second half of the limit.
-    const auto stream = run(io, connector.connect(named(silent.port()), 2s));
+    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
+    Connector connector(io.get_executor(), options_with_dns(dns));
+    // The second address is tried only if the process is scheduled during the second half of the timeout.
+    const auto stream = run(io, connector.connect(named_endpoint(silent.port()), 2s));
     REQUIRE(stream.has_value());
     CHECK((*stream)->peer_address() == "127.0.0.2");
 
-    // Without a share for the silent one: it is not even tried.
+    // This timeout allows only one attempt, so success shows that the unresponsive address was not tried first.
     for (int i = 0; i < 3; ++i) {
-        const auto next = run(io, connector.connect(named(silent.port()), 100ms));
+        const auto next = run(io, connector.connect(named_endpoint(silent.port()), 100ms));
         REQUIRE(next.has_value());
         CHECK((*next)->peer_address() == "127.0.0.2");
     }
 }
 
-TEST_CASE("an address that refuses is passed over for the next", "[R61]") {
+TEST_CASE("the next address is tried after a refused connection", "[R61]") {
     asio::io_context io;
     const test::RefusingPort refusing;
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", refusing.port());
-    FakeNames names(io, {"127.0.0.1", "127.0.0.2"});
-    Connector connector(io.get_executor(), asking(names));
+    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
+    Connector connector(io.get_executor(), options_with_dns(dns));
     for (int i = 0; i < 3; ++i) {
-        const auto stream = run(io, connector.connect(named(refusing.port()), 5s));
+        const auto stream = run(io, connector.connect(named_endpoint(refusing.port()), 5s));
         REQUIRE(stream.has_value());
         CHECK((*stream)->peer_address() == "127.0.0.2");
     }
 }
 
-TEST_CASE("what stood in the way of a connect is told", "[R61]") {
+TEST_CASE("connect errors distinguish refused connections, timeouts and DNS failures", "[R61]") {
     asio::io_context io;
     const test::RefusingPort refusing;
-    FakeNames names(io, {"127.0.0.1"});
-    Connector connector(io.get_executor(), asking(names));
-    const auto refused = run(io, connector.connect(named(refusing.port()), 5s));
+    FakeDns dns(io, {"127.0.0.1"});
+    Connector connector(io.get_executor(), options_with_dns(dns));
+    const auto refused = run(io, connector.connect(named_endpoint(refusing.port()), 5s));
     REQUIRE(refused.has_error());
     CHECK(refused.error().kind == ConnectError::Kind::refused);
-    CHECK(refused.error().text() == "the connect failed: Connection refused");
+    CHECK(refused.error().text() == "cannot connect: Connection refused");
 
     const test::SilentPort silent;
-    const auto late = run(io, connector.connect(named(silent.port()), 30ms));
-    REQUIRE(late.has_error());
-    CHECK(late.error().kind == ConnectError::Kind::timed_out);
-    CHECK(late.error().text() == "no answer to the connect in time");
+    const auto timed_out = run(io, connector.connect(named_endpoint(silent.port()), 30ms));
+    REQUIRE(timed_out.has_error());
+    CHECK(timed_out.error().kind == ConnectError::Kind::timed_out);
+    CHECK(timed_out.error().text() == "the connection attempt timed out");
 
-    FakeNames nobody(io);
-    Connector lost(io.get_executor(), asking(nobody));
-    const auto unknown = run(io, lost.connect(named(80), 5s));
-    REQUIRE(unknown.has_error());
-    CHECK(unknown.error().kind == ConnectError::Kind::unresolved);
+    FakeDns empty_dns(io);
+    Connector unresolvable(io.get_executor(), options_with_dns(empty_dns));
+    const auto unresolved = run(io, unresolvable.connect(named_endpoint(80), 5s));
+    REQUIRE(unresolved.has_error());
+    CHECK(unresolved.error().kind == ConnectError::Kind::unresolved);
 }
 
-TEST_CASE("what this machine lacks is not held against the server") {
-    const auto fault = [](ConnectError::Kind kind, int error) {
+TEST_CASE("only resource exhaustion on this host counts as a local connect error") {
+    const auto make_error = [](ConnectError::Kind kind, int error) {
         return ConnectError{kind, {error, asio::error::get_system_category()}};
     };
     for (const int error : {EMFILE, ENFILE, ENOMEM, ENOBUFS, EADDRNOTAVAIL})
-        CHECK(fault(ConnectError::Kind::refused, error).is_local());
+        CHECK(make_error(ConnectError::Kind::refused, error).is_local());
     for (const int error : {ECONNREFUSED, EHOSTUNREACH, ECONNRESET, ENOENT, EACCES})
-        CHECK_FALSE(fault(ConnectError::Kind::refused, error).is_local());
-    CHECK_FALSE(fault(ConnectError::Kind::tls_failed, ENOMEM).is_local());
+        CHECK_FALSE(make_error(ConnectError::Kind::refused, error).is_local());
+    CHECK_FALSE(make_error(ConnectError::Kind::tls_failed, ENOMEM).is_local());
 }
 
-TEST_CASE("an https server is verified by its host or by the name that is configured") {
+TEST_CASE("an https server is verified against its host or the configured server name") {
     asio::io_context io;
     const test::TestAuthority authority;
     test::TlsResponder peer(io, authority.issue({"app.test", {"DNS:app.test"}}), "ping", "pong");
-    FakeNames names(io, {"127.0.0.1"});
-    auto options = asking(names);
-    options.tls = trusting(&authority);
-    const auto server = named(peer.port(), Endpoint::Scheme::https);
+    FakeDns dns(io, {"127.0.0.1"});
+    auto options = options_with_dns(dns);
+    options.tls = make_tls_client(&authority);
+    const auto server = named_endpoint(peer.port(), Endpoint::Scheme::https);
     Connector by_host(io.get_executor(), options);
     auto stream = run(io, by_host.connect(server, 5s));
     REQUIRE(stream.has_value());
@@ -206,10 +206,10 @@ TEST_CASE("an https server is verified by its host or by the name that is config
     CHECK(exchange(io, **stream, "ping") == "pong");
 
     options.tls_server_name = "other.test";
-    Connector by_other(io.get_executor(), options);
-    const auto refused = run(io, by_other.connect(server, 5s));
-    REQUIRE(refused.has_error());
-    CHECK(refused.error().kind == ConnectError::Kind::tls_failed);
+    Connector by_wrong_name(io.get_executor(), options);
+    const auto mismatch = run(io, by_wrong_name.connect(server, 5s));
+    REQUIRE(mismatch.has_error());
+    CHECK(mismatch.error().kind == ConnectError::Kind::tls_failed);
 
     options.tls_server_name = "app.test";
     Endpoint by_address = server;
@@ -218,15 +218,15 @@ TEST_CASE("an https server is verified by its host or by the name that is config
     CHECK(run(io, by_name.connect(by_address, 5s)).has_value());
 }
 
-TEST_CASE("a handshake that fails or stays unanswered is a failed connect with its reason") {
+TEST_CASE("TLS handshake failures and timeouts are reported as connect errors") {
     asio::io_context io;
     const test::TestAuthority authority;
-    const test::TestAuthority stranger("Stranger");
-    test::TlsResponder unknown(io, stranger.issue({"127.0.0.1", {"IP:127.0.0.1"}}), "ping", "pong");
+    const test::TestAuthority untrusted_ca("Untrusted CA");
+    test::TlsResponder untrusted(io, untrusted_ca.issue({"127.0.0.1", {"IP:127.0.0.1"}}), "ping", "pong");
     upstream::ConnectorOptions options;
-    options.tls = trusting(&authority);
+    options.tls = make_tls_client(&authority);
     Connector connector(io.get_executor(), options);
-    Endpoint server{"127.0.0.1", unknown.port(), "127.0.0.1", Endpoint::Scheme::https, {}};
+    Endpoint server{"127.0.0.1", untrusted.port(), "127.0.0.1", Endpoint::Scheme::https, {}};
     const auto unverified = run(io, connector.connect(server, 5s));
     REQUIRE(unverified.has_error());
     CHECK(unverified.error().kind == ConnectError::Kind::tls_failed);
@@ -237,15 +237,15 @@ TEST_CASE("a handshake that fails or stays unanswered is a failed connect with i
         client.wait_end();
     });
     server.port = plain.port();
-    const auto garbage = run(io, connector.connect(server, 5s));
-    REQUIRE(garbage.has_error());
-    CHECK(garbage.error().kind == ConnectError::Kind::tls_failed);
+    const auto not_tls = run(io, connector.connect(server, 5s));
+    REQUIRE(not_tls.has_error());
+    CHECK(not_tls.error().kind == ConnectError::Kind::tls_failed);
 
     test::ScriptedPeer silent([](test::RawSocket& client) { client.wait_end(); });
     server.port = silent.port();
-    const auto late = run(io, connector.connect(server, 50ms));
-    REQUIRE(late.has_error());
-    CHECK(late.error().kind == ConnectError::Kind::timed_out);
+    const auto timed_out = run(io, connector.connect(server, 50ms));
+    REQUIRE(timed_out.has_error());
+    CHECK(timed_out.error().kind == ConnectError::Kind::timed_out);
 }
 
 }  // namespace connector_test

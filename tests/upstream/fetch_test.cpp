@@ -27,25 +27,25 @@ http::RequestHead post() {
 
 }  // namespace
 
-TEST_CASE("a connection whose request did not go out whole is not used again", "[R130]") {
-    Gate over;
+TEST_CASE("fetch does not reuse a connection after an incomplete request", "[R130]") {
+    Gate done;
     ScriptedPeer server([&](RawSocket& proxy) {
         proxy.read_head();
-        proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");  // and reads no further
-        over.wait();
+        proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");  // The server never reads the body.
+        done.wait();
     });
     boost::asio::io_context io;
     upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
-    const std::string large(32U << 20, 'x');  // more than any socket buffer takes
+    const std::string large(32U << 20, 'x');  // Exceeds the kernel's socket buffers.
     const codec::FetchLimits limits{50ms, 10s, 1000};
-    const auto answer = run(io, upstream::fetch(pool, post(), large, limits));
-    over.open();
-    REQUIRE(answer.has_value());
-    CHECK(answer->head.status == 200);
+    const auto response = run(io, upstream::fetch(pool, post(), large, limits));
+    done.open();
+    REQUIRE(response.has_value());
+    CHECK(response->head.status == 200);
     CHECK(pool.idle() == 0);
 }
 
-TEST_CASE("a connection whose request and answer were whole is used again", "[R130]") {
+TEST_CASE("fetch reuses a connection after a complete request and response", "[R130]") {
     ScriptedPeer server([](RawSocket& proxy) {
         proxy.read_message();
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");

@@ -7,8 +7,8 @@
 
 #include "async/task_set.hpp"
 #include "support/catch.hpp"
-#include "support/net/fake_names.hpp"
-#include "support/net/health_notes.hpp"
+#include "support/net/fake_dns.hpp"
+#include "support/net/health_recorder.hpp"
 #include "support/net/listening_socket.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/net/test_certificates.hpp"
@@ -21,8 +21,8 @@ using namespace oncegate;
 namespace asio = boost::asio;
 using namespace std::chrono_literals;
 using base::Endpoint;
-using test::HealthNotes;
-using test::Heard;
+using test::HealthEvent;
+using test::HealthRecorder;
 using test::ListeningSocket;
 using test::RawSocket;
 using test::ScriptedPeer;
@@ -32,7 +32,7 @@ using Status = Health::Status;
 
 namespace {
 
-Endpoint at_port(std::uint16_t port) {
+Endpoint loopback_endpoint(std::uint16_t port) {
     Endpoint server;
     server.host = "127.0.0.1";
     server.port = port;
@@ -40,20 +40,20 @@ Endpoint at_port(std::uint16_t port) {
     return server;
 }
 
-/// Checks that run in the test's loop until this goes.
-class Checking {
+/// Runs health checks on the test's event loop until the object is destroyed.
+class Checker {
  public:
-    Checking(asio::io_context& io, std::vector<Endpoint> servers)
+    Checker(asio::io_context& io, std::vector<Endpoint> servers)
         : io_(io), tasks_(io.get_executor(), [](const std::exception_ptr&) {}) {
         options.servers = std::move(servers);
-        options.health =
-            std::make_shared<Health>(options.servers.size(), base::Ejection{0}, std::make_unique<HealthNotes>(heard));
+        options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0},
+                                                  std::make_unique<HealthRecorder>(events));
         options.path = "/healthz?deep=1";
         options.interval = 150ms;
         options.unhealthy_after = 2;
         options.healthy_after = 2;
     }
-    ~Checking() { stop(); }
+    ~Checker() { stop(); }
 
     void start() { tasks_.spawn(upstream::check_health(options)); }
     void stop() {
@@ -65,22 +65,22 @@ class Checking {
     }
 
     upstream::HealthCheckOptions options;
-    std::vector<Heard> heard;
+    std::vector<HealthEvent> events;
 
  private:
     asio::io_context& io_;
     async::TaskSet tasks_;
 };
 
-/// Every client is answered with `answer` as it is at that moment; empty: not at all.
+/// A server that sends a configurable response to every client. If the response is empty, it never responds.
 class HealthEndpoint {
  public:
-    explicit HealthEndpoint(std::string answer)
-        : answer_(std::move(answer)), peer_([this](RawSocket& client) { serve(client); }) {}
+    explicit HealthEndpoint(std::string raw_response)
+        : raw_response_(std::move(raw_response)), peer_([this](RawSocket& client) { serve(client); }) {}
 
-    void answer(std::string text) {
+    void set_response(std::string text) {
         const std::lock_guard lock(mutex_);
-        answer_ = std::move(text);
+        raw_response_ = std::move(text);
     }
     std::string last_request() {
         const std::lock_guard lock(mutex_);
@@ -92,34 +92,34 @@ class HealthEndpoint {
  private:
     void serve(RawSocket& client) {
         const auto request = client.read_head();
-        std::string answer;
+        std::string raw_response;
         {
             const std::lock_guard lock(mutex_);
             request_ = request;
-            answer = answer_;
+            raw_response = raw_response_;
         }
-        client.send(answer);
-        if (answer.find("Content-Length") == std::string::npos && !answer.empty()) client.half_close();
+        client.send(raw_response);
+        if (raw_response.find("Content-Length") == std::string::npos && !raw_response.empty()) client.half_close();
         client.wait_end();
     }
 
     std::mutex mutex_;
-    std::string answer_;
+    std::string raw_response_;
     std::string request_;
     ScriptedPeer peer_;
 };
 
-std::string response(int status) {
-    return "HTTP/1.1 " + std::to_string(status) + " Whatever\r\nContent-Length: 2\r\n\r\nok";
+std::string make_response(int status) {
+    return "HTTP/1.1 " + std::to_string(status) + " Reason\r\nContent-Length: 2\r\n\r\nok";
 }
 
 }  // namespace
 
-TEST_CASE("a server is asked for the path as a client would ask") {
+TEST_CASE("a health check sends GET with the configured path and standard headers") {
     asio::io_context io;
-    HealthEndpoint endpoint(response(200));
-    Checking checking(io, {at_port(endpoint.port())});
-    checking.start();
+    HealthEndpoint endpoint(make_response(200));
+    Checker checker(io, {loopback_endpoint(endpoint.port())});
+    checker.start();
     test::run_until(io, [&] { return !endpoint.last_request().empty(); });
     const auto request = endpoint.last_request();
     CHECK(request.find("GET /healthz?deep=1 HTTP/1.1\r\n") == 0);
@@ -128,162 +128,162 @@ TEST_CASE("a server is asked for the path as a client would ask") {
     CHECK(request.find("\r\nUser-Agent: oncegate\r\n") != std::string::npos);
 }
 
-TEST_CASE("what is not well takes a server down, and 2xx or 3xx brings it up") {
+TEST_CASE("failed health checks mark a server down, and 2xx or 3xx responses mark it up") {
     struct Case {
-        const char* answer;
+        const char* raw_response;
         const char* reason;
     };
-    const auto bad =
+    const auto failure =
         GENERATE(Case{"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", "status 503"},
                  Case{"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "status 404"},
                  Case{"SSH-2.0-OpenSSH_9.2\r\n", "the response is malformed"},
                  Case{"HTTP/1.1 200 OK\r\nContent-Length: 5, 6\r\n\r\nhello!", "the response is malformed"},
                  Case{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "the response is malformed"},
                  Case{"HTTP/1.1 200 OK\r\nX: ", "the response is incomplete"}, Case{"", "the response timed out"});
-    const int good = GENERATE(200, 204, 302);
-    if (good != 200 && std::string(bad.reason) != "status 503") return;
+    const int healthy_status = GENERATE(200, 204, 302);
+    if (healthy_status != 200 && std::string(failure.reason) != "status 503") return;
 
     asio::io_context io;
-    HealthEndpoint endpoint(bad.answer);
-    Checking checking(io, {at_port(endpoint.port())});
+    HealthEndpoint endpoint(failure.raw_response);
+    Checker checker(io, {loopback_endpoint(endpoint.port())});
     // The interval is also the timeout of a check, and a timeout would replace the expected reason.
-    if (*bad.answer != '\0') {
-        checking.options.interval = 2s;
-        checking.options.unhealthy_after = 1;
+    if (*failure.raw_response != '\0') {
+        checker.options.interval = 2s;
+        checker.options.unhealthy_after = 1;
     }
-    checking.start();
-    checking.wait_for(0, Status::down);
-    REQUIRE(checking.heard.size() == 1);
-    CHECK(checking.heard[0].change == ServerChange::went_down);
-    CHECK(checking.heard[0].reason == bad.reason);
+    checker.start();
+    checker.wait_for(0, Status::down);
+    REQUIRE(checker.events.size() == 1);
+    CHECK(checker.events[0].change == ServerChange::went_down);
+    CHECK(checker.events[0].reason == failure.reason);
 
-    endpoint.answer(good == 204 ? "HTTP/1.1 204 No Content\r\n\r\n" : response(good));
+    endpoint.set_response(healthy_status == 204 ? "HTTP/1.1 204 No Content\r\n\r\n" : make_response(healthy_status));
     // A timeout only delays recovery, so this part can use the short interval.
-    checking.stop();
-    Checking recovery(io, {at_port(endpoint.port())});
-    recovery.options.health = checking.options.health;
+    checker.stop();
+    Checker recovery(io, {loopback_endpoint(endpoint.port())});
+    recovery.options.health = checker.options.health;
     recovery.start();
     recovery.wait_for(0, Status::up);
-    REQUIRE(checking.heard.size() == 2);
-    CHECK(checking.heard[1].change == ServerChange::came_up);
+    REQUIRE(checker.events.size() == 2);
+    CHECK(checker.events[1].change == ServerChange::came_up);
 }
 
-TEST_CASE("a server that refuses is down, and its neighbour stays up") {
+TEST_CASE("a server that refuses connections is marked down without affecting other servers") {
     asio::io_context io;
     const test::RefusingPort refusing;
-    HealthEndpoint well(response(200));
-    Checking checking(io, {at_port(well.port()), at_port(refusing.port())});
-    checking.options.interval = 500ms;  // The healthy server must not time out twice in a row.
-    checking.start();
-    checking.wait_for(1, Status::down);
-    CHECK(checking.heard[0].reason == "the connect failed: Connection refused");
-    const int checks = well.checks();
-    test::run_until(io, [&] { return well.checks() >= checks + 2; });
-    CHECK(checking.options.health->status(0) == Status::up);
+    HealthEndpoint healthy(make_response(200));
+    Checker checker(io, {loopback_endpoint(healthy.port()), loopback_endpoint(refusing.port())});
+    checker.options.interval = 500ms;  // The healthy server must not time out twice in a row.
+    checker.start();
+    checker.wait_for(1, Status::down);
+    CHECK(checker.events[0].reason == "cannot connect: Connection refused");
+    const int checks = healthy.checks();
+    test::run_until(io, [&] { return healthy.checks() >= checks + 2; });
+    CHECK(checker.options.health->status(0) == Status::up);
 }
 
-TEST_CASE("fewer failures in a row than configured change nothing") {
+TEST_CASE("a server stays up if its consecutive failures are below the threshold") {
     asio::io_context io;
-    std::atomic<int> asked = 0;
+    std::atomic<int> requests = 0;
     // The status depends on the connection number because the server threads can run in any order.
     std::vector<ScriptedPeer::Script> scripts;
-    for (int number = 0; number < 100; ++number) {
-        scripts.emplace_back([&asked, number](RawSocket& client) {
+    for (int index = 0; index < 100; ++index) {
+        scripts.emplace_back([&requests, index](RawSocket& client) {
             client.read_head();
-            ++asked;
-            client.send(response(number % 3 == 2 ? 200 : 503));
+            ++requests;
+            client.send(make_response(index % 3 == 2 ? 200 : 503));
             client.wait_end();
         });
     }
     ScriptedPeer peer(std::move(scripts));
-    Checking checking(io, {at_port(peer.port())});
-    checking.options.unhealthy_after = 3;
-    checking.options.interval = 100ms;
-    checking.start();
-    test::run_until(io, [&] { return asked >= 8; });
-    for (const auto& heard : checking.heard) CHECK(heard.reason == "the response timed out");
+    Checker checker(io, {loopback_endpoint(peer.port())});
+    checker.options.unhealthy_after = 3;
+    checker.options.interval = 100ms;
+    checker.start();
+    test::run_until(io, [&] { return requests >= 8; });
+    for (const auto& event : checker.events) CHECK(event.reason == "the response timed out");
 }
 
-TEST_CASE("interim responses before the answer are passed over") {
+TEST_CASE("a health check ignores informational responses") {
     asio::io_context io;
     HealthEndpoint endpoint("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n");
-    Checking checking(io, {at_port(endpoint.port())});
-    checking.start();
-    checking.wait_for(0, Status::down);
-    endpoint.answer("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + response(200));
-    checking.wait_for(0, Status::up);
+    Checker checker(io, {loopback_endpoint(endpoint.port())});
+    checker.start();
+    checker.wait_for(0, Status::down);
+    endpoint.set_response("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + make_response(200));
+    checker.wait_for(0, Status::up);
 }
 
-TEST_CASE("a server behind a unix socket is checked there") {
+TEST_CASE("health checks work over a unix socket") {
     asio::io_context io;
     ListeningSocket socket = ListeningSocket::unix_domain();
     std::atomic<bool> stop = false;
-    std::atomic<bool> ended = false;
+    std::atomic<bool> finished = false;
     std::thread peer([&] {
         while (!stop) {
             auto client = socket.accept();
             client.read_head();
-            client.send(response(500));
+            client.send(make_response(500));
             client.wait_end();
         }
-        ended = true;
+        finished = true;
     });
     Endpoint server;
     server.authority = "localhost";
     server.unix_path = socket.path();
-    Checking checking(io, {server});
-    checking.options.interval = 1s;  // The interval is also the timeout, and no check may time out.
-    checking.options.unhealthy_after = 1;
-    checking.start();
-    checking.wait_for(0, Status::down);
-    CHECK(checking.heard[0].reason == "status 500");
+    Checker checker(io, {server});
+    checker.options.interval = 1s;  // The interval is also the timeout, and no check may time out.
+    checker.options.unhealthy_after = 1;
+    checker.start();
+    checker.wait_for(0, Status::down);
+    CHECK(checker.events[0].reason == "status 500");
     stop = true;
-    test::run_until(io, [&] { return ended.load(); });  // one more check may be needed
+    test::run_until(io, [&] { return finished.load(); });  // The thread may be waiting for one more check.
     peer.join();
 }
 
-TEST_CASE("an https server is checked with its certificate verified") {
+TEST_CASE("a health check verifies the certificate of an https server") {
     asio::io_context io;
     const test::TestAuthority authority;
-    const test::TestAuthority stranger("Stranger");
-    const test::CertificateWish wish{"127.0.0.1", {"IP:127.0.0.1"}};
-    test::TlsResponder well(io, authority.issue(wish), "\r\n\r\n", response(200));
-    test::TlsResponder unknown(io, stranger.issue(wish), "\r\n\r\n", response(200));
-    auto one = at_port(well.port());
-    auto other = at_port(unknown.port());
-    one.scheme = other.scheme = Endpoint::Scheme::https;
-    net::TlsClientOptions trust;
-    trust.ca = authority.certificate();
-    const auto tls = net::TlsClient::load(trust);
+    const test::TestAuthority untrusted_ca("Untrusted CA");
+    const test::CertificateSpec spec{"127.0.0.1", {"IP:127.0.0.1"}};
+    test::TlsResponder healthy(io, authority.issue(spec), "\r\n\r\n", make_response(200));
+    test::TlsResponder untrusted(io, untrusted_ca.issue(spec), "\r\n\r\n", make_response(200));
+    auto first = loopback_endpoint(healthy.port());
+    auto second = loopback_endpoint(untrusted.port());
+    first.scheme = second.scheme = Endpoint::Scheme::https;
+    net::TlsClientOptions tls_options;
+    tls_options.ca = authority.certificate();
+    const auto tls = net::TlsClient::load(tls_options);
     REQUIRE(tls.has_value());
 
-    Checking checking(io, {one, other});
-    checking.options.tls = *tls;
-    checking.options.interval = 1s;  // Both handshakes must finish within the interval.
-    checking.start();
-    checking.wait_for(1, Status::down);
-    CHECK(checking.heard[0].reason.find("the TLS handshake failed: ") == 0);
-    test::run_until(io, [&] { return well.handshakes() >= 2; });
-    CHECK(checking.options.health->status(0) == Status::up);
+    Checker checker(io, {first, second});
+    checker.options.tls = *tls;
+    checker.options.interval = 1s;  // Both handshakes must finish within the interval.
+    checker.start();
+    checker.wait_for(1, Status::down);
+    CHECK(checker.events[0].reason.find("the TLS handshake failed: ") == 0);
+    test::run_until(io, [&] { return healthy.handshakes() >= 2; });
+    CHECK(checker.options.health->status(0) == Status::up);
 }
 
-TEST_CASE("checks end when they are cancelled, at whatever they are") {
+TEST_CASE("health checks can be cancelled before or during a request") {
     asio::io_context io;
     ScriptedPeer silent([&](RawSocket& client) {
         client.read_head();
         client.send("HTTP/1.1 103 Early Hints\r\n\r\n");
         client.wait_end();
     });
-    const bool waiting_for_an_answer = GENERATE(false, true);
-    Checking checking(io, {at_port(silent.port()), at_port(silent.port())});
-    checking.options.interval = 10s;
-    checking.options.unhealthy_after = 1;
-    checking.start();
-    if (waiting_for_an_answer) test::run_until(io, [&] { return silent.connections() >= 1; });
-    checking.stop();
-    // A check that was broken off says nothing about its server.
-    CHECK(checking.heard.empty());
-    if (waiting_for_an_answer) silent.finish();
+    const bool awaiting_response = GENERATE(false, true);
+    Checker checker(io, {loopback_endpoint(silent.port()), loopback_endpoint(silent.port())});
+    checker.options.interval = 10s;
+    checker.options.unhealthy_after = 1;
+    checker.start();
+    if (awaiting_response) test::run_until(io, [&] { return silent.connections() >= 1; });
+    checker.stop();
+    // A cancelled check must not change the server's status.
+    CHECK(checker.events.empty());
+    if (awaiting_response) silent.finish();
 }
 
 }  // namespace health_checker_test

@@ -9,7 +9,7 @@
 
 #include "async/task.hpp"
 #include "support/catch.hpp"
-#include "support/net/fake_names.hpp"
+#include "support/net/fake_dns.hpp"
 #include "support/net/ping_peer.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/run.hpp"
@@ -19,8 +19,7 @@ namespace pool_test {
 using namespace oncegate;
 namespace asio = boost::asio;
 using namespace std::chrono_literals;
-using test::answer_pings;
-using test::FakeNames;
+using test::FakeDns;
 using test::Gate;
 using test::loopback_upstream;
 using test::ping;
@@ -28,6 +27,7 @@ using test::RawSocket;
 using test::RefusingPort;
 using test::run;
 using test::ScriptedPeer;
+using test::serve_pings;
 using test::SilentPort;
 using upstream::AcquireError;
 using upstream::Pool;
@@ -35,43 +35,43 @@ using upstream::PooledConnection;
 
 namespace {
 
-using Taken = Result<PooledConnection, AcquireError>;
+using AcquireResult = Result<PooledConnection, AcquireError>;
 
-/// A take that is under way.
-struct Taking {
-    Taking(asio::io_context& io, Pool& pool) {
-        asio::co_spawn(io, take(pool),
+/// A cancellable Pool::acquire() call that runs in the background.
+struct PendingAcquire {
+    PendingAcquire(asio::io_context& io, Pool& pool) {
+        asio::co_spawn(io, acquire(pool),
                        asio::bind_cancellation_slot(stop.slot(), [this](const std::exception_ptr& error) {
                            cancelled = error != nullptr;
-                           ended = true;
+                           finished = true;
                        }));
     }
-    Task<void> take(Pool& pool) {
-        begun = true;
-        taken.emplace(co_await pool.acquire());
+    Task<void> acquire(Pool& pool) {
+        started = true;
+        result.emplace(co_await pool.acquire());
     }
 
-    /// Cancels as the pool's users do: from within the loop.
+    /// Cancels the call from within the event loop, as production code does.
     void cancel(asio::io_context& io) {
-        bool told = false;
+        bool signalled = false;
         asio::post(io, [&] {
-            if (!ended) stop.emit(asio::cancellation_type::terminal);
-            told = true;
+            if (!finished) stop.emit(asio::cancellation_type::terminal);
+            signalled = true;
         });
-        test::run_until(io, [&] { return told && ended; });
+        test::run_until(io, [&] { return signalled && finished; });
     }
 
     asio::cancellation_signal stop;
-    std::optional<Taken> taken;
-    bool begun = false;
-    bool ended = false;
+    std::optional<AcquireResult> result;
+    bool started = false;
+    bool finished = false;
     bool cancelled = false;
 };
 
 }  // namespace
 
 TEST_CASE("a released connection is reused with a new send state") {
-    ScriptedPeer peer(answer_pings);
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     {
@@ -94,17 +94,17 @@ TEST_CASE("a released connection is reused with a new send state") {
     CHECK(peer.connections() == 1);
 }
 
-TEST_CASE("a connection that is not given back is closed", "[R62]") {
-    Gate gone;
+TEST_CASE("a connection that is destroyed without being released is closed", "[R62]") {
+    Gate disconnected;
     RawSocket::End end{};
     ScriptedPeer peer([&](RawSocket& client) {
         end = client.wait_end();
-        gone.open();
+        disconnected.open();
     });
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     REQUIRE(run(io, pool.acquire()).has_value());
-    gone.wait();
+    disconnected.wait();
     CHECK(end == RawSocket::End::closed);
     CHECK(pool.in_use() == 0);
     CHECK(pool.idle() == 0);
@@ -112,20 +112,20 @@ TEST_CASE("a connection that is not given back is closed", "[R62]") {
 }
 
 TEST_CASE("an idle connection that the upstream closed, reset or wrote to is never used", "[R130]") {
-    const std::string how = GENERATE("close", "reset", "late bytes");
+    const std::string action = GENERATE("close", "reset", "late bytes");
     Gate idle;
-    Gate spoiled;
+    Gate action_done;
     ScriptedPeer peer({[&](RawSocket& client) {
                            client.expect("ping");
                            client.send("pong");
                            idle.wait();
-                           if (how == "late bytes") client.send("HTTP/1.1 408 Request Timeout\r\n\r\n");
-                           if (how == "reset") client.reset();
-                           if (how == "close") client.half_close();
-                           spoiled.open();
-                           if (how != "reset") client.wait_end();
+                           if (action == "late bytes") client.send("HTTP/1.1 408 Request Timeout\r\n\r\n");
+                           if (action == "reset") client.reset();
+                           if (action == "close") client.half_close();
+                           action_done.open();
+                           if (action != "reset") client.wait_end();
                        },
-                       answer_pings});
+                       serve_pings});
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     {
@@ -135,7 +135,7 @@ TEST_CASE("an idle connection that the upstream closed, reset or wrote to is nev
         std::move(*first).release();
     }
     idle.open();
-    spoiled.wait();
+    action_done.wait();
     auto second = run(io, pool.acquire());
     REQUIRE(second.has_value());
     CHECK_FALSE(second->reused());
@@ -143,7 +143,7 @@ TEST_CASE("an idle connection that the upstream closed, reset or wrote to is nev
     CHECK(pool.idle() == 0);
 }
 
-TEST_CASE("bytes read beyond the response keep a connection out of the pool", "[R130]") {
+TEST_CASE("a connection with extra bytes after the response is not pooled", "[R130]") {
     ScriptedPeer peer([](RawSocket& client) {
         client.expect("ping");
         client.send("pong and more");
@@ -151,41 +151,41 @@ TEST_CASE("bytes read beyond the response keep a connection out of the pool", "[
     });
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    auto taken = run(io, pool.acquire());
-    REQUIRE(taken.has_value());
+    auto acquired = run(io, pool.acquire());
+    REQUIRE(acquired.has_value());
     const std::string text = "ping";
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
-    run(io, taken->connection().stream().write(pieces));
-    while (taken->connection().buffered().size() < 13) run(io, taken->connection().fill(100));
-    taken->connection().consume(4);
-    std::move(*taken).release();
+    const std::array<asio::const_buffer, 1> buffers{asio::buffer(text)};
+    run(io, acquired->connection().stream().write(buffers));
+    while (acquired->connection().buffered().size() < 13) run(io, acquired->connection().fill(100));
+    acquired->connection().consume(4);
+    std::move(*acquired).release();
     CHECK(pool.idle() == 0);
     CHECK(pool.in_use() == 0);
 }
 
-TEST_CASE("the youngest idle connection is used first") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("the most recently released connection is reused first") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     auto first = run(io, pool.acquire());
     auto second = run(io, pool.acquire());
     REQUIRE(first.has_value());
     REQUIRE(second.has_value());
-    const net::Stream* youngest = &second->connection().stream();
+    const net::Stream* newest = &second->connection().stream();
     std::move(*first).release();
     std::move(*second).release();
     CHECK(pool.idle() == 2);
     const auto third = run(io, pool.acquire());
     REQUIRE(third.has_value());
-    CHECK(&const_cast<PooledConnection&>(*third).connection().stream() == youngest);
+    CHECK(&const_cast<PooledConnection&>(*third).connection().stream() == newest);
 }
 
-TEST_CASE("an idle connection is had at once, without a coroutine") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("try_acquire returns an idle connection synchronously") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
-    upstream::PoolOptions narrow = loopback_upstream({peer.port()});
-    narrow.max_connections = 2;
-    Pool pool(io.get_executor(), narrow);
+    upstream::PoolOptions options = loopback_upstream({peer.port()});
+    options.max_connections = 2;
+    Pool pool(io.get_executor(), options);
     CHECK_FALSE(pool.try_acquire().has_value());
     auto first = run(io, pool.acquire());
     auto second = run(io, pool.acquire());
@@ -195,240 +195,240 @@ TEST_CASE("an idle connection is had at once, without a coroutine") {
     run(io, ping(*first));
     std::move(*first).release();
     {
-        auto again = pool.try_acquire();
-        REQUIRE(again.has_value());
-        CHECK(again->reused());
-        CHECK(again->request().send_state() == http::SendState::not_sent);
+        auto reused = pool.try_acquire();
+        REQUIRE(reused.has_value());
+        CHECK(reused->reused());
+        CHECK(reused->request().send_state() == http::SendState::not_sent);
         CHECK(pool.in_use() == 2);
         CHECK(pool.idle() == 0);
-        CHECK(run(io, ping(*again)) == "pong");
-        CHECK(again->request().send_state() == http::SendState::maybe_processed);
+        CHECK(run(io, ping(*reused)) == "pong");
+        CHECK(reused->request().send_state() == http::SendState::maybe_processed);
     }
     CHECK(pool.in_use() == 1);
     CHECK_FALSE(pool.try_acquire().has_value());
 }
 
-TEST_CASE("what a server says of its idle time bounds how long a connection is kept") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("the server's keep-alive timeout limits how long a connection is pooled") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
-    const auto take_and_give_back = [&](std::optional<std::chrono::seconds> hint) {
-        auto taken = run(io, pool.acquire());
-        REQUIRE(taken.has_value());
-        std::move(*taken).release(hint);
+    const auto acquire_and_release = [&](std::optional<std::chrono::seconds> server_timeout) {
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(acquired.has_value());
+        std::move(*acquired).release(server_timeout);
     };
-    for (const auto hint : {1s, 0s, -5s, std::chrono::seconds::min()}) {
-        take_and_give_back(hint);
+    for (const auto server_timeout : {1s, 0s, -5s, std::chrono::seconds::min()}) {
+        acquire_and_release(server_timeout);
         CHECK(pool.idle() == 0);
     }
-    take_and_give_back(std::chrono::seconds::max());
+    acquire_and_release(std::chrono::seconds::max());
     CHECK(pool.idle() == 1);
-    take_and_give_back(std::nullopt);
+    acquire_and_release(std::nullopt);
     CHECK(pool.idle() == 1);
-    // The timer that was armed for a minute moves.
-    take_and_give_back(2s);
+    // The expiry timer is set for one minute and must be rescheduled.
+    acquire_and_release(2s);
     CHECK(pool.idle() == 1);
     test::run_until(io, [&] { return pool.idle() == 0; });
 }
 
-TEST_CASE("servers take turns") {
-    ScriptedPeer a(answer_pings);
-    ScriptedPeer b(answer_pings);
+TEST_CASE("servers are selected in round-robin order") {
+    ScriptedPeer a(serve_pings);
+    ScriptedPeer b(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({a.port(), b.port()}));
     std::vector<std::uint16_t> served;
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.acquire());
-        REQUIRE(taken.has_value());
-        served.push_back(taken->server().port);
-        CHECK(run(io, ping(*taken)) == "pong");
-        std::move(*taken).release();
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(acquired.has_value());
+        served.push_back(acquired->server().port);
+        CHECK(run(io, ping(*acquired)) == "pong");
+        std::move(*acquired).release();
     }
     CHECK(served == std::vector<std::uint16_t>{a.port(), b.port(), a.port(), b.port()});
     CHECK(a.connections() == 1);
     CHECK(b.connections() == 1);
 }
 
-TEST_CASE("a server that refuses is passed over for the next", "[R61]") {
+TEST_CASE("the next server is tried after a refused connection", "[R61]") {
     const RefusingPort refusing;
-    ScriptedPeer peer(answer_pings);
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({refusing.port(), peer.port()}));
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.acquire());
-        REQUIRE(taken.has_value());
-        CHECK(taken->server().port == peer.port());
-        std::move(*taken).release();
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(acquired.has_value());
+        CHECK(acquired->server().port == peer.port());
+        std::move(*acquired).release();
     }
 }
 
-TEST_CASE("no server at all is told by its reason and holds nothing", "[R61]") {
+TEST_CASE("acquire reports the cause and releases its permit if all servers fail", "[R61]") {
     asio::io_context io;
-    const RefusingPort one;
-    const RefusingPort other;
-    Pool refusing(io.get_executor(), loopback_upstream({one.port(), other.port()}));
+    const RefusingPort first;
+    const RefusingPort second;
+    Pool refusing(io.get_executor(), loopback_upstream({first.port(), second.port()}));
     const auto refused = run(io, refusing.acquire());
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().kind == AcquireError::Kind::refused);
     CHECK(refusing.in_use() == 0);
 
-    upstream::PoolOptions nameless = loopback_upstream({});
-    FakeNames nobody(io);
-    nameless.servers.push_back({"app.test", 80, "app.test", {}, {}});
-    nameless.look_up = nobody.look_up();
-    Pool unresolved(io.get_executor(), nameless);
-    const auto unknown = run(io, unresolved.acquire());
-    REQUIRE_FALSE(unknown.has_value());
-    CHECK(unknown.error().kind == AcquireError::Kind::unresolved);
-    CHECK(unknown.error().text.find("app.test: the name could not be resolved: ") == 0);
+    upstream::PoolOptions options = loopback_upstream({});
+    FakeDns empty_dns(io);
+    options.servers.push_back({"app.test", 80, "app.test", {}, {}});
+    options.lookup = empty_dns.lookup();
+    Pool unresolved(io.get_executor(), options);
+    const auto dns_result = run(io, unresolved.acquire());
+    REQUIRE_FALSE(dns_result.has_value());
+    CHECK(dns_result.error().kind == AcquireError::Kind::unresolved);
+    CHECK(dns_result.error().text.find("app.test: cannot resolve the host name: ") == 0);
     CHECK(unresolved.in_use() == 0);
 }
 
-TEST_CASE("a connect that gets no answer ends at its deadline, and the next server is tried", "[R61]") {
+TEST_CASE("the next server is tried after a connect timeout", "[R61]") {
     const SilentPort silent;
     asio::io_context io;
-    upstream::PoolOptions alone = loopback_upstream({silent.port()});
-    alone.connect = 50ms;
-    Pool pool(io.get_executor(), alone);
-    const auto late = run(io, pool.acquire());
-    REQUIRE_FALSE(late.has_value());
-    CHECK(late.error().kind == AcquireError::Kind::timed_out);
+    upstream::PoolOptions one_server = loopback_upstream({silent.port()});
+    one_server.connect = 50ms;
+    Pool pool(io.get_executor(), one_server);
+    const auto timed_out = run(io, pool.acquire());
+    REQUIRE_FALSE(timed_out.has_value());
+    CHECK(timed_out.error().kind == AcquireError::Kind::timed_out);
     CHECK(pool.in_use() == 0);
 
-    ScriptedPeer peer(answer_pings);
-    upstream::PoolOptions both = loopback_upstream({silent.port(), peer.port()});
-    both.connect = 50ms;
-    Pool second(io.get_executor(), both);
-    const auto taken = run(io, second.acquire());
-    REQUIRE(taken.has_value());
-    CHECK(taken->server().port == peer.port());
+    ScriptedPeer peer(serve_pings);
+    upstream::PoolOptions two_servers = loopback_upstream({silent.port(), peer.port()});
+    two_servers.connect = 50ms;
+    Pool second(io.get_executor(), two_servers);
+    const auto acquired = run(io, second.acquire());
+    REQUIRE(acquired.has_value());
+    CHECK(acquired->server().port == peer.port());
 }
 
-TEST_CASE("with every connection in use a take waits its turn, in order of asking") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("acquire calls queue in order while all connections are in use") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
-    upstream::PoolOptions narrow = loopback_upstream({peer.port()});
-    narrow.max_connections = 1;
-    Pool pool(io.get_executor(), narrow);
-    std::optional<Taken> held(run(io, pool.acquire()));
+    upstream::PoolOptions options = loopback_upstream({peer.port()});
+    options.max_connections = 1;
+    Pool pool(io.get_executor(), options);
+    std::optional<AcquireResult> held(run(io, pool.acquire()));
     REQUIRE(held->has_value());
 
-    Taking first(io, pool);
-    Taking second(io, pool);
+    PendingAcquire first(io, pool);
+    PendingAcquire second(io, pool);
     io.poll();
-    CHECK_FALSE(first.ended);
+    CHECK_FALSE(first.finished);
     std::move(**held).release();
-    test::run_until(io, [&] { return first.ended; });
+    test::run_until(io, [&] { return first.finished; });
     io.poll();
-    CHECK_FALSE(second.ended);
-    REQUIRE(first.taken->has_value());
-    CHECK((*first.taken)->reused());
+    CHECK_FALSE(second.finished);
+    REQUIRE(first.result->has_value());
+    CHECK((*first.result)->reused());
     CHECK(pool.in_use() == 1);
 
-    first.taken.reset();  // closed, not given back
-    test::run_until(io, [&] { return second.ended; });
-    REQUIRE(second.taken->has_value());
-    CHECK_FALSE((*second.taken)->reused());
-    CHECK(run(io, ping(**second.taken)) == "pong");
+    first.result.reset();  // Closes the connection instead of releasing it.
+    test::run_until(io, [&] { return second.finished; });
+    REQUIRE(second.result->has_value());
+    CHECK_FALSE((*second.result)->reused());
+    CHECK(run(io, ping(**second.result)) == "pong");
     CHECK(peer.connections() == 2);
     CHECK(pool.in_use() == 1);
 }
 
-TEST_CASE("a take that waits in vain is exhausted", "[R61]") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("acquire fails with exhausted if no connection becomes available in time", "[R61]") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
-    upstream::PoolOptions narrow = loopback_upstream({peer.port()});
-    narrow.max_connections = 1;
-    narrow.connect = 20ms;
-    Pool pool(io.get_executor(), narrow);
+    upstream::PoolOptions options = loopback_upstream({peer.port()});
+    options.max_connections = 1;
+    options.connect = 20ms;
+    Pool pool(io.get_executor(), options);
     const auto held = run(io, pool.acquire());
     REQUIRE(held.has_value());
-    const auto none = run(io, pool.acquire());
-    REQUIRE_FALSE(none.has_value());
-    CHECK(none.error().kind == AcquireError::Kind::exhausted);
+    const auto result = run(io, pool.acquire());
+    REQUIRE_FALSE(result.has_value());
+    CHECK(result.error().kind == AcquireError::Kind::exhausted);
     CHECK(pool.in_use() == 1);
 }
 
-TEST_CASE("an idle connection of another server makes room within the limit") {
-    ScriptedPeer a(answer_pings);
-    ScriptedPeer b(answer_pings);
+TEST_CASE("an idle connection to another server is closed to stay within max_connections") {
+    ScriptedPeer a(serve_pings);
+    ScriptedPeer b(serve_pings);
     asio::io_context io;
-    upstream::PoolOptions narrow = loopback_upstream({a.port(), b.port()});
-    narrow.max_connections = 1;
-    Pool pool(io.get_executor(), narrow);
+    upstream::PoolOptions options = loopback_upstream({a.port(), b.port()});
+    options.max_connections = 1;
+    Pool pool(io.get_executor(), options);
     for (int i = 0; i < 4; ++i) {
-        auto taken = run(io, pool.acquire());
-        REQUIRE(taken.has_value());
-        CHECK(run(io, ping(*taken)) == "pong");
-        std::move(*taken).release();
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(acquired.has_value());
+        CHECK(run(io, ping(*acquired)) == "pong");
+        std::move(*acquired).release();
         CHECK(pool.idle() == 1);
     }
     CHECK(a.connections() == 2);
     CHECK(b.connections() == 2);
 }
 
-TEST_CASE("cancelling a take at any moment leaves the pool whole") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("cancelling acquire at any point does not leak a permit") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
-    upstream::PoolOptions narrow = loopback_upstream({peer.port()});
-    narrow.max_connections = 1;
-    Pool pool(io.get_executor(), narrow);
+    upstream::PoolOptions options = loopback_upstream({peer.port()});
+    options.max_connections = 1;
+    Pool pool(io.get_executor(), options);
 
-    // Cancelled after each number of turns of the loop, while connecting.
-    for (int turns = 0; turns < 8; ++turns) {
-        Taking taking(io, pool);
-        test::run_until(io, [&] { return taking.begun; });
-        for (int turn = 0; turn < turns; ++turn) io.poll_one();
-        taking.cancel(io);
-        taking.taken.reset();
+    // Cancel at each step of establishing a connection.
+    for (int steps = 0; steps < 8; ++steps) {
+        PendingAcquire pending(io, pool);
+        test::run_until(io, [&] { return pending.started; });
+        for (int step = 0; step < steps; ++step) io.poll_one();
+        pending.cancel(io);
+        pending.result.reset();
         CHECK(pool.in_use() == 0);
     }
 
-    // While waiting for its turn; also when the turn has just come.
+    // Cancel a queued call, both before and just after it is granted a permit.
     for (const bool granted : {false, true}) {
-        std::optional<Taken> held(run(io, pool.acquire()));
+        std::optional<AcquireResult> held(run(io, pool.acquire()));
         REQUIRE(held->has_value());
-        Taking waiting(io, pool);
-        Taking next(io, pool);
+        PendingAcquire waiting(io, pool);
+        PendingAcquire next(io, pool);
         io.restart();
         io.poll();
         if (granted) held.reset();
         waiting.cancel(io);
-        CHECK((waiting.cancelled || !waiting.taken->has_value()));
+        CHECK((waiting.cancelled || !waiting.result->has_value()));
         held.reset();
-        test::run_until(io, [&] { return next.ended; });
-        REQUIRE(next.taken->has_value());
+        test::run_until(io, [&] { return next.finished; });
+        REQUIRE(next.result->has_value());
         CHECK(pool.in_use() == 1);
-        next.taken.reset();
+        next.result.reset();
         CHECK(pool.in_use() == 0);
     }
 }
 
-TEST_CASE("an idle connection is closed after its time without anyone asking") {
-    Gate gone;
-    auto end = RawSocket::End();  // judged here: Catch counts on one thread
+TEST_CASE("an idle connection is closed in the background when its timeout expires") {
+    Gate disconnected;
+    auto end = RawSocket::End();  // Checked on the main thread, because Catch assertions are not thread-safe.
     ScriptedPeer peer([&](RawSocket& client) {
         end = client.wait_end();
-        gone.open();
+        disconnected.open();
     });
     asio::io_context io;
-    upstream::PoolOptions brief = loopback_upstream({peer.port()});
-    brief.idle = 20ms;
-    Pool pool(io.get_executor(), brief);
+    upstream::PoolOptions options = loopback_upstream({peer.port()});
+    options.idle = 20ms;
+    Pool pool(io.get_executor(), options);
     {
-        auto taken = run(io, pool.acquire());
-        REQUIRE(taken.has_value());
-        std::move(*taken).release();
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(acquired.has_value());
+        std::move(*acquired).release();
     }
     CHECK(pool.idle() == 1);
     test::run_until(io, [&] { return pool.idle() == 0; });
-    gone.wait();
+    disconnected.wait();
     peer.finish();
     CHECK(end == RawSocket::End::closed);
 }
 
-TEST_CASE("shutting down closes what is idle now and what comes back later") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("shut_down closes idle connections immediately and active connections on release") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     auto idle = run(io, pool.acquire());
@@ -443,13 +443,13 @@ TEST_CASE("shutting down closes what is idle now and what comes back later") {
     std::move(*busy).release();
     CHECK(pool.idle() == 0);
     CHECK(pool.in_use() == 0);
-    // Nothing is left that would keep the loop running.
+    // run() returns only if the pool has no pending operations.
     io.restart();
     io.run();
 }
 
-TEST_CASE("a connection assigned over another ends the other") {
-    ScriptedPeer peer(answer_pings);
+TEST_CASE("move-assigning a pooled connection closes the connection that it replaces") {
+    ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
     auto first = run(io, pool.acquire());

@@ -1,8 +1,9 @@
-# Values of the chart. The Secret `secretName` must exist beforehand, with the keys admin-token and store-url (see deploy/docs/kubernetes.md).
+# Default values. Before installing the chart, create the Secret named by `secretName` with the keys admin-token and
+# store-url (see deploy/docs/how-to/kubernetes.md).
 
 image:
   repository: oncegate
-  # Empty: the chart's appVersion. In quotes when it ends with a zero: 1.10 is the number 1.1.
+  # Defaults to the chart's appVersion. Quote numeric tags, because YAML reads 1.10 as 1.1.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -10,12 +11,12 @@ imagePullSecrets: []
 secretName: oncegate
 
 # The PostgreSQL schema for the records, available to the configuration as ${ONCEGATE_SCHEMA}. The default is derived
-# from the namespace and the release name, for example payments__oncegate (see deploy/docs/kubernetes.md).
+# from the namespace and the release name, for example payments__oncegate (see deploy/docs/how-to/kubernetes.md).
 # Warning: releases that share a schema replay each other's responses. A release whose schema changes loses its records.
 schema: ""
 
-# The whole configuration. From a file of yours: --set-file config=oncegate.yaml
-# The listener, admin and store are what the chart's pods, probes and Secret need: a configuration without these lines is refused.
+# The complete Oncegate configuration. To load it from a file, use --set-file config=oncegate.yaml.
+# The chart depends on the listener, admin and store settings below and rejects a configuration that omits them.
 config: |
   server:
     listeners:
@@ -62,12 +63,12 @@ autoscaling:
   minReplicas: 2
   maxReplicas: 10
   averageUtilization: 70
-# Without autoscaling.
+# Applies only if autoscaling is disabled.
 replicas: 2
 
 networkPolicy:
   enabled: true
-  # The namespace from which metrics are read.
+  # Pods in this namespace may connect to the admin port to scrape metrics.
   monitoringNamespace: monitoring
 
 resources:

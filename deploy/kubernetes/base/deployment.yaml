@@ -1,4 +1,4 @@
-# The ConfigMap `oncegate` comes from the overlay; the Secret `oncegate` with admin-token and store-url is made by hand beforehand.
+# The overlay generates the ConfigMap. You must create the Secret `oncegate` with the keys admin-token and store-url.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -16,7 +16,7 @@ spec:
       serviceAccountName: oncegate
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # preStop (5 s) and server.timeouts.drain (30 s here, 60 s in config/edge.yaml) must fit, with some time to spare.
+      # Must exceed the preStop delay (5s) plus server.timeouts.drain (30s here, 60s in config/edge.yaml).
       terminationGracePeriodSeconds: 75
       securityContext:
         runAsNonRoot: true
@@ -31,8 +31,8 @@ spec:
           ports:
             - { name: http, containerPort: 8080 }
             - { name: admin, containerPort: 9901 }
-          # A pod must have reached its store once to count as started, so that a new version with a wrong store URL replaces nothing.
-          # After that only its life is asked for: when the store is away, requests that need no record still pass.
+          # The startup probe checks the store, so a rollout with an incorrect store URL cannot replace working pods.
+          # The other probes check only the process, so pass-through routes remain available during a store outage.
           startupProbe:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 2
@@ -45,7 +45,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           lifecycle:
-            # The listeners close with SIGTERM. Until every node has heard that the pod is leaving, clients still come.
+            # SIGTERM closes the listeners, so delay it until every node has removed the pod from the Service endpoints.
             preStop:
               sleep: { seconds: 5 }
           resources:
@@ -64,6 +64,6 @@ spec:
           configMap: { name: oncegate }
         - name: secrets
           secret: { secretName: oncegate, defaultMode: 0440 }
-        # Large request bodies wait here for their turn.
+        # Temporary files for large request bodies.
         - name: scratch
           emptyDir: { sizeLimit: 4Gi }

@@ -1,4 +1,4 @@
-# What both recipes share: the hardened proxy and its Service. Not for use alone: ../edge and ../sidecar bring the configuration.
+# Resources shared by the ../edge and ../sidecar overlays. Apply an overlay, because this base has no configuration.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# For clients. The admin port is not among its ports.
+# The Service for client traffic. It does not expose the admin port.
 apiVersion: v1
 kind: Service
 metadata:

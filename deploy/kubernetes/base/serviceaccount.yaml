@@ -1,4 +1,4 @@
-# The proxy asks nothing of Kubernetes, so it gets no token.
+# The proxy does not use the Kubernetes API, so no token is mounted.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

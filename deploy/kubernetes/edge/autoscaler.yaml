@@ -1,4 +1,4 @@
-# More pods when the processors are busy. Each brings connections to PostgreSQL: maxReplicas bounds those, too.
+# Scales on CPU utilisation. Each pod opens PostgreSQL connections, so maxReplicas also limits their total number.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

@@ -1,4 +1,4 @@
-# Nodes are emptied one pod at a time.
+# Node drains may evict only one proxy pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

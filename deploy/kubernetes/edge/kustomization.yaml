@@ -1,8 +1,8 @@
-# A gateway in front of several services: kubectl apply -k deploy/kubernetes/edge
+# Deploys a gateway for several services. Usage: kubectl apply -k deploy/kubernetes/edge
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 labels:
-  # Tells the gateway's pods from those of sidecars in the same namespace.
+  # Distinguishes the gateway pods from sidecar pods in the same namespace.
   - pairs: { app.kubernetes.io/instance: edge }
     includeSelectors: true
 resources:

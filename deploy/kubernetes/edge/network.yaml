@@ -1,4 +1,5 @@
-# Clients reach the proxy's port, monitoring reaches the admin port, and the proxy reaches names, its store and its upstreams.
+# Allows ingress to the HTTP port from anywhere and to the admin port from the monitoring namespace. Allows egress to
+# DNS, the store and the upstreams.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -14,12 +15,13 @@ spec:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: monitoring }
       ports: [{ protocol: TCP, port: admin }]
-  # Ports that pods listen on, not those of their Services: most network plugins look at a connection after it was led to a pod. For a Service
-  # with `port: 80, targetPort: 8080` oncegate.yaml says 80 and this file 8080; where your plugin looks before, list both.
+  # List pod ports, not Service ports, because most network plugins apply policies after address translation. For a
+  # Service with `port: 80, targetPort: 8080`, use 80 in oncegate.yaml and 8080 here. If your plugin applies policies
+  # before translation, list both.
   egress:
-    # Names. The pods may have another port than their Service, OpenShift's have 5353.
+    # DNS. On OpenShift, the DNS pods listen on port 5353 instead.
     - ports: [{ protocol: UDP, port: 53 }, { protocol: TCP, port: 53 }]
-    # PostgreSQL, or the pooler before it
+    # PostgreSQL or its connection pooler.
     - ports: [{ protocol: TCP, port: 5432 }]
-    # The upstreams of oncegate.yaml, and where it has them the services of `authorize` and the collector of `tracing`
+    # The upstreams. If you configure `authorize` or `tracing`, add the ports of those services.
     - ports: [{ protocol: TCP, port: 9000 }]

@@ -1,12 +1,12 @@
-# The gateway's configuration. A change makes a new ConfigMap, and with it new pods, one after the other.
+# The gateway configuration. Applying a change generates a new ConfigMap and triggers a rolling update.
 server:
   listeners:
     - bind: 0.0.0.0:8080
-  # A container sees all of its node's cores: say how many it is meant to use.
+  # The default is one thread for each core of the node, regardless of the container's CPU allocation.
   threads: 2
-  # The ingress in front, whose word on the client's address is believed. Other pods must not be in here.
+  # Uncomment to trust forwarding headers from the ingress controller. The range must not contain other pods.
   # trusted_proxies: [10.0.0.0/24]
-  # What 1 GiB of memory carries: in_flight times memory_body, and the connections.
+  # These limits fit 1 GiB of memory, which must hold in_flight * memory_body plus the connections.
   limits: { request_body: 16MiB, memory_body: 256KiB, connections: 10000, in_flight: 2000 }
   timeouts: { drain: 30s }
 
@@ -16,7 +16,7 @@ admin:
 
 store:
   url_file: /run/secrets/oncegate/store-url
-  # Danger: whoever else has this schema in the same database shares its keys.
+  # Warning: any other deployment that uses this schema in the same database shares the keys.
   schema: oncegate
 
 upstreams:

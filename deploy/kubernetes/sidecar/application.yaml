@@ -1,4 +1,4 @@
-# Puts the application beside the proxy. It listens on the pod's loopback, so that nobody gets past the proxy.
+# Adds the application to the proxy's pod. The application listens on loopback, so clients cannot bypass the proxy.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -7,20 +7,20 @@ spec:
   replicas: 2
   template:
     spec:
-      # The application's own end comes after the proxy's: its preStop (40 s), and 20 s for itself.
+      # Covers the application's preStop delay (40s) plus 20s for its own shutdown.
       terminationGracePeriodSeconds: 60
       containers:
-        # A demo API; yours takes its place.
+        # Replace this demo API with your application.
         - name: application
           image: oncegate:0.1.0
           args: [demo-upstream, --bind, "127.0.0.1:9000"]
-          # Asked through the proxy, because nothing else reaches it.
+          # The probe goes through the proxy, because the kubelet cannot reach the pod's loopback interface.
           readinessProbe:
             httpGet: { path: /healthz, port: 8080 }
             periodSeconds: 5
           lifecycle:
-            # Kubernetes ends all containers of a pod at once. The application must outlive the proxy's preStop (5 s) and drain (30 s):
-            # a request whose answer is lost is an outcome that nobody knows.
+            # Kubernetes stops a pod's containers concurrently. The application must keep running during the proxy's
+            # preStop delay (5s) and drain (30s), because an interrupted request has an unknown outcome.
             preStop:
               sleep: { seconds: 40 }
           resources:

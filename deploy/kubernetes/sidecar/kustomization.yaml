@@ -1,12 +1,12 @@
-# The proxy in the pod of the application that it protects: kubectl apply -k deploy/kubernetes/sidecar
+# Deploys the proxy in the same pod as an application. Usage: kubectl apply -k deploy/kubernetes/sidecar
 #
-# Each further application has a copy of this folder, with a name of its own in three places: nameSuffix and the label `instance` here,
-# and `schema` in oncegate.yaml.
+# For each additional application, copy this folder and set a unique name in nameSuffix, in the `instance` label below,
+# and in store.schema in oncegate.yaml.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 # nameSuffix: -application
 labels:
-  # By it the Service finds the pods of this application, and no others in the namespace.
+  # The Service uses this label to select only the pods of this application.
   - pairs: { app.kubernetes.io/instance: application }
     includeSelectors: true
 resources:

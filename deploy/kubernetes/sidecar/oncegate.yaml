@@ -1,5 +1,5 @@
-# The sidecar's configuration. A retry may reach another pod than the first request did, so the pods share their records in PostgreSQL;
-# the embedded store would protect within one pod only.
+# The sidecar configuration. A retry may reach a different pod than the original request, so the pods share a
+# PostgreSQL store. SQLite would detect duplicates only within a single pod.
 server:
   listeners:
     - bind: 0.0.0.0:8080
@@ -13,7 +13,7 @@ admin:
 
 store:
   url_file: /run/secrets/oncegate/store-url
-  # Danger: applications with one schema in one database share their keys, and get each other's answers. Name it after yours.
+  # Use your application's name. Warning: applications that share a schema replay each other's responses.
   schema: application
 
 upstreams:

@@ -1,4 +1,4 @@
-# Tells Grafana where the dashboard is.
+# Provisions the Oncegate dashboard in Grafana.
 apiVersion: 1
 providers:
   - name: oncegate

@@ -1,4 +1,4 @@
-# Tells Grafana where Prometheus is.
+# Provisions Prometheus as the default Grafana data source.
 apiVersion: 1
 datasources:
   - name: Prometheus

@@ -13,22 +13,22 @@ namespace oncegate::admin {
 
 namespace {
 
-/// Compares in a time that does not depend on where they differ.
+/// Compares two strings without leaking the position of the first difference through timing.
 bool constant_time_equals(std::string_view a, std::string_view b) {
     return a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;
 }
 
 bool has_token(const http::RequestHead& head, std::string_view token) {
     constexpr std::string_view scheme = "bearer ";
-    const auto given = head.fields.find("Authorization").value_or("");
-    return given.size() > scheme.size() && base::iequals(given.substr(0, scheme.size()), scheme) &&
-           constant_time_equals(base::trim_ows(given.substr(scheme.size())), token);
+    const auto authorization = head.fields.find("Authorization").value_or("");
+    return authorization.size() > scheme.size() && base::iequals(authorization.substr(0, scheme.size()), scheme) &&
+           constant_time_equals(base::trim_ows(authorization.substr(scheme.size())), token);
 }
 
-/// No page can have an address or localhost for its own host name, but for those that come from there.
+/// Returns true if Host is an IP address or localhost, neither of which can be used for DNS rebinding.
 bool host_is_address(const http::RequestHead& head) {
-    auto host = http::host_of(http::effective_host(head));
-    if (host.empty() || base::iequals(host, "localhost")) return true;  // a browser always says where it goes
+    auto host = http::extract_host(http::effective_host(head));
+    if (host.empty() || base::iequals(host, "localhost")) return true;  // browsers always send Host
     if (host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
     return base::canonical_address(host).has_value();
 }
@@ -38,7 +38,7 @@ bool is_json(const http::RequestHead& head) {
     return base::iequals(base::trim_ows(type.substr(0, type.find(';'))), "application/json");
 }
 
-/// A page of this listener itself, or no page at all.
+/// Returns true if Origin matches the admin listener, or is absent as in requests from non-browser clients.
 bool is_same_origin(const http::RequestHead& head) {
     const auto origin = head.fields.find("Origin");
     if (!origin) return true;
@@ -51,17 +51,18 @@ bool is_same_origin(const http::RequestHead& head) {
 bool is_read(std::string_view method) { return method == "GET" || method == "HEAD"; }
 
 Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin) {
-    const bool guarded = access == Access::observers || access == Access::operators;
-    if (guarded && !admin.token.empty() && !has_token(head, admin.token))
-        return problem(401, "Send the admin token as Authorization: Bearer TOKEN.", {{"WWW-Authenticate", "Bearer"}});
+    const bool needs_token = access == Access::observers || access == Access::operators;
+    if (needs_token && !admin.token.empty() && !has_token(head, admin.token))
+        return problem(401, "The admin token is missing or invalid. Send it as Authorization: Bearer TOKEN.",
+                       {{"WWW-Authenticate", "Bearer"}});
     if (access == Access::operators && admin.token.empty() && !host_is_address(head)) {
         return problem(403,
-                       "Without admin.token_file, records are shown to requests for an address or localhost only: ask "
-                       "for http://127.0.0.1:PORT, say.");
+                       "The Host header must be an IP address or localhost unless admin.token_file is set. "
+                       "Use a URL such as http://127.0.0.1:PORT.");
     }
     if (is_read(head.method)) return {};
-    if (!is_same_origin(head)) return problem(403, "A page of another origin asked for this.");
-    if (!is_json(head)) return problem(415, "Send JSON, with Content-Type: application/json.");
+    if (!is_same_origin(head)) return problem(403, "Cross-origin requests are not allowed.");
+    if (!is_json(head)) return problem(415, "The Content-Type must be application/json.");
     return {};
 }
 

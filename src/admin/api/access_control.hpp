@@ -1,7 +1,6 @@
 #pragma once
-// Who may ask the admin listener for what, judged from the head alone: before a body costs anything. Beside callers
-// without a token these rules keep out web pages, whose scripts run in an operator's browser and so reach whatever that
-// reaches.
+// Access control for the admin API. The checks use only the request head, so they run before the body is read. They
+// also block malicious web pages, which could otherwise reach the admin listener through an operator's browser.
 
 #include <cstdint>
 
@@ -13,18 +12,17 @@
 namespace oncegate::admin {
 
 enum class Access : std::uint8_t {
-    anyone,     ///< it says nothing that is worth hiding
-    observers,  ///< whoever has the admin token, where there is one
-    operators,  ///< likewise; where there is none the request must name an address or localhost, not a host that some
-                ///< page's owner has made lead here (DNS rebinding)
-    attempts,   ///< whoever has the attempt's own token, which is in the path: an upstream needs no power over others
+    anyone,     ///< no authentication; the endpoint exposes nothing sensitive
+    observers,  ///< requires the admin token, if one is configured
+    operators,  ///< requires the admin token; if none is configured, Host must be an IP address or localhost
+    attempts,   ///< requires only the attempt token in the path, so upstreams do not need admin rights
 };
 
 /// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
 /// another origin, which prevents cross-site request forgery.
 Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin);
 
-/// Whether the method only reads.
+/// Returns true for GET and HEAD.
 bool is_read(std::string_view method);
 
 }  // namespace oncegate::admin

@@ -1,6 +1,6 @@
 #pragma once
-// Who changed what, and why: one line in the program's log for each change that an operator asked for, whatever came of
-// it and whatever log.level says. The key is not in it.
+// Audit logging. Every change that an operator requests writes one line to the error log, regardless of its result and
+// of log.level. The line never contains the idempotency key.
 
 #include <string>
 #include <string_view>
@@ -24,7 +24,7 @@ AuditEvent read_audit_event(std::string_view action, JsonBody& body);
 
 struct AuditResult {
     Response response;
-    std::string outcome;  ///< for the log; starts with "refused" or "failed" if the change was not made
+    std::string outcome;  ///< for the log; starts with "rejected" or "failed" if the change was not made
 };
 
 /// Writes the audit line and returns the response in `result`.

@@ -40,7 +40,7 @@ void JsonBody::add_error(std::string_view message) {
 }
 
 const json::value* JsonBody::take(std::string_view name) {
-    taken_.emplace(name);
+    known_members_.emplace(name);
     const auto* value = members_.if_contains(json::string_view(name));
     return value == nullptr || value->is_null() ? nullptr : value;
 }
@@ -48,21 +48,21 @@ const json::value* JsonBody::take(std::string_view name) {
 std::string JsonBody::text(std::string_view name, std::size_t bytes_max) {
     const auto* value = take(name);
     if (value == nullptr) return {};
-    const auto wrong = [&](std::string_view message) {
+    const auto fail = [&](std::string_view message) {
         add_error(fmt::format("\"{}\" {}", name, message));
         return std::string();
     };
-    if (!value->is_string()) return wrong("must be a string.");
-    const std::string_view given = value->get_string();
-    if (given.size() > bytes_max) return wrong(fmt::format("is longer than {} bytes.", bytes_max));
-    if (!is_printable(given)) return wrong("holds a control character.");
-    return std::string(base::trim_ows(given));
+    if (!value->is_string()) return fail("must be a string.");
+    const std::string_view result = value->get_string();
+    if (result.size() > bytes_max) return fail(fmt::format("is longer than {} bytes.", bytes_max));
+    if (!is_printable(result)) return fail("must not contain control characters.");
+    return std::string(base::trim_ows(result));
 }
 
 std::string JsonBody::required_text(std::string_view name, std::size_t bytes_max) {
-    auto given = text(name, bytes_max);
-    if (given.empty()) add_error(fmt::format("\"{}\" is needed: a text that is not empty.", name));
-    return given;
+    auto result = text(name, bytes_max);
+    if (result.empty()) add_error(fmt::format("\"{}\" is required and must be a non-empty string.", name));
+    return result;
 }
 
 bool JsonBody::flag(std::string_view name) {
@@ -74,7 +74,7 @@ bool JsonBody::flag(std::string_view name) {
 Result<void, Response> JsonBody::validate() {
     for (const auto& member : members_) {
         const std::string_view name = member.key();
-        if (!taken_.contains(name)) add_error(fmt::format("Nothing here is called \"{}\".", name));
+        if (!known_members_.contains(name)) add_error(fmt::format("The body has an unknown member \"{}\".", name));
     }
     if (error_.empty()) return {};
     return problem(400, error_);

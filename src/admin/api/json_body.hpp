@@ -1,6 +1,6 @@
 #pragma once
-// The JSON object that a request brings, taken member by member. Nothing of it is ignored: a misspelt member of a
-// change would be a change that nobody asked for.
+// Reads and validates a JSON request body. Unknown members are errors, because ignoring a misspelled member could
+// apply a change that the operator did not intend.
 
 #include <boost/json/object.hpp>
 #include <boost/json/value.hpp>
@@ -18,18 +18,19 @@ class JsonBody {
  public:
     explicit JsonBody(std::string_view body);
 
-    /// The member's value, which is then known; null when it is missing or null.
+    /// Returns a member and marks it as read. Returns nullptr if it is missing or null.
     const boost::json::value* take(std::string_view name);
 
-    /// A text of at most `bytes_max`, printable, and not blank. Empty when it is missing or wrong, which is noted.
+    /// Returns a trimmed string member. If it is missing, blank, longer than `bytes_max` or contains control
+    /// characters, records an error and returns an empty string.
     std::string required_text(std::string_view name, std::size_t bytes_max);
-    /// Likewise, but it may be missing.
+    /// Works like required_text(), but allows a missing or blank member.
     std::string text(std::string_view name, std::size_t bytes_max);
 
     /// Returns an optional Boolean member, which defaults to false.
     bool flag(std::string_view name);
 
-    /// Records a validation error. Only the first one is reported.
+    /// Records a validation error. Only the first error is reported.
     void add_error(std::string_view message);
 
     /// Returns a 400 response if an error was recorded or the body has a member that was not read.
@@ -37,7 +38,7 @@ class JsonBody {
 
  private:
     boost::json::object members_;
-    std::set<std::string, std::less<>> taken_;
+    std::set<std::string, std::less<>> known_members_;
     std::string error_;
 };
 

@@ -1,5 +1,5 @@
 #pragma once
-// One request as an endpoint sees it, and what endpoints work with.
+// The request and the services that are passed to an admin endpoint.
 
 #include <memory>
 #include <string>
@@ -17,35 +17,35 @@
 
 namespace oncegate::admin {
 
-/// What the admin listener shows of the program, asked anew for each request. Called on the thread of its executor.
+/// Provides the current server state to each admin request. Called on the admin listener's thread.
 class Status {
  public:
     virtual ~Status() = default;
-    /// Why no traffic should come: empty when ready.
+    /// Returns the reasons why the server cannot accept traffic, or an empty list if it is ready.
     virtual std::vector<std::string> reasons_not_ready() const = 0;
-    /// The configuration in force.
+    /// Returns the active configuration.
     virtual std::shared_ptr<const config::Config> config() const = 0;
 };
 
-/// All of it outlives every request.
+/// The dependencies of the endpoints. They must outlive all requests.
 struct Services {
     const Status& status;
     const telemetry::Metrics& metrics;
-    store::Store& store;  ///< of the admin's own io_context; what it withdraws, this process forgets at once
+    store::Store& store;  ///< runs on the admin io_context; deletes immediately invalidate this process's cache
     telemetry::Logger& log;
-    const core::LogIdCodec& log_ids;  ///< names keys as the access log does
+    const core::LogIdCodec& log_ids;  ///< produces the same key_hash values as the access log
     const telemetry::RecentRequests& recent;
 };
 
 struct Request {
     const Services& services;
     const http::RequestHead& head;
-    std::string_view path_parameter;  ///< what stands in the path where the endpoint has `{}`
+    std::string_view path_parameter;  ///< the segment that matched `{}` in the endpoint's path
     std::string_view body;
     std::string_view peer;  ///< the caller's address
 };
 
-/// The parameters of the query, decoded, in their order.
+/// Returns the decoded query parameters in order.
 std::vector<std::pair<std::string, std::string>> query_parameters(const http::RequestHead& head);
 
 }  // namespace oncegate::admin

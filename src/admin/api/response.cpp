@@ -23,11 +23,11 @@ Response problem(int status, std::string_view detail, http::Fields fields) {
 }
 
 Response problem(const StoreError& error) {
-    auto detail = fmt::format("The store: {}.", error.detail);
-    if (error.kind == StoreError::Kind::unreadable || error.kind == StoreError::Kind::refused)
+    auto detail = fmt::format("The store operation failed: {}.", error.detail);
+    if (error.kind == StoreError::Kind::unreadable || error.kind == StoreError::Kind::rejected)
         return problem(500, detail);
     if (error.certainty == StoreError::Certainty::uncertain)
-        detail += " It is not known whether it did what was asked: look, and ask again.";
+        detail += " It may still have been applied. Check the current state before retrying.";
     return problem(503, detail, {{"Retry-After", "1"}});
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// What an endpoint answers, and the answers that many share.
+// The response type of admin endpoints, and helpers for JSON and error responses.
 
 #include <string>
 #include <string_view>
@@ -14,7 +14,7 @@ struct Response {
     int status = 200;
     std::string content_type = "text/plain; charset=utf-8";
     std::string body{};
-    http::Fields fields{};  ///< beside those that every answer has
+    http::Fields fields{};  ///< sent in addition to the headers common to all admin responses
 };
 
 /// Returns a JSON response. `text` is already serialized.
@@ -24,7 +24,8 @@ Response json_response(const boost::json::object& body, int status = 200);
 /// Returns a problem document (RFC 9457) with a human-readable `detail` and additional header `fields`.
 Response problem(int status, std::string_view detail, http::Fields fields = {});
 
-/// Reports a store error, including its detail: 503 if a retry can succeed, otherwise 500. Only for operators.
+/// Converts a store error to a 503 response if a retry can succeed, and otherwise to a 500. The response includes the
+/// store's error message, so it must be sent only to operators.
 Response problem(const store::StoreError& error);
 
 }  // namespace oncegate::admin

@@ -1,4 +1,4 @@
-# Turns the files of the console beside this one into a source of oncegate_admin, so that the program carries them.
+# Generates a source file that embeds the console's HTML, CSS and JavaScript in oncegate_admin.
 foreach(file index.html style.css page.js)
   string(MAKE_C_IDENTIFIER ${file} name)
   file(READ ${CMAKE_CURRENT_LIST_DIR}/${file} console_${name})

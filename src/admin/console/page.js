@@ -1,5 +1,5 @@
-// The console: a page over the admin API and nothing else. Whatever comes from records is put in as text, never as markup.
-const $ = (selector, from = document) => from.querySelector(selector);
+// The web console, a client of the admin API. Record data is always inserted as text to prevent HTML injection.
+const $ = (selector, root = document) => root.querySelector(selector);
 const token_name = 'oncegate admin token';
 const refresh_ms = 2000;
 
@@ -9,27 +9,27 @@ const make = (name, content = '', attributes = {}) => {
   return element;
 };
 
-class Refused extends Error {
+class ApiError extends Error {
   constructor(status, text) { super(text); this.status = status; }
 }
 
-async function ask(path, content) {
+async function call_api(path, payload) {
   const token = sessionStorage.getItem(token_name);
-  const headers = { ...(token && { Authorization: `Bearer ${token}` }), ...(content && { 'Content-Type': 'application/json' }) };
-  const answer = await fetch(path, { method: content ? 'POST' : 'GET', headers, body: content && JSON.stringify(content) });
-  const text = await answer.text();
-  const is_json = (answer.headers.get('Content-Type') ?? '').includes('json');
+  const headers = { ...(token && { Authorization: `Bearer ${token}` }), ...(payload && { 'Content-Type': 'application/json' }) };
+  const response = await fetch(path, { method: payload ? 'POST' : 'GET', headers, body: payload && JSON.stringify(payload) });
+  const text = await response.text();
+  const is_json = (response.headers.get('Content-Type') ?? '').includes('json');
   const value = is_json ? JSON.parse(text) : text;
-  if (!answer.ok) throw new Refused(answer.status, value.detail ?? value.title ?? `status ${answer.status}`);
+  if (!response.ok) throw new ApiError(response.status, value.detail ?? value.title ?? `status ${response.status}`);
   return value;
 }
 
-// --- rates by outcome, from the metrics that Prometheus reads
+// --- Request rates, computed from the Prometheus metrics
 
-let before = null;
-let next_refresh = 0;
+let previous_sample = null;
+let refresh_timer = 0;
 
-function requests_in(metrics) {
+function parse_request_counts(metrics) {
   const counts = new Map();
   for (const line of metrics.split('\n')) {
     const sample = /^oncegate_requests_total\{(.*)\} (\S+)$/.exec(line);
@@ -43,115 +43,115 @@ function requests_in(metrics) {
 function show_rates(now) {
   const rows = [...now.counts].filter(([, count]) => count > 0).sort(([a], [b]) => a.localeCompare(b)).map(([name, count]) => {
     const [route, outcome] = name.split('\n');
-    const rate = before ? (count - (before.counts.get(name) ?? 0)) / ((now.at - before.at) / 1000) : 0;
+    const rate = previous_sample ? (count - (previous_sample.counts.get(name) ?? 0)) / ((now.at - previous_sample.at) / 1000) : 0;
     return make('tr', [make('td', route || '(no route)'), make('td', outcome.replaceAll('_', ' ')),
       make('td', rate.toFixed(1), { className: 'number' }), make('td', String(count), { className: 'number' })]);
   });
   $('#rates tbody').replaceChildren(...rows);
-  before = now;
+  previous_sample = now;
 }
 
 async function refresh() {
   try {
-    const ready = await fetch('/readyz').then((answer) => answer.json());
-    show_rates(requests_in(await ask('/metrics')));
+    const ready = await fetch('/readyz').then((response) => response.json());
+    show_rates(parse_request_counts(await call_api('/metrics')));
     $('#state').textContent = ready.ready ? 'Ready' : `Not ready: ${ready.reasons.join(', ')}`;
-  } catch (fault) {
-    if (fault.status === 401) return sign_in('');
-    $('#state').textContent = 'The proxy does not answer';
+  } catch (error) {
+    if (error.status === 401) return show_sign_in('');
+    $('#state').textContent = 'The proxy is not responding';
   }
-  clearTimeout(next_refresh);
-  next_refresh = setTimeout(refresh, refresh_ms);
+  clearTimeout(refresh_timer);
+  refresh_timer = setTimeout(refresh, refresh_ms);
 }
 
-// --- records
+// --- Records
 
-const time_text = (time) => (time ? new Date(time).toLocaleString() : '');
-const state_text = (state) => state.replaceAll('_', ' ');
+const format_time = (time) => (time ? new Date(time).toLocaleString() : '');
+const format_state = (state) => state.replaceAll('_', ' ');
 
 async function show_records(cursor = '') {
-  const wanted = new FormData($('#filter'));
+  const filters = new FormData($('#filter'));
   const query = new URLSearchParams({ limit: '50', ...(cursor && { cursor }) });
-  for (const [name, value] of wanted) if (value) query.set(name, value);
-  const page = await ask(`/v1/records?${query}`);
+  for (const [name, value] of filters) if (value) query.set(name, value);
+  const page = await call_api(`/v1/records?${query}`);
   const rows = page.records.map((record) => {
     const open = make('button', `${record.id.slice(16, 32)}…`, { type: 'button', className: 'link', title: record.id });
     open.addEventListener('click', () => show_record(record.id));
-    return make('tr', [make('td', open), make('td', record.route), make('td', state_text(record.state)), make('td', time_text(record.created_at)),
+    return make('tr', [make('td', open), make('td', record.route), make('td', format_state(record.state)), make('td', format_time(record.created_at)),
       make('td', String(record.attempt)), make('td', record.reason ?? '')]);
   });
   if (!cursor) $('#records tbody').replaceChildren();
   $('#records tbody').append(...rows);
   $('#more').hidden = !page.next;
-  $('#more').onclick = () => guarded($('#more').parentElement, () => show_records(page.next));
+  $('#more').onclick = () => report_errors($('#more').parentElement, () => show_records(page.next));
 }
 
-function story_of(record, events) {
-  const story = [[record.created_at, 'The key was accepted.']];
-  if (record.attempt > 1) story.push([null, `It was forwarded again: this is attempt ${record.attempt}.`]);
-  if (record.recovery_point) story.push([null, `The upstream came as far as ${record.recovery_point.name}.`]);
-  if (record.state === 'in_flight') story.push([record.lease_until, 'The lease ends then, unless it is renewed.']);
-  if (record.completed_at) story.push([record.completed_at, record.reason ? `Completed: ${record.reason}.` : 'The answer was recorded.']);
-  story.push([record.expires_at, 'The key expires.']);
+function build_timeline(record, events) {
+  const timeline = [[record.created_at, 'The record was created.']];
+  if (record.attempt > 1) timeline.push([null, `The request was forwarded again (attempt ${record.attempt}).`]);
+  if (record.recovery_point) timeline.push([null, `The upstream reached recovery point ${record.recovery_point.name}.`]);
+  if (record.state === 'in_flight') timeline.push([record.lease_until, 'The lease expires unless it is renewed.']);
+  if (record.completed_at) timeline.push([record.completed_at, record.reason ? `Completed: ${record.reason}.` : 'The response was recorded.']);
+  timeline.push([record.expires_at, 'The key expires.']);
   for (const event of events) {
-    const what = `${state_text(event.outcome)}, status ${event.status || 'none'}${event.attempt && !event.replayed ? `, attempt ${event.attempt}` : ''}`;
-    story.push([event.time, `Request here: ${what}.`]);
+    const description = `${format_state(event.outcome)}, status ${event.status || 'none'}${event.attempt && !event.replayed ? `, attempt ${event.attempt}` : ''}`;
+    timeline.push([event.time, `Request to this instance: ${description}.`]);
   }
-  return story.sort(([a], [b]) => (a && b ? a.localeCompare(b) : 0));
+  return timeline.sort(([a], [b]) => (a && b ? a.localeCompare(b) : 0));
 }
 
-function show_answer(record) {
-  $('#answer').hidden = !record.status;
+function show_response(record) {
+  $('#recorded-response').hidden = !record.status;
   const head = (record.headers ?? []).map(([name, value]) => `${name}: ${value}`).join('\n');
   const bytes = Uint8Array.from(atob(record.body ?? ''), (character) => character.charCodeAt(0));
-  $('#answer pre').textContent = `${record.status}\n${head}\n\n${new TextDecoder().decode(bytes.slice(0, 65536))}`;
+  $('#recorded-response pre').textContent = `${record.status}\n${head}\n\n${new TextDecoder().decode(bytes.slice(0, 65536))}`;
 }
 
 async function show_record(id) {
-  const record = await ask(`/v1/records/${id}`);
-  const { events } = await ask(`/v1/records/${id}/events`);
-  const facts = { Id: record.id, Route: record.route, State: state_text(record.state), Reason: record.reason, Attempt: record.attempt,
-    'Key hash': record.key_hash, 'Trace id': record.trace_id, Fingerprint: record.fingerprint };
-  $('#record dl').replaceChildren(...Object.entries(facts).filter(([, value]) => value).flatMap(([name, value]) => [make('dt', name), make('dd', String(value))]));
-  $('#timeline').replaceChildren(...story_of(record, events).map(([time, what]) => make('li', [...(time ? [make('time', time_text(time), { dateTime: time })] : []), what])));
-  show_answer(record);
-  const may = { release: record.state !== 'in_flight', resolve: ['unknown', 'undelivered'].includes(record.state), redeliver: record.state === 'undelivered' };
+  const record = await call_api(`/v1/records/${id}`);
+  const { events } = await call_api(`/v1/records/${id}/events`);
+  const fields = { ID: record.id, Route: record.route, State: format_state(record.state), Reason: record.reason, Attempt: record.attempt,
+    'Key hash': record.key_hash, 'Trace ID': record.trace_id, Fingerprint: record.fingerprint };
+  $('#record dl').replaceChildren(...Object.entries(fields).filter(([, value]) => value).flatMap(([name, value]) => [make('dt', name), make('dd', String(value))]));
+  $('#timeline').replaceChildren(...build_timeline(record, events).map(([time, description]) => make('li', [...(time ? [make('time', format_time(time), { dateTime: time })] : []), description])));
+  show_response(record);
+  const allowed = { release: record.state !== 'in_flight', resolve: ['unknown', 'undelivered'].includes(record.state), redeliver: record.state === 'undelivered' };
   for (const button of $('#actions').children) {
-    button.hidden = !may[button.dataset.action];
+    button.hidden = !allowed[button.dataset.action];
     button.onclick = () => confirm_change(record, button.dataset.action);
   }
   if (!$('#record').open) $('#record').showModal();
 }
 
-// --- changes: each names what it means and wants a reason
+// --- Record changes, which require confirmation and a reason
 
 const changes = {
-  release: ['Release the key', 'The record is removed. The next request with this key is forwarded as a new one: it may do again what was done already.'],
-  resolve: ['Record an answer', 'Every retry gets this answer from now on, and the upstream is not asked again.'],
-  redeliver: ['Deliver again', 'The stored request is sent to the upstream again. It may do again what was done already.'],
+  release: ['Release key', 'The record will be deleted and the next request with this key will be forwarded. The operation may be executed twice.'],
+  resolve: ['Resolve record', 'All retries will receive this response and will not be forwarded to the upstream.'],
+  redeliver: ['Redeliver request', 'The stored request will be resent to the upstream. The operation may be executed twice.'],
 };
-const maybe_executed = 'The last attempt may have been executed, and this route repeats nothing by itself. Ask the service first: sent again, it is done twice.';
+const duplicate_warning = 'The last attempt may have been executed, and this route does not retry such requests automatically. Check the upstream first to avoid executing the request twice.';
 
 function confirm_change(record, action) {
   const dialog = $('#change');
   const form = $('form', dialog);
-  const [title, meaning] = changes[action];
+  const [title, description] = changes[action];
   form.reset();
   $('#change-title').textContent = title;
   const allow_duplicate = action === 'redeliver' && record.delivery.maybe_executed;
-  $('#change-means').textContent = allow_duplicate ? maybe_executed : meaning;
+  $('#change-description').textContent = allow_duplicate ? duplicate_warning : description;
   $('#response').hidden = action !== 'resolve';
   $('[type=submit]', form).textContent = title;
-  $('.fault', form).textContent = '';
+  $('.error', form).textContent = '';
   form.onsubmit = async (event) => {
     event.preventDefault();
-    const given = Object.fromEntries(new FormData(form));
-    const content = { reason: given.reason, actor: 'console' };
-    if (action === 'release') content.state = record.state; // as it is shown here: nothing that came meanwhile is taken away
-    if (allow_duplicate) content.maybe_executed = true; // the dialog has said so
-    if (action === 'resolve') Object.assign(content, { status: Number(given.status), headers: [['Content-Type', given.type]], body_text: given.body });
-    await guarded(form, async () => {
-      await ask(`/v1/records/${record.id}/${action}`, content);
+    const values = Object.fromEntries(new FormData(form));
+    const payload = { reason: values.reason, actor: 'console' };
+    if (action === 'release') payload.state = record.state; // fails if the state has changed since it was displayed
+    if (allow_duplicate) payload.maybe_executed = true; // the operator has confirmed the warning
+    if (action === 'resolve') Object.assign(payload, { status: Number(values.status), headers: [['Content-Type', values.type]], body_text: values.body });
+    await report_errors(form, async () => {
+      await call_api(`/v1/records/${record.id}/${action}`, payload);
       dialog.close();
       $('#record').close();
       await show_records();
@@ -160,7 +160,7 @@ function confirm_change(record, action) {
   dialog.showModal();
 }
 
-// --- policies and look-up
+// --- Policies and record lookup
 
 function show_policies({ routes }) {
   $('#policies').replaceChildren(...routes.map((route) => make('details', [make('summary', route.route), make('pre', JSON.stringify(route, null, 2))])));
@@ -174,58 +174,59 @@ function show_policies({ routes }) {
   show_scope();
 }
 
-/// Runs it, and says in the nearest place for faults what went wrong.
-async function guarded(place, work) {
-  const fault_text = $('.fault', place) ?? $('#state');
-  fault_text.textContent = '';
+// Runs `callback` and displays any error in `container`, or in the status line if it has no error element.
+async function report_errors(container, callback) {
+  const error_element = $('.error', container) ?? $('#state');
+  error_element.textContent = '';
   try {
-    await work();
-  } catch (fault) {
-    if (fault.status === 401) return sign_in('');
-    fault_text.textContent = fault.message;
+    await callback();
+  } catch (error) {
+    if (error.status === 401) return show_sign_in('');
+    error_element.textContent = error.message;
   }
 }
 
-function on_submit(selector, work) {
+function on_submit(selector, callback) {
   $(selector).addEventListener('submit', (event) => {
     event.preventDefault();
-    guarded(event.target.closest('section, form'), () => work(Object.fromEntries(new FormData(event.target))));
+    const container = event.target.closest('section') ?? event.target;
+    report_errors(container, () => callback(Object.fromEntries(new FormData(event.target))));
   });
 }
 
 on_submit('#filter', () => show_records());
 on_submit('#by-id', ({ id }) => show_record(id));
 on_submit('#by-key', async ({ route, key, ...scope }) => {
-  const given = Object.fromEntries(Object.entries(scope).filter(([, value]) => value));
-  show_record((await ask('/v1/records/lookup', { route, scope: given, key })).id);
+  const values = Object.fromEntries(Object.entries(scope).filter(([, value]) => value));
+  show_record((await call_api('/v1/records/lookup', { route, scope: values, key })).id);
 });
 for (const button of document.querySelectorAll('[data-close]')) button.addEventListener('click', () => button.closest('dialog').close());
 
-// --- coming in
+// --- Authentication
 
-function sign_in(fault) {
-  clearTimeout(next_refresh);
+function show_sign_in(message) {
+  clearTimeout(refresh_timer);
   sessionStorage.removeItem(token_name);
-  $('#desk').hidden = true;
-  $('#leave').hidden = true;
+  $('#dashboard').hidden = true;
+  $('#sign-out').hidden = true;
   $('#login').hidden = false;
   $('#state').textContent = 'Not signed in';
-  $('#login .fault').textContent = fault;
+  $('#login .error').textContent = message;
   $('#login input').focus();
 }
 
-async function open_desk() {
+async function show_dashboard() {
   try {
-    show_policies(await ask('/v1/policies'));
-  } catch (fault) {
-    const tried = sessionStorage.getItem(token_name) !== null;
-    if (fault.status === 401) return sign_in(tried ? 'That token is not the right one.' : '');
-    throw fault;
+    show_policies(await call_api('/v1/policies'));
+  } catch (error) {
+    const has_token = sessionStorage.getItem(token_name) !== null;
+    if (error.status === 401) return show_sign_in(has_token ? 'The token is invalid.' : '');
+    throw error;
   }
   $('#login').hidden = true;
-  $('#desk').hidden = false;
-  $('#leave').hidden = sessionStorage.getItem(token_name) === null;
-  await guarded($('#filter').parentElement, () => show_records());
+  $('#dashboard').hidden = false;
+  $('#sign-out').hidden = sessionStorage.getItem(token_name) === null;
+  await report_errors($('#filter').parentElement, () => show_records());
   refresh();
 }
 
@@ -233,7 +234,7 @@ $('#login').addEventListener('submit', (event) => {
   event.preventDefault();
   sessionStorage.setItem(token_name, new FormData(event.target).get('token'));
   event.target.reset();
-  open_desk();
+  show_dashboard();
 });
-$('#leave').addEventListener('click', () => sign_in(''));
-open_desk();
+$('#sign-out').addEventListener('click', () => show_sign_in(''));
+show_dashboard();

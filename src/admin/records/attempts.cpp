@@ -27,7 +27,7 @@ using Clock = std::chrono::steady_clock;
 
 namespace {
 
-/// Longer than the store takes to look for a record: what it found must not be told by the time it took.
+/// Rejections are delayed to a multiple of this interval, so that timing does not reveal whether a record exists.
 constexpr std::chrono::milliseconds rejection_delay{50};
 
 constexpr std::size_t derived_keys_max = 100;
@@ -40,29 +40,28 @@ Task<Response> reject_token(Clock::time_point start) {
     timer.expires_at(start + periods * rejection_delay);
     co_await timer.async_wait(as_result);
     co_return problem(409,
-                      "This attempt has no say any more: its key was taken over, settled or released, or the token is "
-                      "none. Undo what was done for it, if that can be undone.");
+                      "The attempt token is invalid, or its record was taken over, completed or released. "
+                      "Roll back the work of this attempt if possible.");
 }
 
-/// Upstreams are told less of the store than operators.
+/// Returns a 503 response without the details of the store error, which only operators may see.
 Response unavailable() {
-    return problem(503, "The store cannot be reached. It is safe to send the same request again.",
-                   {{"Retry-After", "1"}});
+    return problem(503, "The store is unavailable. It is safe to retry this request.", {{"Retry-After", "1"}});
 }
 
-/// Returns the record that the token's attempt still owns, or the error response. A malformed token also causes a
-/// lookup, so that it takes the same time. `start` is the time at which the handler started.
+/// Returns the record that the token's attempt still owns, or the error response. The store is queried even for a
+/// malformed token, so that all rejections take equally long. `start` is the time at which the handler started.
 Task<Result<Record, Response>> find_attempt(const Request& request, Clock::time_point start) {
-    const auto named = core::read_attempt_token(request.path_parameter);
-    const auto attempt = named.value_or(core::AttemptId());
+    const auto decoded = core::read_attempt_token(request.path_parameter);
+    const auto attempt = decoded.value_or(core::AttemptId());
     const store::Lookup lookup{attempt.id};
     auto found = co_await request.services.store.lookup(lookup);
     // Only operators may learn that a record is unreadable.
     if (found.has_error() && found.error().kind != store::StoreError::Kind::unreadable) co_return unavailable();
     if (found.has_value() && *found) {
         auto& record = **found;
-        const bool same = CRYPTO_memcmp(record.owner.data(), attempt.owner.data(), attempt.owner.size()) == 0;
-        if (named && same && record.attempt == attempt.attempt && record.state != State::tombstone)
+        const bool owner_matches = CRYPTO_memcmp(record.owner.data(), attempt.owner.data(), attempt.owner.size()) == 0;
+        if (decoded && owner_matches && record.attempt == attempt.attempt && record.state != State::tombstone)
             co_return std::move(record);
     }
     co_return co_await reject_token(start);
@@ -75,17 +74,17 @@ Response attempt_response(const Record& record, State state, const std::optional
     return json_text_response(with_recovery_point(out, checkpoint));
 }
 
-/// Whether the attempt itself has recorded this very response. A Date that was only added here says nothing.
+/// Returns true if the upstream has already committed this response. Date is compared only if the upstream supplied it.
 Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& record,
                                            const SuppliedResponse& supplied) {
     if (record.state != State::completed || !record.upstream_committed) co_return false;
     auto recorded = record.response->fields;
-    auto wanted = supplied.response->fields;
+    auto expected = supplied.response->fields;
     if (!supplied.has_date) {
         recorded.remove("Date");
-        wanted.remove("Date");
+        expected.remove("Date");
     }
-    const bool same_head = record.response->status == supplied.response->status && recorded == wanted;
+    const bool same_head = record.response->status == supplied.response->status && recorded == expected;
     if (!same_head || record.response->body_bytes != supplied.response->body_bytes) co_return false;
     const auto body = co_await load_body(store, record);
     if (body.has_error()) co_return body.error();
@@ -100,12 +99,12 @@ Task<Response> with_checkpoint(const Request& request, const Record& record, Sta
     co_return attempt_response(record, state, *checkpoint, derived);
 }
 
-bool is_name(std::string_view text) {
+bool is_checkpoint_name(std::string_view text) {
     return !text.empty() && text.size() <= name_bytes_max &&
            std::all_of(text.begin(), text.end(), [](char c) { return c > 0x20 && c < 0x7F; });
 }
 
-/// The state stays as it was written, to the last digit.
+/// Parses a checkpoint without losing the precision of numbers in its state. Returns nullopt if it is invalid.
 std::optional<store::Checkpoint> read_checkpoint(std::string_view body) {
     if (body.size() > checkpoint_bytes_max) return std::nullopt;
     const auto document = base::JsonDocument::read(body);
@@ -116,8 +115,8 @@ std::optional<store::Checkpoint> read_checkpoint(std::string_view body) {
     if (!name || document->names(base::JsonDocument::root).size() != members) return std::nullopt;
     store::Checkpoint checkpoint;
     if (document->kind(*name) == base::JsonDocument::Kind::string) checkpoint.name = document->text(*name);
-    checkpoint.state = state ? base::json_of(*document, *state) : "null";
-    return is_name(checkpoint.name) ? std::optional(std::move(checkpoint)) : std::nullopt;
+    checkpoint.state = state ? base::serialize_json(*document, *state) : "null";
+    return is_checkpoint_name(checkpoint.name) ? std::optional(std::move(checkpoint)) : std::nullopt;
 }
 
 }  // namespace
@@ -126,9 +125,10 @@ Task<Response> show_attempt(const Request& request) {
     const auto start = Clock::now();
     std::vector<std::string> names;
     for (auto& [parameter, value] : query_parameters(request.head)) {
-        const bool name = !value.empty() && value.size() <= name_bytes_max && base::is_utf8(value);
-        if (parameter != "derive" || !name || names.size() == derived_keys_max)
-            co_return problem(400, "The only parameter is derive=NAME, of up to 255 bytes, and up to 100 times.");
+        const bool is_valid = !value.empty() && value.size() <= name_bytes_max && base::is_utf8(value);
+        if (parameter != "derive" || !is_valid || names.size() == derived_keys_max)
+            co_return problem(400,
+                              "The only supported parameter is derive=NAME, with at most 100 names of 1 to 255 bytes.");
         names.push_back(std::move(value));
     }
     const auto record = co_await find_attempt(request, start);
@@ -144,7 +144,7 @@ Task<Response> put_response(const Request& request) {
     const auto supplied = read_response(body);
     if (const auto valid = body.validate(); !valid) co_return valid.error();
     auto& store = request.services.store;
-    // Twice: the same request may be under way on another connection, and come first.
+    // A concurrent duplicate of this request may commit first. The second round detects that and reports success.
     for (int round = 0; round < 2; ++round) {
         const auto record = co_await find_attempt(request, start);
         if (record.has_error()) co_return record.error();
@@ -155,9 +155,9 @@ Task<Response> put_response(const Request& request) {
         completion.token = store::fencing_token(*record);
         completion.response = supplied.response;
         completion.by = store::Complete::By::upstream;
-        const auto changed = co_await store.complete(std::move(completion));
-        if (changed.has_error()) co_return unavailable();
-        if (*changed == WriteResult::applied) co_return co_await with_checkpoint(request, *record, State::completed);
+        const auto result = co_await store.complete(std::move(completion));
+        if (result.has_error()) co_return unavailable();
+        if (*result == WriteResult::applied) co_return co_await with_checkpoint(request, *record, State::completed);
     }
     co_return co_await reject_token(start);
 }
@@ -167,20 +167,20 @@ Task<Response> put_checkpoint(const Request& request) {
     const auto checkpoint = read_checkpoint(request.body);
     if (!checkpoint) {
         co_return problem(400,
-                          "Send {\"name\": ..., \"state\": ...}, 64 KiB at most: the name has 1 to 255 visible ASCII "
-                          "characters, the state is any JSON value.");
+                          "The body must be {\"name\": ..., \"state\": ...} and at most 64 KiB. The name must be "
+                          "1 to 255 visible ASCII characters. The state can be any JSON value.");
     }
     const auto record = co_await find_attempt(request, start);
     if (record.has_error()) co_return record.error();
     store::PutCheckpoint command{store::fencing_token(*record), *checkpoint};
-    const auto changed = co_await request.services.store.execute(std::move(command));
-    if (changed.has_error() && changed.error().kind == store::StoreError::Kind::refused) {
+    const auto result = co_await request.services.store.execute(std::move(command));
+    if (result.has_error() && result.error().kind == store::StoreError::Kind::rejected) {
         co_return problem(400,
-                          "The store cannot hold this state. PostgreSQL takes no \\u0000 in a text, for one, and no "
-                          "number beyond its range.");
+                          "The store rejected the checkpoint state. For example, PostgreSQL does not accept "
+                          "\\u0000 in strings or numbers that are out of range.");
     }
-    if (changed.has_error()) co_return unavailable();
-    if (*changed != WriteResult::applied) co_return co_await reject_token(start);
+    if (result.has_error()) co_return unavailable();
+    if (*result != WriteResult::applied) co_return co_await reject_token(start);
     co_return attempt_response(*record, record->state, checkpoint);
 }
 

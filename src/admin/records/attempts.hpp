@@ -1,8 +1,7 @@
 #pragma once
-// What an upstream does with the token of its attempt (Idempotency-Token): it says how far it has come, records the
-// answer itself, and asks what an earlier attempt said. The token is the whole permission, and good for this one
-// attempt while that has a say: not taken over, not settled by others. Every token that is not gets the same answer
-// after the same time, so that none can be found by trying.
+// The endpoints with which an upstream saves a checkpoint, reads the last checkpoint or commits its response. The
+// attempt token (Idempotency-Token) is the only credential, and is valid until another owner takes over or finalizes
+// the record. All invalid tokens get the same response after the same delay, so guessing reveals nothing.
 
 #include "admin/api/request.hpp"
 #include "admin/api/response.hpp"
@@ -10,9 +9,11 @@
 
 namespace oncegate::admin {
 
+/// Returns the state of the attempt, its recovery point and any requested derived keys.
 Task<Response> show_attempt(const Request& request);
-/// Applied too when the very same response is there from this attempt.
+/// Completes the record with the supplied response. Repeating the call with the same response also succeeds.
 Task<Response> put_response(const Request& request);
+/// Saves a recovery point from which a later attempt can resume.
 Task<Response> put_checkpoint(const Request& request);
 
 }  // namespace oncegate::admin

@@ -18,21 +18,21 @@ namespace json = boost::json;
 
 namespace {
 
-/// The records of a page go together, so that the store commits them as one.
-constexpr std::size_t page_records = 100;
+/// The records of a page are deleted concurrently, so that the store can commit them in one batch.
+constexpr std::size_t erase_page_size = 100;
 
-/// What takes longer takes several requests.
+/// After this time, the endpoint returns a cursor and the client continues with another request.
 constexpr std::chrono::milliseconds erase_time_limit{5'000};
 
 struct EraseProgress {
     std::size_t erased = 0;
-    std::size_t in_flight = 0;  ///< skipped in the latest scan
+    std::size_t in_flight = 0;  ///< in-flight records that the latest scan skipped
     std::optional<store::StoreError> error;
 };
 
 Task<void> erase_record(store::Store& store, core::RecordId id, const std::string& reason, EraseProgress& progress) {
     store::Delete deletion{id, reason};
-    deletion.spares_waiting = true;  // the sender of a queued request may already have an acknowledgement
+    deletion.unless_delivery_pending = true;  // the sender of a queued request may already have an acknowledgement
     const auto outcome = co_await store.delete_record(std::move(deletion));
     if (outcome.has_error()) {
         progress.error = outcome.error();
@@ -60,8 +60,8 @@ Task<EraseProgress> erase_matching(store::Store& store, store::ListRecords& quer
             if (progress.error) co_return progress;
             query.cursor = std::move(page->next);
         } while (!query.cursor.empty() && std::chrono::steady_clock::now() < deadline);
-        // A scan can miss records that move, so it is repeated until it erases nothing. The client repeats resumed
-        // scans.
+        // A scan can miss records that are updated concurrently, so it is repeated until it erases nothing. If a scan
+        // spans several API requests, the client must repeat it instead.
         if (!query.cursor.empty() || resumed || progress.erased == before) co_return progress;
     }
 }
@@ -87,26 +87,26 @@ Task<Response> erase_scope(const Request& request) {
     const auto* scope = body.take("scope");
     const bool all = body.flag("all");
     query.cursor = body.text("cursor", name_bytes_max);
-    if (all && scope != nullptr) body.add_error("\"all\" and \"scope\" exclude each other.");
+    if (all && scope != nullptr) body.add_error("\"all\" and \"scope\" are mutually exclusive.");
     if (const auto valid = body.validate(); !valid) co_return valid.error();
 
     const auto config = request.services.status.config();
     const auto* route = find_keyed_route(*config, event.route);
-    if (route == nullptr) co_return problem(404, "No route of this name has an idempotency policy.");
+    if (route == nullptr) co_return problem(404, "The route does not exist or has no idempotency policy.");
     if (all) {
         query.route = event.route;
     } else {
         const auto values = read_scope(*route, scope, MissingPart::rejected);
         if (values.has_error())
             co_return problem(
-                400, values.error().message + " Every record of the route, whatever its scope: \"all\": true.");
-        const auto prefix = core::prefix_of(*values);
-        query.beginning.assign(prefix.begin(), prefix.end());
+                400, values.error().message + " To erase the route's records in every scope, set \"all\": true.");
+        const auto prefix = core::scope_prefix(*values);
+        query.id_prefix.assign(prefix.begin(), prefix.end());
         event.record = fmt::format("{:02x}", fmt::join(prefix, ""));
     }
     event.record.append("*");
 
-    query.limit = page_records;
+    query.limit = erase_page_size;
     const auto progress = co_await erase_matching(request.services.store, query, event.reason);
     co_return write_audit(request, event, erase_result(progress, query.cursor));
 }

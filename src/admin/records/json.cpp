@@ -21,7 +21,7 @@ using core::State;
 
 namespace {
 
-bool is_open(State state) { return state == State::in_flight || state == State::unknown; }
+bool is_unresolved(State state) { return state == State::in_flight || state == State::unknown; }
 
 json::value time_or_null(std::int64_t unix_ms) {
     return unix_ms > 0 ? json::value(format_time(unix_ms)) : json::value();
@@ -29,7 +29,7 @@ json::value time_or_null(std::int64_t unix_ms) {
 
 json::value text_or_null(std::string_view text) { return text.empty() ? json::value() : json::value(text); }
 
-/// JSON is UTF-8; what a server wrote in a header need not be.
+/// Converts a header value to UTF-8 for JSON output. A value that is not valid UTF-8 is treated as Latin-1.
 std::string as_utf8(std::string_view bytes) {
     if (base::is_utf8(bytes)) return std::string(bytes);
     std::string out;
@@ -51,9 +51,10 @@ json::array headers_json(const http::Fields& fields) {
     return pairs;
 }
 
-/// An open outcome counts for a whole lifetime from its owner's last sign of life (store/transitions).
-std::int64_t expiry_of(const Record& record) {
-    if (!is_open(record.state)) return record.expires_ms;
+/// Returns the time at which the record expires. An in-flight or `unknown` record is retained for a full TTL after its
+/// lease expires (see store/transitions).
+std::int64_t effective_expiry(const Record& record) {
+    if (!is_unresolved(record.state)) return record.expires_ms;
     return std::max(record.expires_ms, record.lease_until_ms + (record.expires_ms - record.created_ms));
 }
 
@@ -66,7 +67,7 @@ json::value delivery_json(const RecordDetails& details) {
                         {"maybe_executed", is_maybe_executed(details)}};
 }
 
-std::string_view reason_of(const Record& record, const RecordDetails& details) {
+std::string_view display_reason(const Record& record, const RecordDetails& details) {
     const bool dead_lettered = details.request && details.request->dead_lettered && !details.request->reason.empty();
     return dead_lettered ? details.request->reason : record.reason;
 }
@@ -91,7 +92,7 @@ std::string_view to_string(State state) {
     std::abort();
 }
 
-std::string_view state_of(const Record& record, const RecordDetails& details) {
+std::string_view display_state(const Record& record, const RecordDetails& details) {
     if (record.state != State::unknown || !details.request) return to_string(record.state);
     return details.request->dead_lettered ? undelivered : in_flight;
 }
@@ -122,15 +123,15 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
     const auto* response = record.response.get();
     json::object out{{"id", base::to_hex(record.id)},
                      {"route", record.route},
-                     {"state", state_of(record, details)},
+                     {"state", display_state(record, details)},
                      {"attempt", record.attempt},
                      {"created_at", time_or_null(record.created_ms)},
-                     {"lease_until", is_open(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
+                     {"lease_until", is_unresolved(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
                      {"completed_at", time_or_null(record.completed_ms.value_or(0))},
-                     {"expires_at", time_or_null(expiry_of(record))},
-                     {"reason", text_or_null(reason_of(record, details))},
+                     {"expires_at", time_or_null(effective_expiry(record))},
+                     {"reason", text_or_null(display_reason(record, details))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},
-                     {"key_hash", log_ids.of_record(record.id)},
+                     {"key_hash", log_ids.encode_record(record.id)},
                      {"trace_id", text_or_null(record.trace.trace())},
                      {"delivery", delivery_json(details)},
                      {"status", response != nullptr ? json::value(response->status) : json::value()},
@@ -146,12 +147,12 @@ Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& sto
     const auto& response = *record.response;
     if (response.body_bytes > displayed_body_max) co_return std::optional<std::string>();
     std::string body = response.body;
-    store::GetChunk wanted;
-    wanted.id = record.id;
-    wanted.attempt = record.attempt;
-    wanted.created_ms = record.created_ms;
-    for (; wanted.index < response.chunks; ++wanted.index) {
-        auto chunk = co_await store.get_chunk(wanted);
+    store::GetChunk query;
+    query.id = record.id;
+    query.attempt = record.attempt;
+    query.created_ms = record.created_ms;
+    for (; query.index < response.chunks; ++query.index) {
+        auto chunk = co_await store.get_chunk(query);
         if (chunk.has_error()) co_return std::move(chunk).error();
         if (!*chunk) co_return std::optional<std::string>();
         body.append(**chunk);
@@ -168,7 +169,7 @@ Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const 
         if (request.has_error()) co_return std::move(request).error();
         if (*request && (*request)->created_ms == record.created_ms) details.request = std::move(*request);
     }
-    if (full || is_open(record.state)) {
+    if (full || is_unresolved(record.state)) {
         const store::GetCheckpoint query{record.id, record.created_ms};
         auto checkpoint = co_await store.execute(query);
         if (checkpoint.has_error()) co_return std::move(checkpoint).error();

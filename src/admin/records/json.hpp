@@ -1,6 +1,6 @@
 #pragma once
-// A record as operators see it: JSON of a documented shape (config/README.md). Its owner token is not in it, nor is the
-// key, which is not stored.
+// The JSON representation of a record, documented in deploy/docs/reference/admin-api.md. It includes neither the owner
+// token, which is secret, nor the key, which is not stored.
 
 #include <cstdint>
 #include <optional>
@@ -16,7 +16,7 @@
 
 namespace oncegate::admin {
 
-/// A larger body is not shown.
+/// The largest response body that the API returns, in bytes.
 inline constexpr std::uint64_t displayed_body_max = 8ULL << 20;
 
 enum class Detail : std::uint8_t {
@@ -24,31 +24,32 @@ enum class Detail : std::uint8_t {
     full,
 };
 
-/// What is known of a record beside itself.
+/// Data that is stored separately from the record.
 struct RecordDetails {
-    std::optional<store::DeliveryStatus> request;  ///< kept, to be sent again without its client
-    std::optional<store::Checkpoint> checkpoint;   ///< how far its upstream has come
-    std::optional<std::string> body;  ///< of its response; nothing when that is larger than displayed_body_max
+    std::optional<store::DeliveryStatus> request;  ///< the status of the stored request, if any
+    std::optional<store::Checkpoint> checkpoint;   ///< the upstream's latest recovery point
+    std::optional<std::string> body;               ///< the response body, unless it exceeds displayed_body_max
 };
 
-/// Of a record whose outcome is unknown and whose kept request was given up: a state of its own for operators.
+/// The state that the API reports for an `unknown` record whose stored request is a dead letter.
 inline constexpr std::string_view undelivered = "undelivered";
-/// While the proxy still means to send the kept request by itself, nobody else has to do anything: that is in flight.
+/// The API also reports this state for an `unknown` record with a scheduled retry, which needs no operator action.
 inline constexpr std::string_view in_flight = "in_flight";
 inline constexpr std::string_view state_names =
-    "in_flight, unknown, undelivered, completed, not_replayable and tombstone";
+    "in_flight, unknown, undelivered, completed, not_replayable or tombstone";
 
-/// RFC 3339, in UTC.
+/// Formats a time as an RFC 3339 timestamp in UTC.
 std::string format_time(std::int64_t unix_ms);
 
 std::string_view to_string(core::State state);
-std::string_view state_of(const core::Record& record, const RecordDetails& details);
-/// Whether the request that is kept was given up although its last attempt may have been executed.
+/// Returns the state that the API reports, which also depends on the stored request.
+std::string_view display_state(const core::Record& record, const RecordDetails& details);
+/// Returns true if the stored request is a dead letter whose last attempt may have been executed.
 bool is_maybe_executed(const RecordDetails& details);
-/// The states of the store among which those called so are found by state_of(); empty: there is no such word.
-std::vector<core::State> stored_states(std::string_view to_string);
+/// Returns the stored states that display_state() can report as `name`, or an empty list if the name is invalid.
+std::vector<core::State> stored_states(std::string_view name);
 
-/// Pure. Times are RFC 3339; bytes of a header that are no UTF-8 are read as Latin-1.
+/// Serializes a record. Times are RFC 3339 timestamps. Header values that are not UTF-8 are treated as Latin-1.
 std::string record_json(const core::Record& record, const RecordDetails& details, const core::LogIdCodec& log_ids,
                         Detail detail);
 
@@ -56,10 +57,10 @@ std::string record_json(const core::Record& record, const RecordDetails& details
 /// copied as text, because parsing it could change its numbers.
 std::string with_recovery_point(const boost::json::object& object, const std::optional<store::Checkpoint>& checkpoint);
 
-/// Asks the store for what is beside the record. A list leaves out what is of no use there.
+/// Loads the data associated with a record. Detail::summary skips the data that lists do not show.
 Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const core::Record& record, Detail detail);
 
-/// The whole body of a completed record; nothing when it is larger than displayed_body_max, or the record has gone.
+/// Loads the body of a completed record. Returns nullopt if it exceeds displayed_body_max or has been deleted.
 Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& store, const core::Record& record);
 
 }  // namespace oncegate::admin

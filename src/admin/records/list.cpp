@@ -19,11 +19,11 @@ namespace {
 constexpr std::size_t page_default = 100;
 constexpr std::size_t page_max = 1000;
 
-/// A page of a large store that has few records of the wanted kind is cut short, and the next one goes on.
+/// Limits a scan that finds few matches in a large store. The client then gets a short page and a cursor.
 constexpr std::chrono::milliseconds search_time_limit{1'000};
 
 struct ListQuery {
-    std::string state;  ///< empty: any
+    std::string state;  ///< empty matches every state
     std::string route;
     std::string cursor;
     std::size_t limit = page_default;
@@ -34,7 +34,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
     for (auto& [name, value] : query_parameters(request.head)) {
         if (name == "state") {
             if (!value.empty() && stored_states(value).empty())
-                return problem(400, fmt::format("state must be one of {}.", state_names));
+                return problem(400, fmt::format("The state parameter must be {}.", state_names));
             query.state = std::move(value);
         } else if (name == "route") {
             query.route = std::move(value);
@@ -42,12 +42,12 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             query.cursor = std::move(value);
         } else if (name == "limit") {
             const auto* const end = value.data() + value.size();
-            const auto [stopped, error] = std::from_chars(value.data(), end, query.limit);
-            const bool number = error == std::errc() && stopped == end;
-            if (!number || query.limit == 0 || query.limit > page_max)
-                return problem(400, "limit must be a number from 1 to 1000.");
+            const auto [parsed_end, error] = std::from_chars(value.data(), end, query.limit);
+            const bool is_number = error == std::errc() && parsed_end == end;
+            if (!is_number || query.limit == 0 || query.limit > page_max)
+                return problem(400, "The limit parameter must be an integer from 1 to 1000.");
         } else {
-            return problem(400, "The parameters are state, route, limit and cursor.");
+            return problem(400, "The query has an unknown parameter. Use state, route, limit or cursor.");
         }
     }
     return query;
@@ -63,27 +63,28 @@ Task<PageResult> read_page(store::Store& store, const ListQuery& query) {
     command.limit = query.limit;
     auto page = co_await store.execute(command);
     if (page.has_value()) co_return std::move(*page);
-    if (page.error().kind != store::StoreError::Kind::refused || query.cursor.empty()) co_return problem(page.error());
-    co_return problem(400, "The store cannot go on from this cursor: take it from the page before, or begin anew.");
+    if (page.error().kind != store::StoreError::Kind::rejected || query.cursor.empty()) co_return problem(page.error());
+    co_return problem(400, "The cursor is invalid. Use \"next\" from the previous page, or omit it to start over.");
 }
 
-/// Reads the stored requests instead of scanning all records, because dead letters are rare.
+/// Reads one page of undelivered records. They are rare, so it lists the dead letters instead of scanning all records.
 Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& query) {
     store::ListDeadLetters command;
     command.limit = query.limit;
     command.after = read_id(query.cursor);
-    if (!command.after && !query.cursor.empty()) co_return problem(400, "This cursor is none.");
-    const auto letters = co_await store.execute(command);
-    if (letters.has_error()) co_return problem(letters.error());
+    if (!command.after && !query.cursor.empty())
+        co_return problem(400, "The cursor is invalid. Use \"next\" from the previous page, or omit it to start over.");
+    const auto dead_letters = co_await store.execute(command);
+    if (dead_letters.has_error()) co_return problem(dead_letters.error());
     store::ListRecords::Page page;
-    for (const auto& letter : *letters) {
-        if (!query.route.empty() && letter.route != query.route) continue;
-        const store::Lookup lookup{letter.id};
+    for (const auto& dead_letter : *dead_letters) {
+        if (!query.route.empty() && dead_letter.route != query.route) continue;
+        const store::Lookup lookup{dead_letter.id};
         auto record = co_await store.lookup(lookup);
         if (record.has_error()) co_return problem(record.error());
         if (*record) page.records.push_back(std::move(**record));
     }
-    if (letters->size() == query.limit) page.next = base::to_hex(letters->back().id);
+    if (dead_letters->size() == query.limit) page.next = base::to_hex(dead_letters->back().id);
     co_return page;
 }
 
@@ -112,7 +113,7 @@ Task<Response> list_records(const Request& request) {
         for (const auto& record : page->records) {
             const auto details = co_await load_details(request.services.store, record, Detail::summary);
             if (details.has_error()) co_return problem(details.error());
-            if (!query->state.empty() && state_of(record, *details) != query->state) continue;
+            if (!query->state.empty() && display_state(record, *details) != query->state) continue;
             records.push_back(record_json(record, *details, request.services.log_ids, Detail::summary));
             --query->limit;
         }
@@ -125,7 +126,7 @@ Task<Response> list_records(const Request& request) {
 Task<Response> show_record(const Request& request) {
     const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
-    co_return co_await show(request, *id, "There is no such record: its key is free.");
+    co_return co_await show(request, *id, "The record does not exist.");
 }
 
 Task<Response> look_up_record(const Request& request) {
@@ -134,18 +135,18 @@ Task<Response> look_up_record(const Request& request) {
     const auto name = body.required_text("route", name_bytes_max);
     const auto* scope = body.take("scope");
     const auto* key = body.take("key");
-    if (key == nullptr) body.add_error("\"key\" is needed.");
+    if (key == nullptr) body.add_error("\"key\" is required.");
     if (const auto valid = body.validate(); !valid) co_return valid.error();
 
     const auto config = request.services.status.config();
     const auto* route = find_keyed_route(*config, name);
-    if (route == nullptr) co_return problem(404, "No route of this name has an idempotency policy.");
+    if (route == nullptr) co_return problem(404, "The route does not exist or has no idempotency policy.");
     const auto values = read_scope(*route, scope);
     if (values.has_error()) co_return problem(400, values.error().message);
     const auto text = read_key(route->policy->key, *key);
-    if (!text) co_return problem(400, "\"key\" must be a text, or an array of the texts that make it.");
+    if (!text) co_return problem(400, "\"key\" must be a string, or an array of strings for a compound key.");
     co_return co_await show(request, core::make_record_id(*values, *text),
-                            "No record has this key in this scope: it is free there, or the scope was another one.");
+                            "No record exists for this key in this scope. Check the key and the scope values.");
 }
 
 }  // namespace oncegate::admin

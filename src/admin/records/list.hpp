@@ -1,5 +1,5 @@
 #pragma once
-// The endpoints that read records. config/README.md documents their requests and responses.
+// The endpoints that read records. deploy/docs/reference/admin-api.md documents their requests and responses.
 
 #include "admin/api/request.hpp"
 #include "admin/api/response.hpp"

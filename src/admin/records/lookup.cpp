@@ -21,10 +21,10 @@ using Scope = Result<std::vector<core::ScopeValue>, Error>;
 
 namespace {
 
-/// As read_scope() of core finds it in a request (core/scope).
+/// Normalizes a value in the same way as core::read_scope().
 std::string normalize_scope_value(const ScopePart& part, std::string_view text) {
     switch (part.kind) {
-        case ScopePart::Kind::host: return base::to_lower(http::host_of(text));
+        case ScopePart::Kind::host: return base::to_lower(http::extract_host(text));
         case ScopePart::Kind::path: return http::normalise_path(text);
         case ScopePart::Kind::client_ip: return base::canonical_address(text).value_or(std::string(text));
         case ScopePart::Kind::header:
@@ -37,17 +37,18 @@ std::string normalize_scope_value(const ScopePart& part, std::string_view text) 
     return std::string(text);
 }
 
-/// What the configuration says of the part; empty when only a request can.
-std::string known_value(const config::Route& route, const ScopePart& part) {
+/// Returns the value that the route configuration implies for `part`, or an empty string if it depends on the request.
+std::string implied_value(const config::Route& route, const ScopePart& part) {
     if (part.kind == ScopePart::Kind::route) return route.name;
     const bool one_method = part.kind == ScopePart::Kind::method && route.enforced_methods.size() == 1;
     return one_method ? route.enforced_methods.front() : std::string();
 }
 
-std::string parts_of(const config::Route& route) {
+std::string format_scope(const config::Route& route) {
     std::string parts;
     for (const auto& part : route.policy->scope) {
-        parts += fmt::format("{}{}{}", parts.empty() ? "" : ", ", core::name_of(part), part.optional ? "?" : "");
+        parts +=
+            fmt::format("{}{}{}", parts.empty() ? "" : ", ", core::scope_part_name(part), part.optional ? "?" : "");
     }
     return parts;
 }
@@ -84,40 +85,43 @@ const config::Route* find_keyed_route(const config::Config& config, std::string_
     return found == config.routes.end() ? nullptr : &*found;
 }
 
-Scope read_scope(const config::Route& route, const json::value* given, MissingPart missing) {
-    static const json::object nothing;
-    if (given != nullptr && !given->is_object()) return Error{"\"scope\" must be an object of names and texts."};
-    const auto& values = given == nullptr ? nothing : given->get_object();
+Scope read_scope(const config::Route& route, const json::value* input, MissingPart missing) {
+    static const json::object empty_object;
+    if (input != nullptr && !input->is_object())
+        return Error{"\"scope\" must be an object that maps part names to values."};
+    const auto& values = input == nullptr ? empty_object : input->get_object();
     std::vector<core::ScopeValue> scope;
     std::size_t used = 0;
     for (const auto& part : route.policy->scope) {
-        const auto name = core::name_of(part);
-        auto value = known_value(route, part);
+        const auto name = core::scope_part_name(part);
+        auto value = implied_value(route, part);
         const auto* member = std::ranges::find_if(values, [&](const auto& m) { return base::iequals(m.key(), name); });
         if (member != values.end()) {
             ++used;
             const auto& supplied = member->value();
-            if (supplied.is_structured()) return Error{fmt::format("\"{}\" of the scope must be a text.", name)};
+            if (supplied.is_structured()) return Error{fmt::format("The scope part \"{}\" must be a string.", name)};
             // A JWT claim can be a number or a Boolean.
             const auto text = supplied.is_string() ? std::string(supplied.get_string()) : json::serialize(supplied);
             if (!supplied.is_null()) value = normalize_scope_value(part, text);
         }
         if (value.empty() && !part.optional)
-            return Error{fmt::format("The scope needs {}: it is [{}].", name, parts_of(route))};
+            return Error{
+                fmt::format("The scope is missing {}. This route's scope is [{}].", name, format_scope(route))};
         if (value.empty() && member == values.end() && missing == MissingPart::rejected)
             return Error{fmt::format(
-                "The scope needs {} too: null, or an empty text, for the requests that came without it.", name)};
+                "The scope is missing {}. Set it to null or an empty string to select requests sent without it.",
+                name)};
         scope.push_back({name, value.empty() ? std::nullopt : std::optional(std::move(value))});
     }
     if (used == values.size()) return scope;
-    return Error{fmt::format("The scope of this route is [{}] and nothing else.", parts_of(route))};
+    return Error{fmt::format("The scope has an unknown part. This route's scope is [{}].", format_scope(route))};
 }
 
-std::optional<std::string> read_key(const core::KeyRule& rule, const json::value& given) {
-    if (given.is_string()) return normalize_key(rule, given.get_string());
-    if (!given.is_array() || given.get_array().empty()) return std::nullopt;
+std::optional<std::string> read_key(const core::KeyRule& rule, const json::value& input) {
+    if (input.is_string()) return normalize_key(rule, input.get_string());
+    if (!input.is_array() || input.get_array().empty()) return std::nullopt;
     std::vector<std::string> parts;
-    for (const auto& part : given.get_array()) {
+    for (const auto& part : input.get_array()) {
         if (!part.is_string()) return std::nullopt;
         parts.push_back(normalize_key(rule, part.get_string()));
     }
@@ -126,20 +130,20 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const json::value
 
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request) {
     if (const auto id = read_id(request.path_parameter)) co_return *id;
-    const auto beginning = request.services.log_ids.decode(request.path_parameter);
-    if (!beginning)
-        co_return problem(404, "A record is named by its id (64 hexadecimal digits) or by its key_hash (32 of them).");
-    store::ListRecords wanted;
-    wanted.beginning.assign(beginning->begin(), beginning->end());
+    const auto prefix = request.services.log_ids.decode(request.path_parameter);
+    if (!prefix)
+        co_return problem(404, "Specify a record ID (64 hexadecimal digits) or a key_hash (32 hexadecimal digits).");
+    store::ListRecords query;
+    query.id_prefix.assign(prefix->begin(), prefix->end());
     do {
-        auto page = co_await request.services.store.execute(wanted);
+        auto page = co_await request.services.store.execute(query);
         if (page.has_error()) co_return problem(page.error());
         if (!page->records.empty()) co_return page->records.front().id;
-        wanted.cursor = std::move(page->next);
-    } while (!wanted.cursor.empty());
+        query.cursor = std::move(page->next);
+    } while (!query.cursor.empty());
     co_return problem(404,
-                      "No record has this key_hash. Its key is free, or the name is from a log that was written with "
-                      "another secret.");
+                      "No record has this key_hash. The record may have expired or been deleted, or the log was "
+                      "written with a different secret.");
 }
 
 }  // namespace oncegate::admin

@@ -1,5 +1,5 @@
 #pragma once
-// How people name records: by their id, or by route, scope and key as the client sent them.
+// Identifies a record from operator input: an ID, a key_hash, or the route, scope and key that the client used.
 
 #include <boost/json/value.hpp>
 #include <cstdint>
@@ -18,29 +18,29 @@
 
 namespace oncegate::admin {
 
-/// 64 hexadecimal digits; nothing for anything else.
+/// Parses a record ID. Returns nullopt unless `hex` consists of 64 hexadecimal digits.
 std::optional<core::RecordId> read_id(std::string_view hex);
 
-/// Null when there is no such route, or it has no policy.
+/// Returns the route called `name`, or nullptr if it does not exist or has no idempotency policy.
 const config::Route* find_keyed_route(const config::Config& config, std::string_view name);
 
-/// What an optional part of a scope is of which nothing was said. For one record that is absent: a wrong guess finds
-/// none. Where all of a scope are meant, a wrong guess leaves most of them and looks like success.
+/// How to treat an optional scope part that the operator omitted. A lookup treats it as absent, since a mistake only
+/// results in a 404. An erase rejects it, since a mistake would leave records behind and still report success.
 enum class MissingPart : std::uint8_t { absent, rejected };
 
-/// The scope that a route reads from a request with these values: `{"header:Authorization": "Bearer ..."}`; an optional
-/// part that is null or empty is absent. What the route itself says (its name, its only method) may be left out.
-/// `given` may be null. The error says what is missing or is no part of the scope, without any value.
-Result<std::vector<core::ScopeValue>, Error> read_scope(const config::Route& route, const boost::json::value* given,
+/// Builds a scope from an object such as `{"header:Authorization": "Bearer ..."}`. `input` may be null. An optional
+/// part that is null or empty counts as absent. The route name may be omitted, and so may the method if the route has
+/// only one. Error messages name the parts but never include their values.
+Result<std::vector<core::ScopeValue>, Error> read_scope(const config::Route& route, const boost::json::value* input,
                                                         MissingPart missing = MissingPart::absent);
 
-/// The key that a route reads from this text: as it is sent on the wire, or without the quotes of `key.syntax: string`.
-/// An array holds the parts of a compound key. The limits of today do not count: the record may be of another day.
-/// Nothing when `given` is neither.
-std::optional<std::string> read_key(const core::KeyRule& rule, const boost::json::value& given);
+/// Parses a key, either as the client sent it or without the quotes of `key.syntax: string`. An array of strings is a
+/// compound key. Current key limits are not enforced, because the record may predate them. Returns nullopt if `input`
+/// is neither a string nor an array of strings.
+std::optional<std::string> read_key(const core::KeyRule& rule, const boost::json::value& input);
 
-/// The id at the call's place. A name from a log (`key_hash`) is looked up in the store, an id is taken as it is: there
-/// may be no such record. The error is the answer to a call that names none.
+/// Returns the record ID for the path parameter, or an error response. A `key_hash` is looked up in the store. A full
+/// ID is returned without checking that the record exists.
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request);
 
 }  // namespace oncegate::admin

@@ -16,12 +16,12 @@ namespace json = boost::json;
 
 namespace {
 
-/// No head that is larger gets through to every client.
+/// Some clients cannot receive larger response headers.
 constexpr std::size_t fields_bytes_max = 64U << 10;
 
 bool is_invalid_in_field(unsigned char byte) { return (byte < 0x20 && byte != '\t') || byte == 0x7F; }
 
-/// False when HTTP cannot carry it.
+/// Adds a header field. Returns false if its name or value is not valid in HTTP.
 bool add_field(http::Fields& fields, std::string_view name, const json::value& value) {
     if (!value.is_string()) return false;
     const std::string_view text = value.get_string();
@@ -31,25 +31,25 @@ bool add_field(http::Fields& fields, std::string_view name, const json::value& v
 }
 
 bool add_pair(http::Fields& fields, const json::value& pair) {
-    const auto* both = pair.if_array();
-    if (both == nullptr || both->size() != 2 || !both->front().is_string()) return false;
-    return add_field(fields, both->front().get_string(), both->back());
+    const auto* elements = pair.if_array();
+    if (elements == nullptr || elements->size() != 2 || !elements->front().is_string()) return false;
+    return add_field(fields, elements->front().get_string(), elements->back());
 }
 
 http::Fields read_fields(JsonBody& body) {
     http::Fields fields;
-    const auto* given = body.take("headers");
-    if (given == nullptr) return fields;
-    bool valid = given->is_structured();
-    if (const auto* pairs = given->if_array()) {
+    const auto* input = body.take("headers");
+    if (input == nullptr) return fields;
+    bool valid = input->is_structured();
+    if (const auto* pairs = input->if_array()) {
         for (const auto& pair : *pairs) valid = valid && add_pair(fields, pair);
     }
-    if (const auto* named = given->if_object()) {
-        for (const auto& one : *named) valid = valid && add_field(fields, one.key(), one.value());
+    if (const auto* object = input->if_object()) {
+        for (const auto& member : *object) valid = valid && add_field(fields, member.key(), member.value());
     }
     if (!valid)
-        body.add_error("\"headers\" must be an array of [name, value] pairs, or an object, that HTTP can carry.");
-    if (fields.memory_bytes() > fields_bytes_max) body.add_error("\"headers\" are longer than 64 KiB.");
+        body.add_error("\"headers\" must contain valid HTTP headers, as an object or an array of [name, value] pairs.");
+    if (fields.memory_bytes() > fields_bytes_max) body.add_error("\"headers\" must not exceed 64 KiB.");
     return fields;
 }
 
@@ -63,15 +63,15 @@ std::string read_body(JsonBody& body) {
     if (encoded->is_string()) {
         if (auto bytes = base::decode_base64(encoded->get_string())) return std::move(*bytes);
     }
-    body.add_error("\"body\" must be base64; a text can be sent as \"body_text\".");
+    body.add_error("\"body\" must be base64-encoded. Use \"body_text\" for plain text.");
     return {};
 }
 
 int read_status(JsonBody& body) {
-    const auto* given = body.take("status");
-    if (given != nullptr && given->is_int64() && given->get_int64() >= 200 && given->get_int64() <= 599)
-        return static_cast<int>(given->get_int64());
-    body.add_error("\"status\" is needed: that of a final response, 200 to 599.");
+    const auto* input = body.take("status");
+    if (input != nullptr && input->is_int64() && input->get_int64() >= 200 && input->get_int64() <= 599)
+        return static_cast<int>(input->get_int64());
+    body.add_error("\"status\" is required and must be an integer from 200 to 599.");
     return 0;
 }
 
@@ -91,7 +91,7 @@ SuppliedResponse read_response(JsonBody& body) {
     response->body_bytes = response->body.size();
     const bool bodiless = head.status == 204 || head.status == 304;
     if (bodiless && !response->body.empty())
-        body.add_error(fmt::format("A response with status {} has no body.", head.status));
+        body.add_error(fmt::format("A response with status {} must not have a body.", head.status));
     return {std::move(response), received.fields.contains("Date")};
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// A response that somebody states as JSON instead of giving it over HTTP: an upstream that settles its own attempt, an
-// operator who has found out what happened. It will be replayed like any other, so it must be one that HTTP can carry.
+// Parses a response that an upstream or an operator supplies as JSON to complete a record. It is replayed like any
+// other response, so it must be valid HTTP.
 
 #include <memory>
 
@@ -10,14 +10,14 @@
 namespace oncegate::admin {
 
 struct SuppliedResponse {
-    /// With the whole body, however large: in one piece it is recorded at once or not at all, while pieces could be
-    /// mixed with those of the same attempt's answer that comes over HTTP meanwhile.
+    /// The body is always inline, so that it is written atomically. Separate chunks could interleave with those of an
+    /// HTTP response that the same attempt is recording concurrently.
     std::shared_ptr<const core::StoredResponse> response;
-    bool has_date = true;  ///< it came with a Date of its own; else one was added
+    bool has_date = true;  ///< false if the proxy added the Date header
 };
 
-/// Takes `status`, `headers` and `body` (base64) or `body_text`. Fields that belong to one connection or frame a body
-/// are left out, as from any answer of an upstream. What is wrong is noted in `members`.
+/// Reads the members `status`, `headers`, and either `body` (base64) or `body_text`. Hop-by-hop and framing fields are
+/// removed, as for any upstream response. Validation errors are recorded in `body`.
 SuppliedResponse read_response(JsonBody& body);
 
 }  // namespace oncegate::admin

@@ -23,39 +23,38 @@ using store::WriteResult;
 
 namespace {
 
-/// Long enough for any store that answers at all. Were this process to die in the middle, the record would be unknown
-/// again after it.
+/// The lease duration while an operator's change is applied. If this process crashes during the change, the record
+/// becomes unknown again when the lease expires.
 constexpr std::chrono::milliseconds change_lease{30'000};
 
-AuditResult refused(int status, std::string_view outcome, std::string_view detail) {
-    return {problem(status, detail), fmt::format("refused: {}", outcome)};
+AuditResult rejected(int status, std::string_view outcome, std::string_view detail) {
+    return {problem(status, detail), fmt::format("rejected: {}", outcome)};
 }
 
 AuditResult failed(const StoreError& error) { return {problem(error), "failed: " + error.detail}; }
 
-AuditResult not_found() { return refused(404, "not found", "There is no such record: its key is free."); }
+AuditResult not_found() { return rejected(404, "not found", "The record does not exist."); }
 
 AuditResult superseded() {
-    return refused(409, "changed meanwhile", "The record has changed meanwhile. Look at it again.");
+    return rejected(409, "concurrent change", "The record was modified concurrently. Check its current state.");
 }
 
-/// Why a record in this state is not the one to be changed.
+/// Returns the 409 error for a record whose state does not allow the change.
 AuditResult state_conflict(State state) {
     switch (state) {
         case State::in_flight:
-            return refused(409, "is in_flight",
-                           "A request with this key is running: wait for its end, or until its lease passes.");
+            return rejected(409, "state is in_flight",
+                            "A request with this key is in progress. Wait until it finishes or its lease expires.");
         case State::completed:
-            return refused(
-                409, "is completed",
-                "The record is completed, and its response stays. To release the record is to have the request "
-                "executed again by the next retry.");
+            return rejected(409, "state is completed",
+                            "The record is completed and its response cannot be changed. To let the next retry "
+                            "execute the request again, release the record.");
         case State::not_replayable:
-            return refused(409, "is not_replayable",
-                           "The request was executed, and its response was not kept. Release the record to have the "
-                           "request executed again.");
+            return rejected(409, "state is not_replayable",
+                            "The request was executed, but its response was not stored. To let the next retry "
+                            "execute the request again, release the record.");
         case State::tombstone:
-            return refused(409, "is tombstone", "The record has expired; only its key is remembered.");
+            return rejected(409, "state is tombstone", "The record has expired and only a tombstone remains.");
         case State::unknown: break;
     }
     return superseded();
@@ -64,49 +63,54 @@ AuditResult state_conflict(State state) {
 /// Checks that a record may be released. `name` is its state as the API shows it. The operator must pass that state as
 /// `expected` to release a finished record, so that a stale view cannot delete a response that was recorded since.
 Result<void, AuditResult> validate_release(State state, std::string_view name, std::string_view expected) {
-    const auto outcome = fmt::format("is {}", name);
+    const auto outcome = fmt::format("state is {}", name);
     if (!expected.empty() && expected != name)
-        return refused(409, outcome, fmt::format("The record is {} by now, so nothing was done to it.", name));
+        return rejected(409, outcome,
+                        fmt::format("The record was not released because its current state is {}.", name));
     // The attempt may have completed since the lookup, and a delete would then remove its response.
     if (state == State::in_flight) return state_conflict(state);
     if (!expected.empty()) return {};
-    const auto hint = fmt::format(" Where that is what you want, name the state: \"{}\".", name);
-    const auto executed_again = [&](std::string_view why) {
-        return refused(409, outcome, fmt::format("{}: released, the next retry would be executed again.{}", why, hint));
+    const auto hint =
+        fmt::format(" To release it anyway, specify the state \"{0}\" (on the command line, --state {0}).", name);
+    const auto needs_confirmation = [&](std::string_view reason) {
+        return rejected(
+            409, outcome,
+            fmt::format("{}. Releasing the record lets a retry execute the request again.{}", reason, hint));
     };
     switch (state) {
-        case State::completed: return executed_again("The record is completed, and every retry gets its response");
-        case State::not_replayable: return executed_again("The request was executed, and its response was not kept");
-        case State::tombstone: return executed_again("The record has expired, and its key is remembered");
+        case State::completed: return needs_confirmation("The request is completed and retries receive its response");
+        case State::not_replayable:
+            return needs_confirmation("The request was executed, but its response was not stored");
+        case State::tombstone: return needs_confirmation("The key has expired and only a tombstone remains");
         case State::unknown:
         case State::in_flight: break;
     }
     if (name != in_flight) return {};
-    return refused(409, "its request will be sent again",
-                   "The proxy keeps this request and sends it again by itself: released, it would be lost." + hint);
+    return rejected(409, "delivery pending",
+                    "Releasing the record would discard a stored request that is queued for delivery." + hint);
 }
 
-/// Claims the unknown record `seen` as a retry would, so that no retry or late response can race with the change.
-Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Record& seen) {
+/// Claims an `unknown` record as a retry would, so that no retry or late response can race with the change.
+Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Record& record) {
     store::Claim claim;
-    claim.id = seen.id;
+    claim.id = record.id;
     claim.owner = core::new_owner_token(std::chrono::system_clock::now());
-    claim.route = seen.route;
-    claim.fingerprint = seen.fingerprint;
-    claim.trace = seen.trace;
+    claim.route = record.route;
+    claim.fingerprint = record.fingerprint;
+    claim.trace = record.trace;
     claim.lease = change_lease;
-    claim.ttl = std::max(change_lease, std::chrono::milliseconds(seen.expires_ms - seen.created_ms));
-    claim.refuse_tombstone = true;
+    claim.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
+    claim.reject_tombstone = true;
     claim.take_over_unknown = true;
     store::FencingToken token;
-    token.id = seen.id;
+    token.id = record.id;
     token.owner = claim.owner;
     token.stores_request = true;
     const auto outcome = co_await store.claim(std::move(claim));
     if (outcome.has_error()) {
-        // It may have been carried out.
+        // The claim may have been applied despite the error, so try to restore the previous owner.
         token.attempt = 0;
-        store::MarkUnknown unknown{token, seen.reason, store::fencing_token(seen)};
+        store::MarkUnknown unknown{token, record.reason, store::fencing_token(record)};
         if (outcome.error().certainty == StoreError::Certainty::uncertain)
             co_await store.mark_unknown(std::move(unknown));
         co_return failed(outcome.error());
@@ -115,15 +119,15 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     const auto& claimed = std::get<store::Claimed>(*outcome);
     token.attempt = claimed.attempt;
     token.created_ms = claimed.created_ms;
-    if (claimed.took_over && claimed.created_ms == seen.created_ms) co_return token;
-    // The record had gone. What was claimed instead goes back to what it was: free, or another life's unknown outcome.
+    if (claimed.took_over && claimed.created_ms == record.created_ms) co_return token;
+    // The original record no longer exists. Undo the claim: mark a newer record as unknown again, or release the key.
     if (claimed.took_over) {
-        store::MarkUnknown unknown{token, seen.reason};
+        store::MarkUnknown unknown{token, record.reason};
         co_await store.mark_unknown(std::move(unknown));
         co_return superseded();
     }
-    const store::Release undone{token};
-    co_await store.release(undone);
+    const store::Release release{token};
+    co_await store.release(release);
     co_return not_found();
 }
 
@@ -140,7 +144,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     if (found.has_error()) {
         if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
             co_return failed(found.error());
-        // Only a release can free the key of an unreadable record, so it treats that record as completed.
+        // Releasing is the only way to free the key of an unreadable record. Treat it as completed to allow that.
         Record unreadable;
         unreadable.id = id;
         unreadable.state = State::completed;
@@ -151,36 +155,39 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     event.route = record.route;
     const auto details = co_await load_details(store, record, Detail::summary);
     if (details.has_error()) co_return failed(details.error());
-    co_return Target{record, state_of(record, *details), is_maybe_executed(*details)};
+    co_return Target{record, display_state(record, *details), is_maybe_executed(*details)};
 }
 
-AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target, std::string_view now) {
+AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target,
+                         std::string_view new_state) {
     if (outcome.has_error()) return failed(outcome.error());
     if (*outcome != WriteResult::applied) return superseded();
-    const json::object body{
-        {"id", base::to_hex(target.record.id)}, {"route", target.record.route}, {"was", target.state}, {"now", now}};
-    return {json_response(body), std::string(now)};
+    const json::object body{{"id", base::to_hex(target.record.id)},
+                            {"route", target.record.route},
+                            {"was", target.state},
+                            {"now", new_state}};
+    return {json_response(body), std::string(new_state)};
 }
 
 std::string read_expected_state(JsonBody& body) {
     constexpr std::size_t state_bytes_max = 20;
     auto state = body.text("state", state_bytes_max);
     if (!state.empty() && stored_states(state).empty())
-        body.add_error(fmt::format("\"state\" must be one of {}.", state_names));
+        body.add_error(fmt::format("\"state\" must be {}.", state_names));
     return state;
 }
 
 Task<AuditResult> try_release(const Services& services, const Target& target, const AuditEvent& event,
                               const std::string& expected) {
-    const auto& seen = target.record;
-    if (const auto valid = validate_release(seen.state, target.state, expected); !valid) co_return valid.error();
-    if (seen.state != State::unknown) {
-        store::Delete deletion{seen.id, event.reason};
+    const auto& record = target.record;
+    if (const auto valid = validate_release(record.state, target.state, expected); !valid) co_return valid.error();
+    if (record.state != State::unknown) {
+        store::Delete deletion{record.id, event.reason};
         const auto deleted = co_await services.store.delete_record(std::move(deletion));
         if (deleted.has_value() && *deleted == WriteResult::stale) co_return state_conflict(State::in_flight);
         co_return audit_result(deleted, target, "released");
     }
-    const auto token = co_await take_over(services.store, seen);
+    const auto token = co_await take_over(services.store, record);
     if (token.has_error()) co_return token.error();
     const store::Release release{*token};
     const auto outcome = co_await services.store.release(release);
@@ -190,9 +197,9 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
 Task<AuditResult> try_resolve(const Services& services, const Target& target, const AuditEvent& event,
                               const SuppliedResponse& supplied) {
     auto& store = services.store;
-    const auto& seen = target.record;
-    if (seen.state != State::unknown) co_return state_conflict(seen.state);
-    const auto token = co_await take_over(store, seen);
+    const auto& record = target.record;
+    if (record.state != State::unknown) co_return state_conflict(record.state);
+    const auto token = co_await take_over(store, record);
     if (token.has_error()) co_return token.error();
     store::Complete completion;
     completion.token = *token;
@@ -200,14 +207,14 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     completion.reason = "resolved by an operator: " + event.reason;
     const auto outcome = co_await store.complete(std::move(completion));
     if (outcome.has_error()) {
-        store::MarkUnknown unknown{*token, seen.reason, store::fencing_token(seen)};
-        co_await store.mark_unknown(std::move(unknown));  // changes nothing where it was completed after all
+        store::MarkUnknown unknown{*token, record.reason, store::fencing_token(record)};
+        co_await store.mark_unknown(std::move(unknown));  // has no effect if the completion was applied
     }
     co_return audit_result(outcome, target, "completed");
 }
 
-/// Whether the policy in force lets a request be sent again that may have been executed. A route that is not there
-/// promises nothing, and the one that takes its place may.
+/// Returns true if the current policy allows resending a request that may have been executed. Returns false for a
+/// route that no longer exists, because its replacement may guarantee at-most-once delivery.
 bool allows_duplicates(const config::Config& config, const std::string& route) {
     const auto* found = find_keyed_route(config, route);
     return found != nullptr && !core::sends_once(*found->policy);
@@ -217,24 +224,24 @@ bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); 
 
 Task<AuditResult> try_redeliver(const Services& services, const Target& target, const AuditEvent& event,
                                 bool allow_duplicate) {
-    const auto& seen = target.record;
-    if (seen.state != State::unknown) co_return state_conflict(seen.state);
-    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), seen.route)) {
-        co_return refused(409, "perhaps executed",
-                          "The last attempt of this request may have been executed, and its route repeats nothing "
-                          "(unknown_outcome: hold). Ask the service. Where it was not done, say so and it is sent "
-                          "again: \"maybe_executed\": true, or --allow-duplicate.");
+    const auto& record = target.record;
+    if (record.state != State::unknown) co_return state_conflict(record.state);
+    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), record.route)) {
+        co_return rejected(409, "may have been executed",
+                           "The last attempt may have been executed, and the route does not allow duplicates "
+                           "(unknown_outcome: hold). Verify that the upstream did not execute the request, then "
+                           "retry with \"maybe_executed\": true or --allow-duplicate.");
     }
     store::Reschedule reschedule;
-    reschedule.id = seen.id;
-    reschedule.created_ms = seen.created_ms;
+    reschedule.id = record.id;
+    reschedule.created_ms = record.created_ms;
     reschedule.after = std::chrono::milliseconds(0);
-    reschedule.reason = "an operator asked for it: " + event.reason;
+    reschedule.reason = "redelivery requested by an operator: " + event.reason;
     reschedule.tries = store::Reschedule::RetryCount::reset;
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
-        co_return refused(409, "no request is kept",
-                          "No request is kept beside this record: only its client can send it again.");
+        co_return rejected(409, "no stored request",
+                           "This record has no stored request. Only the client can resend it.");
     }
     co_return audit_result(outcome, target, "due");
 }
@@ -247,7 +254,7 @@ Task<Response> update_record(const Request& request, std::string_view action, Re
     JsonBody body(request.body);
     auto event = read_audit_event(action, body);
     event.record = base::to_hex(*id);
-    event.key_hash = request.services.log_ids.of_record(*id);
+    event.key_hash = request.services.log_ids.encode_record(*id);
     const auto argument = read(body);
     if (const auto valid = body.validate(); !valid) co_return valid.error();
     const auto target = co_await load_target(request.services.store, *id, event);

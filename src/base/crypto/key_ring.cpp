@@ -20,29 +20,29 @@ namespace {
 constexpr std::size_t file_bytes_max = 64U << 10;
 constexpr std::string_view check_label = "oncegate key check";
 
-/// A text that is wiped when it goes.
+/// A string that is wiped on destruction.
 struct Secret {
     std::string text;
-    explicit Secret(std::string what) : text(std::move(what)) {}
+    explicit Secret(std::string value) : text(std::move(value)) {}
     ~Secret() { OPENSSL_cleanse(text.data(), text.size()); }
     Secret(const Secret&) = delete;
     Secret& operator=(const Secret&) = delete;
 };
 
-std::string_view trimmed(std::string_view line) {
-    constexpr std::string_view blank = " \t\r";
-    const auto begin = line.find_first_not_of(blank);
+std::string_view trim_line(std::string_view line) {
+    constexpr std::string_view whitespace = " \t\r";
+    const auto begin = line.find_first_not_of(whitespace);
     if (begin == std::string_view::npos) return {};
-    return line.substr(begin, line.find_last_not_of(blank) - begin + 1);
+    return line.substr(begin, line.find_last_not_of(whitespace) - begin + 1);
 }
 
-EncryptionKey::Check check_of(const std::array<std::uint8_t, EncryptionKey::size>& bytes) {
+EncryptionKey::Check key_check_value(const std::array<std::uint8_t, EncryptionKey::size>& bytes) {
     std::array<unsigned char, EVP_MAX_MD_SIZE> mac{};
     unsigned int size = 0;
     if (HMAC(EVP_sha256(), bytes.data(), static_cast<int>(bytes.size()),
              reinterpret_cast<const unsigned char*>(check_label.data()), check_label.size(), mac.data(),
              &size) == nullptr) {
-        throw std::runtime_error("OpenSSL offers no HMAC");
+        throw std::runtime_error("OpenSSL could not compute an HMAC");
     }
     EncryptionKey::Check check{};
     std::copy_n(mac.begin(), check.size(), check.begin());
@@ -58,7 +58,7 @@ bool is_key_id(std::string_view id) {
 }
 
 EncryptionKey::EncryptionKey(std::string name, const std::array<std::uint8_t, size>& secret)
-    : id(std::move(name)), bytes(secret), check(check_of(secret)) {}
+    : id(std::move(name)), bytes(secret), check(key_check_value(secret)) {}
 
 EncryptionKey::~EncryptionKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
 
@@ -69,34 +69,34 @@ Result<std::shared_ptr<const KeyRing>, Error> KeyRing::load(const std::string& p
     file.read(content.text.data(), static_cast<std::streamsize>(content.text.size()));
     const auto size = static_cast<std::size_t>(file.gcount());
     if (!file.eof() && size <= file_bytes_max) {
-        const auto reason = errno == 0 ? std::string("it does not open") : std::generic_category().message(errno);
+        const auto reason = errno == 0 ? std::string("unknown error") : std::generic_category().message(errno);
         return Error{fmt::format("{}: cannot be read: {}", path, reason)};
     }
-    if (size > file_bytes_max) return Error{fmt::format("{}: is too large to hold keys alone", path)};
+    if (size > file_bytes_max) return Error{fmt::format("{}: key file exceeds the limit of 64 KiB", path)};
     return parse(std::string_view(content.text).substr(0, size), path);
 }
 
 Result<std::shared_ptr<const KeyRing>, Error> KeyRing::parse(std::string_view text, const std::string& name) {
     auto ring = std::make_shared<KeyRing>();
-    for (std::size_t number = 1; !text.empty(); ++number) {
-        const auto line = trimmed(take_until(text, '\n'));
+    for (std::size_t line_number = 1; !text.empty(); ++line_number) {
+        const auto line = trim_line(take_until(text, '\n'));
         if (line.empty() || line.front() == '#') continue;
-        const auto added = ring->add_line(line);
-        if (!added) return Error{fmt::format("{}:{}: {}", name, number, added.error().message)};
+        const auto result = ring->add_line(line);
+        if (!result) return Error{fmt::format("{}:{}: {}", name, line_number, result.error().message)};
     }
 
-    if (ring->empty()) return Error{fmt::format("{}: holds no key", name)};
+    if (ring->empty()) return Error{fmt::format("{}: file contains no keys", name)};
     return std::shared_ptr<const KeyRing>(std::move(ring));
 }
 
-/// What is wrong with the line, told without any of it but a valid key id: a key may stand in the id's place.
+/// Parses one line and adds its key. Errors quote only a validated key ID, because any other text may be key material.
 Result<void, Error> KeyRing::add_line(std::string_view line) {
     const auto colon = line.find(':');
     if (colon == std::string_view::npos) return Error{"must be KEYID:BASE64"};
     const auto id = line.substr(0, colon);
     if (!is_key_id(id)) return Error{"the key id must be 1 to 32 letters, digits, '.', '_' or '-'"};
     auto decoded = decode_base64(line.substr(colon + 1));
-    if (decoded.has_error()) return Error{fmt::format("key {}: what follows the colon is not base64", id)};
+    if (decoded.has_error()) return Error{fmt::format("key {} is not valid base64", id)};
     const Secret secret(std::move(*decoded));
     if (secret.text.size() != EncryptionKey::size) {
         return Error{fmt::format("key {} must have 32 bytes, not {}", id, secret.text.size())};
@@ -106,10 +106,10 @@ Result<void, Error> KeyRing::add_line(std::string_view line) {
                    [](char byte) { return static_cast<std::uint8_t>(byte); });
     EncryptionKey key{std::string(id), bytes};
     OPENSSL_cleanse(bytes.data(), bytes.size());
-    for (const auto& earlier : keys_) {
-        if (earlier.id == key.id) return Error{fmt::format("key {} is there already", id)};
-        if (earlier.bytes == key.bytes) {
-            return Error{fmt::format("key {} has the same bytes as key {}", id, earlier.id)};
+    for (const auto& existing : keys_) {
+        if (existing.id == key.id) return Error{fmt::format("key {} is defined more than once", id)};
+        if (existing.bytes == key.bytes) {
+            return Error{fmt::format("key {} has the same bytes as key {}", id, existing.id)};
         }
     }
     keys_.push_back(std::move(key));

@@ -1,6 +1,6 @@
 #pragma once
-// The keys that recorded responses are sealed with (store.encryption_key_file): one file of lines KEYID:BASE64,
-// read as a whole at the start and whenever it changes. What a key does is in store/encryption/envelope.hpp.
+// Encryption keys for stored records. The file named by `store.encryption_key_file` has one KEYID:BASE64 entry per
+// line. See store/encryption/envelope.hpp for how the keys are used.
 
 #include <array>
 #include <atomic>
@@ -15,13 +15,14 @@
 
 namespace oncegate::base {
 
-/// Whether `id` may name a key: 1 to 32 letters, digits, '.', '_' or '-'. Short enough that no key passes for a name.
+/// Returns true if `id` consists of 1 to 32 letters, digits, '.', '_' or '-'. The length limit ensures that a
+/// base64-encoded key is never mistaken for an ID.
 bool is_key_id(std::string_view id);
 
-/// One key; its bytes are wiped when it goes.
+/// A named 256-bit key. The key material is wiped on destruction.
 struct EncryptionKey {
     static constexpr std::size_t size = 32;
-    /// Lies beside what was sealed: tells whether a key of this name is the very key, and nothing else about it.
+    /// A key check value. It is stored with each ciphertext to detect that a key ID was reused for a different key.
     using Check = std::array<std::uint8_t, 4>;
 
     EncryptionKey(std::string name, const std::array<std::uint8_t, size>& secret);
@@ -34,20 +35,20 @@ struct EncryptionKey {
     Check check{};
 };
 
-/// Immutable; any thread.
+/// An immutable list of keys that can be shared between threads.
 class KeyRing {
  public:
-    /// No key: nothing is sealed, and nothing sealed can be opened.
+    /// Creates an empty key ring, which disables encryption and decryption.
     KeyRing() = default;
 
-    /// Reads the file at `path`; the error names file and line, never a key.
+    /// Reads the key file at `path`. Errors include the file name and line number but never key material.
     static Result<std::shared_ptr<const KeyRing>, Error> load(const std::string& path);
 
-    /// The same of a text; `name` stands for the file in errors.
+    /// Parses the contents of a key file. `name` is the file name to use in error messages.
     static Result<std::shared_ptr<const KeyRing>, Error> parse(std::string_view text, const std::string& name);
 
     bool empty() const { return keys_.empty(); }
-    /// In the file's order: the first seals, all of them open.
+    /// Returns the keys in file order. The first key is used for encryption; all keys can decrypt.
     const std::vector<EncryptionKey>& keys() const { return keys_; }
 
  private:
@@ -56,12 +57,12 @@ class KeyRing {
     std::vector<EncryptionKey> keys_;
 };
 
-/// The keys in force, shared by all threads: replaced whole when the file is read again.
+/// Holds the active key ring, which is replaced atomically when the key file is reloaded. Thread-safe.
 class CurrentKeys {
  public:
     CurrentKeys() : keys_(std::make_shared<const KeyRing>()) {}
 
-    /// Grows with each replacement; cheap enough to be asked at every operation.
+    /// Returns a counter that replace() increments. It takes no lock, so callers can check it before every operation.
     std::uint64_t version() const { return version_.load(std::memory_order_acquire); }
     std::shared_ptr<const KeyRing> get() const;
     void replace(std::shared_ptr<const KeyRing> keys);

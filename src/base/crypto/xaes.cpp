@@ -10,9 +10,9 @@
 namespace oncegate::base {
 namespace {
 
-constexpr std::size_t derivation_bytes = 12;  // of the nonce; the rest is GCM's
+constexpr std::size_t derivation_bytes = 12;  // nonce bytes used for key derivation; the rest is the GCM IV
 
-/// Fetched once: looking an algorithm up by name costs more than a small value does.
+/// Returns the cached cipher. Fetching it by name takes longer than encrypting a small value.
 const EVP_CIPHER* aes_gcm() {
     static const EVP_CIPHER* const cipher = EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
     return cipher;
@@ -22,13 +22,13 @@ unsigned char* octets(char* bytes) { return reinterpret_cast<unsigned char*>(byt
 
 }  // namespace
 
-/// The key of one value; wiped when it goes.
-struct Xaes::Derived {
+/// A per-message key that is wiped on destruction.
+struct Xaes::DerivedKey {
     std::array<unsigned char, key_bytes> bytes{};
-    Derived() = default;
-    ~Derived() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
-    Derived(const Derived&) = delete;
-    Derived& operator=(const Derived&) = delete;
+    DerivedKey() = default;
+    ~DerivedKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
+    DerivedKey(const DerivedKey&) = delete;
+    DerivedKey& operator=(const DerivedKey&) = delete;
 };
 
 Xaes::Xaes(const std::array<std::uint8_t, key_bytes>& key) {
@@ -39,12 +39,13 @@ Xaes::Xaes(const std::array<std::uint8_t, key_bytes>& key) {
                                 OSSL_PARAM_construct_end()};
     if (!cmac_ || !gcm_ || aes_gcm() == nullptr ||
         EVP_MAC_init(cmac_.get(), key.data(), key.size(), parameters.data()) != 1) {
-        throw std::runtime_error("OpenSSL offers no AES-256");
+        throw std::runtime_error("OpenSSL could not initialize AES-256");
     }
 }
 
+/// Derives the per-message key from `nonce`. Returns false if OpenSSL fails.
 /// Each half of the key is the CMAC of a 16-bit counter, the label "X", a zero byte and the first half of the nonce.
-bool Xaes::derive(std::string_view nonce, Derived& key) {
+bool Xaes::derive(std::string_view nonce, DerivedKey& key) {
     std::array<unsigned char, key_bytes / 2> block{0, 0, 'X', 0};
     std::copy_n(octets(nonce), derivation_bytes, block.begin() + 4);
     for (std::size_t offset = 0; offset < key_bytes; offset += block.size()) {
@@ -58,33 +59,33 @@ bool Xaes::derive(std::string_view nonce, Derived& key) {
     return true;
 }
 
-bool Xaes::seal(std::string_view nonce, std::string_view associated, std::string_view plain, char* out) {
-    Derived key;
+bool Xaes::seal(std::string_view nonce, std::string_view associated, std::string_view plaintext, char* out) {
+    DerivedKey key;
     if (nonce.size() != nonce_bytes || !derive(nonce, key)) return false;
     auto* gcm = gcm_.get();
     const auto* iv = octets(nonce) + derivation_bytes;
     int size = 0;
     return EVP_EncryptInit_ex(gcm, aes_gcm(), nullptr, key.bytes.data(), iv) == 1 &&
            EVP_EncryptUpdate(gcm, nullptr, &size, octets(associated), static_cast<int>(associated.size())) == 1 &&
-           EVP_EncryptUpdate(gcm, octets(out), &size, octets(plain), static_cast<int>(plain.size())) == 1 &&
-           EVP_EncryptFinal_ex(gcm, octets(out) + plain.size(), &size) == 1 &&
-           EVP_CIPHER_CTX_ctrl(gcm, EVP_CTRL_GCM_GET_TAG, tag_bytes, out + plain.size()) == 1;
+           EVP_EncryptUpdate(gcm, octets(out), &size, octets(plaintext), static_cast<int>(plaintext.size())) == 1 &&
+           EVP_EncryptFinal_ex(gcm, octets(out) + plaintext.size(), &size) == 1 &&
+           EVP_CIPHER_CTX_ctrl(gcm, EVP_CTRL_GCM_GET_TAG, tag_bytes, out + plaintext.size()) == 1;
 }
 
-bool Xaes::open(std::string_view nonce, std::string_view associated, std::string_view sealed, char* out) {
-    Derived key;
-    if (nonce.size() != nonce_bytes || sealed.size() < tag_bytes || !derive(nonce, key)) return false;
+bool Xaes::open(std::string_view nonce, std::string_view associated, std::string_view ciphertext, char* out) {
+    DerivedKey key;
+    if (nonce.size() != nonce_bytes || ciphertext.size() < tag_bytes || !derive(nonce, key)) return false;
     auto* gcm = gcm_.get();
     const auto* iv = octets(nonce) + derivation_bytes;
-    const auto plain_bytes = sealed.size() - tag_bytes;
+    const auto plaintext_size = ciphertext.size() - tag_bytes;
     std::array<char, tag_bytes> tag{};
-    sealed.copy(tag.data(), tag.size(), plain_bytes);
+    ciphertext.copy(tag.data(), tag.size(), plaintext_size);
     int size = 0;
     return EVP_DecryptInit_ex(gcm, aes_gcm(), nullptr, key.bytes.data(), iv) == 1 &&
            EVP_DecryptUpdate(gcm, nullptr, &size, octets(associated), static_cast<int>(associated.size())) == 1 &&
-           EVP_DecryptUpdate(gcm, octets(out), &size, octets(sealed), static_cast<int>(plain_bytes)) == 1 &&
+           EVP_DecryptUpdate(gcm, octets(out), &size, octets(ciphertext), static_cast<int>(plaintext_size)) == 1 &&
            EVP_CIPHER_CTX_ctrl(gcm, EVP_CTRL_GCM_SET_TAG, tag_bytes, tag.data()) == 1 &&
-           EVP_DecryptFinal_ex(gcm, octets(out) + plain_bytes, &size) == 1;
+           EVP_DecryptFinal_ex(gcm, octets(out) + plaintext_size, &size) == 1;
 }
 
 }  // namespace oncegate::base

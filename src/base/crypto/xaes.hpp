@@ -1,7 +1,7 @@
 #pragma once
-// XAES-256-GCM (C2SP): AES-256-GCM with a key of its own for each value, derived from one key and the first half of a
-// random 192-bit nonce (SP 800-108r1 in counter mode with CMAC, SP 800-38B). Over OpenSSL's AES, whose contexts are
-// kept.
+// XAES-256-GCM (c2sp.org/XAES-256-GCM), implemented with OpenSSL. Each message is encrypted with AES-256-GCM under a
+// key derived from the main key and the first half of a random 192-bit nonce. The derivation is NIST SP 800-108r1 in
+// counter mode with CMAC (SP 800-38B).
 
 #include <openssl/evp.h>
 
@@ -13,27 +13,27 @@
 
 namespace oncegate::base {
 
-/// With one key. Not thread-safe. Nothing it is given may be longer than INT_MAX.
+/// A cipher for one key. It reuses its OpenSSL contexts and is not thread-safe. Inputs must not exceed INT_MAX bytes.
 class Xaes {
  public:
     static constexpr std::size_t key_bytes = 32;
     static constexpr std::size_t nonce_bytes = 24;
     static constexpr std::size_t tag_bytes = 16;
 
-    /// Throws std::runtime_error when OpenSSL has no AES.
+    /// Throws std::runtime_error if OpenSSL does not provide AES-256.
     explicit Xaes(const std::array<std::uint8_t, key_bytes>& key);
 
-    /// Writes the ciphertext and its tag to `out`, which has room for both. A nonce is used once. False: OpenSSL
-    /// failed.
-    bool seal(std::string_view nonce, std::string_view associated, std::string_view plain, char* out);
+    /// Encrypts `plaintext` and writes the ciphertext and tag to `out`, which needs `plaintext.size() + tag_bytes`
+    /// bytes. The caller must never reuse a nonce. Returns false if the nonce has the wrong size or OpenSSL fails.
+    bool seal(std::string_view nonce, std::string_view associated, std::string_view plaintext, char* out);
 
-    /// Writes what was sealed to `out`. False: `sealed` (with its tag) is not what was sealed with this nonce and these
-    /// associated data; `out` then holds nothing to be used.
-    bool open(std::string_view nonce, std::string_view associated, std::string_view sealed, char* out);
+    /// Authenticates `ciphertext`, which includes the tag, and decrypts it into `out`. Returns false on failure, in
+    /// which case the caller must discard the contents of `out`.
+    bool open(std::string_view nonce, std::string_view associated, std::string_view ciphertext, char* out);
 
  private:
-    struct Derived;
-    bool derive(std::string_view nonce, Derived& key);
+    struct DerivedKey;
+    bool derive(std::string_view nonce, DerivedKey& key);
 
     std::unique_ptr<EVP_MAC_CTX, decltype(&EVP_MAC_CTX_free)> cmac_{nullptr, &EVP_MAC_CTX_free};
     std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> gcm_{EVP_CIPHER_CTX_new(), &EVP_CIPHER_CTX_free};

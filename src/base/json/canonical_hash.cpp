@@ -12,7 +12,7 @@ namespace {
 using Index = JsonDocument::Index;
 using Kind = JsonDocument::Kind;
 
-/// Adds a length in LEB128.
+/// Adds `length` to the hash as a variable-length integer (LEB128).
 void hash_length(Sha256& hash, std::size_t length) {
     for (; length > 0x7F; length >>= 7) hash.update_byte(static_cast<char>(0x80 | (length & 0x7F)));
     hash.update_byte(static_cast<char>(length));
@@ -32,7 +32,7 @@ void hash_number(Sha256& hash, const Decimal& number) {
     hash.update(number.second_digits);
 }
 
-/// Adds a value in a prefix-free encoding that starts with a type tag. Stored fingerprints depend on this encoding.
+/// Hashes a value in a prefix-free encoding that starts with a type tag. Stored fingerprints depend on this encoding.
 /// json_depth_max bounds the recursion.
 void hash_node(Sha256& hash, const JsonDocument& document, Index node, const std::vector<Index>& ignored) {
     if (std::ranges::binary_search(ignored, node)) return hash.update_byte('_');
@@ -71,10 +71,10 @@ JsonDigest::JsonDigest(const JsonDocument& document, const std::vector<std::stri
 std::optional<Digest> JsonDigest::at(std::string_view pointer) const {
     const auto value = json_find(document_, pointer);
     if (!value) return std::nullopt;
-    const bool left_out = std::any_of(ignored_.begin(), ignored_.end(), [&](Index ignored) {
+    const bool is_ignored = std::any_of(ignored_.begin(), ignored_.end(), [&](Index ignored) {
         return ignored <= *value && *value < document_.end(ignored);
     });
-    if (left_out) return std::nullopt;
+    if (is_ignored) return std::nullopt;
     Sha256 hash;
     hash_node(hash, document_, *value, ignored_);
     return hash.finish();

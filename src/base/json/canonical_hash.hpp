@@ -1,6 +1,6 @@
 #pragma once
-// A hash over JSON values: equal for equal values, however they are spelled, and for no others. It is
-// SHA-256 over one unambiguous spelling of the value, which is nowhere kept.
+// Canonical hashing of JSON values. White space, member order, string escapes and number notation do not affect the
+// hash. A canonical encoding is streamed into SHA-256 without being built in memory.
 
 #include <optional>
 #include <string>
@@ -12,15 +12,17 @@
 
 namespace oncegate::base {
 
-/// Digests of one document's values, of which what some JSON pointers lead to is left out. A member that is left out is
-/// as if it were not there. An element that is left out keeps its place: the array has its length, the other elements
-/// theirs. Pointers that lead nowhere mean nothing. Refers to the document.
+/// Computes digests of the values in a document, excluding those selected by the JSON pointers in `ignore`.
+///
+/// An ignored object member is treated as absent. An ignored array element is replaced by a placeholder, so the array
+/// length and the other indexes still affect the digest. Pointers that match no value have no effect. The document must
+/// outlive this object.
 class JsonDigest {
  public:
     JsonDigest(const JsonDocument& document, const std::vector<std::string>& ignore);
 
-    /// Of the value that the pointer leads to; "" is the whole document. Nothing when there is none, or when it is left
-    /// out itself or as a part of something.
+    /// Returns the digest of the value at `pointer` ("" selects the whole document). Returns nullopt if the value does
+    /// not exist, or if it or one of its ancestors is ignored.
     std::optional<Digest> at(std::string_view pointer) const;
 
  private:

@@ -96,11 +96,11 @@ class JsonDocument::Builder {
 
     /// Sorts the member names of a complete object. Fails if a name occurs twice.
     bool index_names(Index object, ErrorCode& error) {
-        auto& all = document.sorted_names_;
+        auto& all_names = document.sorted_names_;
         auto& node = document.nodes_[object];
-        node.at = static_cast<std::uint32_t>(all.size());
-        for (Index name = object + 1; name < next_index(); name = document.end(name + 1)) all.push_back(name);
-        const auto names = std::span(all).subspan(node.at);
+        node.offset = static_cast<std::uint32_t>(all_names.size());
+        for (Index name = object + 1; name < next_index(); name = document.end(name + 1)) all_names.push_back(name);
+        const auto names = std::span(all_names).subspan(node.offset);
         node.size = static_cast<std::uint32_t>(names.size());
         const auto name_text = [this](Index name) { return document.text(name); };
         std::ranges::sort(names, {}, name_text);
@@ -133,7 +133,7 @@ std::optional<JsonDocument> JsonDocument::read(std::string_view text) {
 
 std::string_view JsonDocument::text(Index node) const {
     if (kind(node) == Kind::object) return {};
-    return std::string_view(characters_).substr(nodes_[node].at, nodes_[node].size);
+    return std::string_view(characters_).substr(nodes_[node].offset, nodes_[node].size);
 }
 
 }  // namespace oncegate::base

@@ -15,37 +15,37 @@ namespace oncegate::base {
 inline constexpr std::size_t json_depth_max = 128;
 inline constexpr std::size_t json_bytes_max = 1U << 20;
 
-/// A text that was read: its values in the order of the text, each a node with an index. Of an object's member the name
-/// is a node and its value the next one.
+/// A parsed document, stored as a flat array of nodes in source order. An object member is a name node followed by its
+/// value. The first child of an array or object directly follows its parent.
 class JsonDocument {
  public:
     using Index = std::uint32_t;
     enum class Kind : std::uint8_t { null, false_value, true_value, number, string, array, object };
 
-    /// Nothing when the text is not JSON, not UTF-8, begins with a byte order mark, has a lone surrogate or two members
-    /// of one name in an object, or is larger or deeper than the limits.
+    /// Parses `text`. Returns nullopt for invalid JSON or UTF-8, a byte order mark, an unpaired surrogate, a duplicate
+    /// member name, or a document that exceeds the size or depth limit.
     static std::optional<JsonDocument> read(std::string_view text);
 
     static constexpr Index root = 0;
     Kind kind(Index node) const { return nodes_[node].kind; }
 
-    /// A number as it was written, or a string's or name's characters, unescaped.
+    /// Returns the source text of a number, or the unescaped text of a string or member name.
     std::string_view text(Index node) const;
 
-    /// The index behind a value and all that is in it. An array's first element has the next index after its own.
+    /// Returns the first index after `node` and all its descendants.
     Index end(Index node) const { return nodes_[node].end; }
 
-    /// An object's names, sorted by their bytes.
+    /// Returns the name nodes of an object, sorted in byte order.
     std::span<const Index> names(Index object) const {
-        return {sorted_names_.data() + nodes_[object].at, nodes_[object].size};
+        return {sorted_names_.data() + nodes_[object].offset, nodes_[object].size};
     }
 
  private:
     class Builder;
     struct Node {
         Index end = 0;
-        std::uint32_t at = 0;    ///< where its characters begin, or an object's names
-        std::uint32_t size = 0;  ///< bytes of its characters, or the number of names
+        std::uint32_t offset = 0;  ///< index into `characters_`, or into `sorted_names_` for an object
+        std::uint32_t size = 0;    ///< text length in bytes, or the member count for an object
         Kind kind = Kind::null;
     };
 

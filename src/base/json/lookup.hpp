@@ -1,6 +1,6 @@
 #pragma once
-// Request bodies read as JSON, strictly (RFC 8259), and compared as values with no precision lost. What is
-// not JSON, repeats a member name, or is too large or too deep has no value here: it is compared as bytes.
+// Extracts strings and digests from JSON request bodies. If JsonDocument::read() rejects a body, for example because
+// of a duplicate member name, the body has no digest and callers compare its raw bytes instead.
 
 #include <optional>
 #include <string>
@@ -12,23 +12,23 @@
 
 namespace oncegate::base {
 
-/// What a JSON pointer (RFC 6901) finds in a text.
+/// The result of looking up a JSON pointer (RFC 6901).
 struct JsonText {
     enum class Kind : std::uint8_t {
-        not_json,  ///< the text has no value (see above)
-        absent,    ///< the pointer leads nowhere
-        other,     ///< to something that is not a string
+        not_json,  ///< JsonDocument::read() rejected the input.
+        absent,    ///< The pointer matches no value.
+        other,     ///< The value is not a string.
         string,
     };
     Kind kind = Kind::not_json;
-    std::string value;  ///< of a string, in UTF-8, unescaped
+    std::string value;  ///< the unescaped UTF-8 text if `kind` is `string`
 };
 
-/// The string that `pointer` leads to.
+/// Parses `json` and looks up the string at `pointer`.
 JsonText json_text_at(std::string_view json, std::string_view pointer);
 
-/// Equal for equal values, with what the pointers of `ignore` lead to left out (see canonical_hash.hpp).
-/// Nothing when the text has no value, or all of it is left out.
+/// Returns the canonical digest of `json`, excluding the values at the pointers in `ignore` (see JsonDigest). Returns
+/// nullopt if parsing fails or the root value is ignored.
 std::optional<Digest> json_digest(std::string_view json, const std::vector<std::string>& ignore = {});
 
 }  // namespace oncegate::base

@@ -1,6 +1,5 @@
 #pragma once
-// JSON numbers as exact decimals, made from their text alone: no digit is lost, whatever the length of the digits
-// or of the exponent. Linear in the text.
+// Lossless normalisation of JSON numbers. The significand and the exponent may have any number of digits.
 
 #include <cstdint>
 #include <string>
@@ -8,17 +7,17 @@
 
 namespace oncegate::base {
 
-/// The one spelling that all texts of a number share: d.ddd... times ten to an exponent, the first digit not 0, no
-/// zeros behind. Two numbers are equal exactly when sign, digits and exponent are.
+/// A number in normalised scientific notation (d.ddd * 10^exponent), without leading or trailing zeros. Two numbers are
+/// equal if and only if their signs, concatenated digits and exponents are equal.
 struct Decimal {
     enum class Sign : std::uint8_t { negative, zero, positive };
-    Sign sign = Sign::zero;          ///< zero: the rest is empty; 0 has no sign and no exponent of its own
-    std::string_view first_digits;   ///< the digits are these
-    std::string_view second_digits;  ///< and then these: the text has a decimal point between them
-    std::string exponent;            ///< of the first digit, as an integer in its shortest decimal text
+    Sign sign = Sign::zero;          ///< For zero, all other members are empty.
+    std::string_view first_digits;   ///< significant digits before the decimal point in the source text
+    std::string_view second_digits;  ///< significant digits after the decimal point in the source text
+    std::string exponent;            ///< power of ten of the first digit, in decimal without leading zeros
 };
 
-/// `number` matches the grammar of RFC 8259 §6; the digits point into it.
+/// Normalises a valid JSON number (RFC 8259, section 6) in linear time. The result holds views into `number`.
 Decimal exact_decimal(std::string_view number);
 
 }  // namespace oncegate::base

@@ -1,5 +1,5 @@
 #pragma once
-// JSON pointers (RFC 6901): "/order/items/0/id". "~1" stands for a slash in a name, "~0" for a tilde.
+// JSON pointers (RFC 6901), such as "/order/items/0/id". In a member name, "~1" escapes "/" and "~0" escapes "~".
 
 #include <optional>
 #include <string_view>
@@ -8,8 +8,7 @@
 
 namespace oncegate::base {
 
-/// The value that `pointer` leads to. Nothing when it leads nowhere: there is no such member or element, or the
-/// pointer is none.
+/// Returns the node at `pointer`, or nullopt if the pointer is malformed or matches no value.
 std::optional<JsonDocument::Index> json_find(const JsonDocument& document, std::string_view pointer);
 
 }  // namespace oncegate::base

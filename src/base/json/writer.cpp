@@ -12,7 +12,7 @@ using Kind = JsonDocument::Kind;
 
 std::string quoted(std::string_view text) { return boost::json::serialize(boost::json::string_view(text)); }
 
-/// No deeper than json_depth_max.
+/// Appends the value at `node` to `out`. json_depth_max bounds the recursion.
 void write(const JsonDocument& document, Index node, std::string& out) {
     switch (document.kind(node)) {
         case Kind::null: out.append("null"); return;
@@ -22,9 +22,9 @@ void write(const JsonDocument& document, Index node, std::string& out) {
         case Kind::string: out.append(quoted(document.text(node))); return;
         case Kind::array:
             out.push_back('[');
-            for (Index at = node + 1; at < document.end(node); at = document.end(at)) {
-                if (at != node + 1) out.push_back(',');
-                write(document, at, out);
+            for (Index element = node + 1; element < document.end(node); element = document.end(element)) {
+                if (element != node + 1) out.push_back(',');
+                write(document, element, out);
             }
             out.push_back(']');
             return;
@@ -42,7 +42,7 @@ void write(const JsonDocument& document, Index node, std::string& out) {
 
 }  // namespace
 
-std::string json_of(const JsonDocument& document, Index node) {
+std::string serialize_json(const JsonDocument& document, Index node) {
     std::string out;
     write(document, node, out);
     return out;

@@ -1,5 +1,5 @@
 #pragma once
-// JSON text of values that were read, numbers as they were written: what somebody stored comes back as it was.
+// Serialises a JsonDocument. Numbers are copied from the source text, so a round trip loses no precision.
 
 #include <string>
 
@@ -7,7 +7,7 @@
 
 namespace oncegate::base {
 
-/// The value at `node` with all that is in it, in the order of its text and without white space.
-std::string json_of(const JsonDocument& document, JsonDocument::Index node);
+/// Returns the value at `node` as compact JSON, with object members in their original order.
+std::string serialize_json(const JsonDocument& document, JsonDocument::Index node);
 
 }  // namespace oncegate::base

@@ -33,31 +33,31 @@ constexpr std::array<JwtAlgorithm, 13> table{
 struct SignatureDeleter {
     void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
     void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
-    void operator()(BIGNUM* number) const { BN_free(number); }
+    void operator()(BIGNUM* value) const { BN_free(value); }
 };
 
-const unsigned char* data_of(std::string_view bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
+const unsigned char* byte_data(std::string_view bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
 
 bool verify_hmac(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                  std::string_view signature) {
     std::array<unsigned char, EVP_MAX_MD_SIZE> expected{};
     std::size_t size = 0;
-    const auto* made =
+    const auto* result =
         EVP_Q_mac(nullptr, "HMAC", nullptr, algorithm.digest, nullptr, key.secret.data(), key.secret.size(),
-                  data_of(message), message.size(), expected.data(), expected.size(), &size);
-    return made != nullptr && size == signature.size() && CRYPTO_memcmp(expected.data(), signature.data(), size) == 0;
+                  byte_data(message), message.size(), expected.data(), expected.size(), &size);
+    return result != nullptr && size == signature.size() && CRYPTO_memcmp(expected.data(), signature.data(), size) == 0;
 }
 
-/// OpenSSL reads ECDSA signatures in DER; a token holds the two numbers one behind the other (RFC 7518 §3.4). Empty
-/// when it does not.
+/// Converts an ECDSA signature from the JWS format (R followed by S; RFC 7518, section 3.4) to DER, which OpenSSL
+/// requires. Returns an empty string on failure.
 std::string der_signature(const JwtAlgorithm& algorithm, std::string_view raw) {
-    if (raw.size() != 2 * algorithm.number_bytes) return {};
-    const auto number = [&](std::size_t at) {
-        return BN_bin2bn(data_of(raw.substr(at)), static_cast<int>(algorithm.number_bytes), nullptr);
+    if (raw.size() != 2 * algorithm.scalar_bytes) return {};
+    const auto read_scalar = [&](std::size_t offset) {
+        return BN_bin2bn(byte_data(raw.substr(offset)), static_cast<int>(algorithm.scalar_bytes), nullptr);
     };
     const std::unique_ptr<ECDSA_SIG, SignatureDeleter> signature(ECDSA_SIG_new());
-    std::unique_ptr<BIGNUM, SignatureDeleter> r(number(0));
-    std::unique_ptr<BIGNUM, SignatureDeleter> s(number(algorithm.number_bytes));
+    std::unique_ptr<BIGNUM, SignatureDeleter> r(read_scalar(0));
+    std::unique_ptr<BIGNUM, SignatureDeleter> s(read_scalar(algorithm.scalar_bytes));
     if (!signature || !r || !s || ECDSA_SIG_set0(signature.get(), r.get(), s.get()) != 1) return {};
     static_cast<void>(r.release());  // the signature owns both now
     static_cast<void>(s.release());
@@ -81,7 +81,8 @@ bool verify_public(const JwtAlgorithm& algorithm, const TokenKey& key, std::stri
                                             key.key.get(), nullptr) != 1)
         return false;
     if (algorithm.padding == Padding::pss && !use_pss(parameters)) return false;
-    return EVP_DigestVerify(context.get(), data_of(signature), signature.size(), data_of(message), message.size()) == 1;
+    return EVP_DigestVerify(context.get(), byte_data(signature), signature.size(), byte_data(message),
+                            message.size()) == 1;
 }
 
 }  // namespace
@@ -95,7 +96,7 @@ const JwtAlgorithm* find_jwt_algorithm(std::string_view name) {
     return nullptr;
 }
 
-bool fits(const TokenKey& key, const JwtAlgorithm& algorithm) {
+bool is_compatible(const TokenKey& key, const JwtAlgorithm& algorithm) {
     if (key.type != algorithm.type || (!key.alg.empty() && key.alg != algorithm.name)) return false;
     return key.type != Type::secret || key.secret.size() >= algorithm.digest_bytes;
 }
@@ -104,14 +105,14 @@ bool verify_signature(const JwtAlgorithm& algorithm, const TokenKey& key, std::s
                       std::string_view signature) {
     if (key.type == Type::secret) return verify_hmac(algorithm, key, message, signature);
     std::string der;
-    if (algorithm.number_bytes > 0) {
+    if (algorithm.scalar_bytes > 0) {
         der = der_signature(algorithm, signature);
         if (der.empty()) return false;
         signature = der;
     }
-    const bool good = verify_public(algorithm, key, message, signature);
+    const bool valid = verify_public(algorithm, key, message, signature);
     ERR_clear_error();
-    return good;
+    return valid;
 }
 
 }  // namespace oncegate::base

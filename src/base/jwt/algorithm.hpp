@@ -1,5 +1,5 @@
 #pragma once
-// The signature algorithms of RFC 7518 §3 and RFC 8037 as one table, and the check of one signature.
+// JWS signature algorithms (RFC 7518, section 3, and RFC 8037) and signature verification.
 
 #include <cstdint>
 #include <span>
@@ -13,21 +13,21 @@ struct JwtAlgorithm {
     enum class Padding : std::uint8_t { none, pkcs1, pss };
     std::string_view name;
     TokenKey::Type type;
-    const char* digest;            ///< null: the algorithm's own
-    std::size_t digest_bytes;      ///< what an HMAC has, and its secret at least
-    std::size_t number_bytes = 0;  ///< of ECDSA: half of the signature
+    const char* digest;            ///< OpenSSL digest name, or null for EdDSA
+    std::size_t digest_bytes;      ///< digest size, which is also the minimum size of an HMAC secret
+    std::size_t scalar_bytes = 0;  ///< size of R and of S in an ECDSA signature
     Padding padding = Padding::none;
 };
 
 std::span<const JwtAlgorithm> jwt_algorithms();
 
-/// Null for a name that is not in the table, "none" among them.
+/// Returns the algorithm called `name`, or null if it is unsupported. "none" is never supported.
 const JwtAlgorithm* find_jwt_algorithm(std::string_view name);
 
-/// Whether the key is of the algorithm's type, and not kept for another one.
-bool fits(const TokenKey& key, const JwtAlgorithm& algorithm);
+/// Returns true if `key` has the type and size that `algorithm` requires and is not restricted to another algorithm.
+bool is_compatible(const TokenKey& key, const JwtAlgorithm& algorithm);
 
-/// The key fits.
+/// Returns true if `signature` is valid for `message`. The caller must check is_compatible() first.
 bool verify_signature(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                       std::string_view signature);
 

@@ -20,7 +20,7 @@ namespace {
 
 namespace json = boost::json;
 
-/// RFC 7518 §3.2: at least as long as the hash, and the shortest of those is SHA-256.
+/// An HMAC secret must be at least as long as the hash (RFC 7518, section 3.2). SHA-256 is the shortest supported hash.
 constexpr std::size_t secret_bytes_min = 32;
 
 struct Curve {
@@ -42,8 +42,8 @@ struct KeyDeleter {
 template <class T>
 using Owned = std::unique_ptr<T, KeyDeleter>;
 
-/// Nothing when the member is absent or not base64url.
-std::optional<std::string> bytes_of(const json::object& jwk, std::string_view name) {
+/// Decodes a base64url member. Returns nullopt if the member is missing or malformed.
+std::optional<std::string> decode_member(const json::object& jwk, std::string_view name) {
     const auto text = string_member(jwk, name);
     if (!text) return std::nullopt;
     auto bytes = decode_base64(*text, Base64::url);
@@ -54,28 +54,28 @@ const unsigned char* key_bytes(const std::string& bytes) {
     return reinterpret_cast<const unsigned char*>(bytes.data());
 }
 
-Owned<BIGNUM> number_of(const std::string& bytes) {
+Owned<BIGNUM> to_bignum(const std::string& bytes) {
     return Owned<BIGNUM>(BN_bin2bn(key_bytes(bytes), static_cast<int>(bytes.size()), nullptr));
 }
 
-/// Null when the parts make no key of that kind.
+/// Builds a public key from the parameters in `builder`. Returns null if they are invalid.
 PublicKey make_key(const char* kind, OSSL_PARAM_BLD* builder) {
     const Owned<OSSL_PARAM> parameters(OSSL_PARAM_BLD_to_param(builder));
     const Owned<EVP_PKEY_CTX> context(EVP_PKEY_CTX_new_from_name(nullptr, kind, nullptr));
-    EVP_PKEY* made = nullptr;
+    EVP_PKEY* key = nullptr;
     if (parameters && context && EVP_PKEY_fromdata_init(context.get()) == 1) {
-        EVP_PKEY_fromdata(context.get(), &made, EVP_PKEY_PUBLIC_KEY, parameters.get());
+        EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_PUBLIC_KEY, parameters.get());
     }
-    return PublicKey(made);
+    return PublicKey(key);
 }
 
 PublicKey rsa_key(const json::object& jwk) {
-    const auto modulus = bytes_of(jwk, "n");
-    const auto exponent = bytes_of(jwk, "e");
-    constexpr std::size_t bytes_max = 2048;  // 16384 bits, the most that OpenSSL verifies with
+    const auto modulus = decode_member(jwk, "n");
+    const auto exponent = decode_member(jwk, "e");
+    constexpr std::size_t bytes_max = 2048;  // OpenSSL limits the modulus to 16384 bits.
     if (!modulus || !exponent || modulus->size() > bytes_max || exponent->size() > bytes_max) return nullptr;
-    const Owned<BIGNUM> n = number_of(*modulus);
-    const Owned<BIGNUM> e = number_of(*exponent);
+    const Owned<BIGNUM> n = to_bignum(*modulus);
+    const Owned<BIGNUM> e = to_bignum(*exponent);
     const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
     if (OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) != 1 ||
         OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, e.get()) != 1)
@@ -84,8 +84,8 @@ PublicKey rsa_key(const json::object& jwk) {
 }
 
 PublicKey ec_key(const json::object& jwk, const Curve& curve) {
-    const auto x = bytes_of(jwk, "x");
-    const auto y = bytes_of(jwk, "y");
+    const auto x = decode_member(jwk, "x");
+    const auto y = decode_member(jwk, "y");
     if (!x || !y || x->size() != curve.coordinate_bytes || y->size() != curve.coordinate_bytes) return nullptr;
     const std::string point = std::string("\4").append(*x).append(*y);
     const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
@@ -96,20 +96,20 @@ PublicKey ec_key(const json::object& jwk, const Curve& curve) {
 }
 
 PublicKey ed25519_key(const json::object& jwk) {
-    const auto x = bytes_of(jwk, "x");
+    const auto x = decode_member(jwk, "x");
     if (!x) return nullptr;
     return PublicKey(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key_bytes(*x), x->size()));
 }
 
-/// Whether a key of this kind could verify here at all; others are no fault of the set (RFC 7517 §5).
+/// Returns true for a signature verification key of a supported type. Other keys are skipped (RFC 7517, section 5).
 bool is_supported(const json::object& jwk) {
     const auto kty = string_member(jwk, "kty");
     const auto crv = string_member(jwk, "crv");
     if (string_member(jwk, "use").value_or("sig") != "sig") return false;
     if (const auto* operations = jwk.if_contains("key_ops"); operations != nullptr && operations->is_array()) {
-        bool verifies = false;
-        for (const auto& operation : operations->get_array()) verifies = verifies || operation == "verify";
-        if (!verifies) return false;
+        bool allows_verify = false;
+        for (const auto& operation : operations->get_array()) allows_verify = allows_verify || operation == "verify";
+        if (!allows_verify) return false;
     }
     if (kty == "RSA" || kty == "oct") return true;
     if (kty == "OKP") return crv == "Ed25519";
@@ -127,55 +127,55 @@ PublicKey public_key(const json::object& jwk) {
 }
 
 Result<TokenKey, Error> make_token_key(const json::object& jwk) {
-    TokenKey made;
-    made.kid = string_member(jwk, "kid").value_or("");
-    made.alg = string_member(jwk, "alg").value_or("");
+    TokenKey token_key;
+    token_key.kid = string_member(jwk, "kid").value_or("");
+    token_key.alg = string_member(jwk, "alg").value_or("");
     if (string_member(jwk, "kty") == "oct") {
-        made.type = TokenKey::Type::secret;
-        auto secret = bytes_of(jwk, "k");
-        if (!secret) return Error{"a secret in it is not base64url"};
-        if (secret->size() < secret_bytes_min) return Error{"a secret in it has fewer than 32 bytes"};
-        made.secret = std::move(*secret);
-        return made;
+        token_key.type = TokenKey::Type::secret;
+        auto secret = decode_member(jwk, "k");
+        if (!secret) return Error{"HMAC secret 'k' is missing or not valid base64url"};
+        if (secret->size() < secret_bytes_min) return Error{"HMAC secret must be at least 32 bytes long"};
+        token_key.secret = std::move(*secret);
+        return token_key;
     }
-    if (jwk.contains("d")) return Error{"it holds a private key; tokens are verified with the public one"};
-    made.key = public_key(jwk);
-    if (!made.key) return Error{"a key in it cannot be read"};
-    const auto type = token_key_type(made.key.get());
+    if (jwk.contains("d")) return Error{"file contains a private key; use the public key instead"};
+    token_key.key = public_key(jwk);
+    if (!token_key.key) return Error{"JWK has missing or invalid key parameters"};
+    const auto type = token_key_type(token_key.key.get());
     if (type.has_error()) return type.error();
-    made.type = *type;
-    return made;
+    token_key.type = *type;
+    return token_key;
 }
 
 Result<std::vector<TokenKey>, Error> parse_jwks(std::string_view text) {
     const auto document = parse_jwt_object(text);
-    if (!document) return Error{"it is not a JSON object, or names a member twice"};
-    const auto* listed = document->members.if_contains("keys");
-    json::array alone;
-    if (listed == nullptr && document->members.contains("kty")) alone.emplace_back(document->members);
-    if (listed != nullptr && !listed->is_array()) return Error{"its 'keys' is not a list"};
-    const json::array& jwks = listed == nullptr ? alone : listed->get_array();
+    if (!document) return Error{"file contains invalid JSON or a duplicate member name"};
+    const auto* keys_member = document->members.if_contains("keys");
+    json::array single_key;
+    if (keys_member == nullptr && document->members.contains("kty")) single_key.emplace_back(document->members);
+    if (keys_member != nullptr && !keys_member->is_array()) return Error{"'keys' must be an array"};
+    const json::array& jwks = keys_member == nullptr ? single_key : keys_member->get_array();
 
     std::vector<TokenKey> keys;
     std::optional<Error> first_error;
     for (const auto& jwk : jwks) {
-        if (!jwk.is_object()) return Error{"a key in it is not a JSON object"};
+        if (!jwk.is_object()) return Error{"each element of 'keys' must be a JSON object"};
         if (!is_supported(jwk.get_object())) continue;
-        auto made = make_token_key(jwk.get_object());
-        if (made.has_value()) {
-            keys.push_back(std::move(*made));
+        auto token_key = make_token_key(jwk.get_object());
+        if (token_key.has_value()) {
+            keys.push_back(std::move(*token_key));
         } else if (jwk.get_object().contains("d")) {
-            return made.error();
+            return token_key.error();
         } else if (!first_error) {
-            first_error = made.error();  // one that is of no use is no fault of the others (RFC 7517 §5)
+            first_error = token_key.error();  // An unusable key does not invalidate the set (RFC 7517, section 5).
         }
     }
     if (keys.empty() && first_error) return *first_error;
-    if (keys.empty()) return Error{"there is no key in it that tokens could be verified with"};
+    if (keys.empty()) return Error{"file contains no supported signature verification key"};
     return keys;
 }
 
-/// One block between BEGIN and END. OpenSSL allocates its three texts.
+/// Owns the three buffers that PEM_read_bio() allocates for one BEGIN/END block.
 struct PemBlock {
     char* label = nullptr;
     char* header = nullptr;
@@ -192,12 +192,12 @@ struct PemBlock {
     }
 };
 
-PublicKey public_key_in(const PemBlock& block) {
+PublicKey parse_public_key(const PemBlock& block) {
     const std::string_view label(block.label);
-    const unsigned char* at = block.bytes;
-    if (label == PEM_STRING_PUBLIC) return PublicKey(d2i_PUBKEY(nullptr, &at, block.size));
-    if (label == PEM_STRING_RSA_PUBLIC) return PublicKey(d2i_PublicKey(EVP_PKEY_RSA, nullptr, &at, block.size));
-    const Owned<X509> certificate(d2i_X509(nullptr, &at, block.size));
+    const unsigned char* cursor = block.bytes;
+    if (label == PEM_STRING_PUBLIC) return PublicKey(d2i_PUBKEY(nullptr, &cursor, block.size));
+    if (label == PEM_STRING_RSA_PUBLIC) return PublicKey(d2i_PublicKey(EVP_PKEY_RSA, nullptr, &cursor, block.size));
+    const Owned<X509> certificate(d2i_X509(nullptr, &cursor, block.size));
     return PublicKey(certificate ? X509_get_pubkey(certificate.get()) : nullptr);
 }
 
@@ -206,11 +206,11 @@ bool is_public_key_label(std::string_view label) {
            label == PEM_STRING_X509_OLD;
 }
 
-/// With 1 everybody signs; RFC 8017 §3.1 wants an odd one of 3 or more.
+/// Checks that the RSA exponent is odd and at least 3 (RFC 8017, section 3.1). Exponent 1 makes forgery trivial.
 bool has_valid_exponent(const EVP_PKEY* key) {
-    BIGNUM* read = nullptr;
-    if (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &read) != 1) return false;
-    const Owned<BIGNUM> exponent(read);
+    BIGNUM* raw = nullptr;
+    if (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &raw) != 1) return false;
+    const Owned<BIGNUM> exponent(raw);
     return BN_is_odd(exponent.get()) == 1 && BN_num_bits(exponent.get()) > 1;
 }
 
@@ -224,20 +224,20 @@ Result<std::vector<TokenKey>, Error> parse_pem_keys(std::string_view text) {
         if (PEM_read_bio(bio.get(), &block.label, &block.header, &block.bytes, &block.size) != 1) break;
         const std::string_view label(block.label);
         if (label.ends_with("PRIVATE KEY")) {
-            return Error{"it holds a private key; tokens are verified with the public one"};
+            return Error{"file contains a private key; use the public key instead"};
         }
         if (!is_public_key_label(label)) continue;
-        TokenKey made;
-        made.key = public_key_in(block);
-        if (!made.key) return Error{"a key or certificate in it cannot be read"};
-        const auto type = token_key_type(made.key.get());
+        TokenKey token_key;
+        token_key.key = parse_public_key(block);
+        if (!token_key.key) return Error{"cannot parse public key or certificate"};
+        const auto type = token_key_type(token_key.key.get());
         if (type.has_error()) return type.error();
-        made.type = *type;
-        keys.push_back(std::move(made));
+        token_key.type = *type;
+        keys.push_back(std::move(token_key));
     }
-    const bool whole = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-    if (!whole) return Error{"its PEM form is broken"};
-    if (keys.empty()) return Error{"there is no public key and no certificate in it"};
+    const bool reached_end = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    if (!reached_end) return Error{"file contains malformed PEM data"};
+    if (keys.empty()) return Error{"file contains no public key or certificate"};
     return keys;
 }
 
@@ -248,8 +248,8 @@ Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key) {
     switch (EVP_PKEY_get_base_id(key)) {
         case EVP_PKEY_ED25519: return TokenKey::Type::ed25519;
         case EVP_PKEY_RSA:
-            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return Error{"an RSA key in it has fewer than 2048 bits"};
-            if (!has_valid_exponent(key)) return Error{"an RSA key in it has an exponent that signs nothing"};
+            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return Error{"RSA key must have at least 2048 bits"};
+            if (!has_valid_exponent(key)) return Error{"RSA public exponent must be odd and at least 3"};
             return TokenKey::Type::rsa;
         case EVP_PKEY_EC: {
             std::array<char, 32> name{};
@@ -263,7 +263,7 @@ Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key) {
         }
         default: break;
     }
-    return Error{"a key in it is of a kind that tokens are not signed with"};
+    return Error{"unsupported key type; use RSA, P-256, P-384, P-521 or Ed25519"};
 }
 
 Result<std::vector<TokenKey>, Error> parse_token_keys(std::string_view text) {
@@ -271,7 +271,7 @@ Result<std::vector<TokenKey>, Error> parse_token_keys(std::string_view text) {
     const bool is_json = first != std::string_view::npos && text[first] == '{';
     if (!is_json && text.find("-----BEGIN ") == std::string_view::npos) {
         return Error{
-            "it is neither PEM nor JSON; an HMAC secret is written as a JWK Set: "
+            "file is neither PEM nor JSON; to use an HMAC secret, put it in a JWK Set: "
             R"({"keys": [{"kty": "oct", "k": "BASE64URL"}]})"};
     }
     auto keys = is_json ? parse_jwks(text) : parse_pem_keys(text);

@@ -12,15 +12,15 @@ namespace oncegate::base {
 
 struct JwtObject {
     boost::json::object members;
-    /// Of the object's own members those whose number is no integer of 64 bits, with the number's text: in `members` it
-    /// is a double.
+    /// The name and source text of each top-level number that is not a 64-bit integer. `members` stores these numbers
+    /// as doubles, which may lose precision.
     std::vector<std::pair<std::string, std::string>> inexact;
 };
 
-/// Nothing when the text is not one JSON object, or any object in it names a member twice.
+/// Parses a JSON object. Returns nullopt for any other input, or if a member name is duplicated at any depth.
 std::optional<JwtObject> parse_jwt_object(std::string_view text);
 
-/// The member's text; nothing when it is absent or no string.
+/// Returns the value of a string member, or nullopt if the member is missing or has another type.
 std::optional<std::string_view> string_member(const boost::json::object& object, std::string_view name);
 
 }  // namespace oncegate::base

@@ -17,14 +17,14 @@ namespace {
 namespace json = boost::json;
 
 constexpr const char* malformed_token = "The token is malformed";
-constexpr const char* not_accepted = "The signature algorithm of the token is not accepted here";
-constexpr const char* not_verified = "The signature of the token could not be verified";
+constexpr const char* algorithm_not_allowed = "The token's signature algorithm is not allowed";
+constexpr const char* invalid_signature = "The token's signature could not be verified";
 
 struct TokenParts {
     std::string_view header;
     std::string_view payload;
     std::string_view signature;
-    std::string_view signed_text;  ///< header and payload with the dot between them
+    std::string_view signing_input;  ///< header and payload with the dot between them
 };
 
 std::optional<TokenParts> split(std::string_view token) {
@@ -35,16 +35,16 @@ std::optional<TokenParts> split(std::string_view token) {
                       token.substr(0, second)};
 }
 
-std::optional<JwtObject> decoded_object(std::string_view part) {
+std::optional<JwtObject> decode_object(std::string_view part) {
     const auto bytes = decode_base64(part, Base64::url);
     return bytes ? parse_jwt_object(*bytes) : std::nullopt;
 }
 
-bool accepts(const std::vector<std::string>& accepted, std::string_view word) {
-    return accepted.empty() || std::find(accepted.begin(), accepted.end(), word) != accepted.end();
+bool is_allowed(const std::vector<std::string>& allowed, std::string_view value) {
+    return allowed.empty() || std::find(allowed.begin(), allowed.end(), value) != allowed.end();
 }
 
-/// A key without a name may be any token's; one with a name is for tokens that ask for it, or for none by name.
+/// Returns true if the key IDs are equal, or if the key or the token has no ID.
 bool matches_kid(const TokenKey& key, const std::optional<std::string_view>& kid) {
     return !kid || key.kid.empty() || key.kid == *kid;
 }
@@ -53,23 +53,23 @@ Result<void, Error> check_signature(const json::object& header, const TokenParts
     const auto alg = string_member(header, "alg");
     const auto kid = string_member(header, "kid");
     if (!alg || (header.contains("kid") && !kid)) return Error{malformed_token};
-    // Extensions that must be understood, and none is (RFC 7515 §4.1.11).
-    if (header.contains("crit")) return Error{"The token asks for an extension that is not known here"};
+    // No extensions are supported, so a token with critical extensions must be rejected (RFC 7515, section 4.1.11).
+    if (header.contains("crit")) return Error{"The token requires an unsupported extension"};
     const auto* algorithm = find_jwt_algorithm(*alg);
-    if (algorithm == nullptr || !accepts(rules.algorithms, *alg)) return Error{not_accepted};
+    if (algorithm == nullptr || !is_allowed(rules.algorithms, *alg)) return Error{algorithm_not_allowed};
     const auto signature = decode_base64(parts.signature, Base64::url);
     if (!signature) return Error{malformed_token};
-    bool any = false;
+    bool has_compatible_key = false;
     for (const auto& key : rules.keys) {
-        if (!fits(key, *algorithm)) continue;
-        any = true;
-        if (matches_kid(key, kid) && verify_signature(*algorithm, key, parts.signed_text, *signature)) return {};
+        if (!is_compatible(key, *algorithm)) continue;
+        has_compatible_key = true;
+        if (matches_kid(key, kid) && verify_signature(*algorithm, key, parts.signing_input, *signature)) return {};
     }
-    return Error{any ? not_verified : not_accepted};
+    return Error{has_compatible_key ? invalid_signature : algorithm_not_allowed};
 }
 
-/// A NumericDate (RFC 7519 §2); nothing when it is no number, or none that there is.
-std::optional<double> date_of(const json::value& value) {
+/// Reads a NumericDate (RFC 7519, section 2). Returns nullopt unless `value` is a finite number.
+std::optional<double> numeric_date(const json::value& value) {
     if (value.is_int64()) return static_cast<double>(value.get_int64());
     if (value.is_uint64()) return static_cast<double>(value.get_uint64());
     if (!value.is_double() || !std::isfinite(value.get_double())) return std::nullopt;
@@ -80,12 +80,12 @@ Result<void, Error> check_times(const json::object& claims, std::int64_t now) {
     const auto time = static_cast<double>(now);
     const auto leeway = static_cast<double>(token_leeway_seconds);
     if (const auto* exp = claims.if_contains("exp")) {
-        const auto end = date_of(*exp);
+        const auto end = numeric_date(*exp);
         if (!end) return Error{malformed_token};
         if (time >= *end + leeway) return Error{"The token has expired"};
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
-        const auto start = date_of(*nbf);
+        const auto start = numeric_date(*nbf);
         if (!start) return Error{malformed_token};
         if (time < *start - leeway) return Error{"The token is not valid yet"};
     }
@@ -94,13 +94,13 @@ Result<void, Error> check_times(const json::object& claims, std::int64_t now) {
 
 bool has_audience(const json::object& claims, const std::vector<std::string>& audiences) {
     if (audiences.empty()) return true;
-    if (const auto one = string_member(claims, "aud")) return accepts(audiences, *one);
+    if (const auto audience = string_member(claims, "aud")) return is_allowed(audiences, *audience);
     const auto* aud = claims.if_contains("aud");
     if (aud == nullptr || !aud->is_array()) return false;
-    for (const auto& one : aud->get_array()) {
-        if (!one.is_string()) continue;
-        const auto& text = one.get_string();
-        if (accepts(audiences, std::string_view(text.data(), text.size()))) return true;
+    for (const auto& audience : aud->get_array()) {
+        if (!audience.is_string()) continue;
+        const auto& text = audience.get_string();
+        if (is_allowed(audiences, std::string_view(text.data(), text.size()))) return true;
     }
     return false;
 }
@@ -108,10 +108,10 @@ bool has_audience(const json::object& claims, const std::vector<std::string>& au
 Result<void, Error> check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
     if (const auto valid = check_times(claims, now); !valid) return valid.error();
     const auto issuer = string_member(claims, "iss");
-    if (!rules.issuers.empty() && (!issuer || !accepts(rules.issuers, *issuer))) {
-        return Error{"The token was not issued by one that is accepted here"};
+    if (!rules.issuers.empty() && (!issuer || !is_allowed(rules.issuers, *issuer))) {
+        return Error{"The token's issuer is missing or not allowed"};
     }
-    if (!has_audience(claims, rules.audiences)) return Error{"The token is for another audience"};
+    if (!has_audience(claims, rules.audiences)) return Error{"The token's audience is missing or not allowed"};
     return {};
 }
 
@@ -127,7 +127,7 @@ bool can_verify(const TokenRules& rules) {
     const auto algorithms = jwt_algorithms();
     return std::any_of(rules.keys.begin(), rules.keys.end(), [&](const TokenKey& key) {
         return std::any_of(algorithms.begin(), algorithms.end(), [&](const JwtAlgorithm& algorithm) {
-            return accepts(rules.algorithms, algorithm.name) && fits(key, algorithm);
+            return is_allowed(rules.algorithms, algorithm.name) && is_compatible(key, algorithm);
         });
     });
 }
@@ -136,10 +136,10 @@ Result<json::object, Error> verify_token(std::string_view token, const TokenRule
     if (token.size() > token_bytes_max) return Error{"The token is too long"};
     const auto parts = split(token);
     if (!parts) return Error{malformed_token};
-    const auto header = decoded_object(parts->header);
+    const auto header = decode_object(parts->header);
     if (!header) return Error{malformed_token};
     if (const auto valid = check_signature(header->members, *parts, rules); !valid) return valid.error();
-    auto claims = decoded_object(parts->payload);
+    auto claims = decode_object(parts->payload);
     if (!claims) return Error{malformed_token};
     if (const auto valid = check_claims(claims->members, rules, now); !valid) return valid.error();
     for (const auto& [name, text] : claims->inexact) claims->members[name] = text;

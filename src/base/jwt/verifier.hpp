@@ -1,6 +1,6 @@
 #pragma once
-// Signed tokens (JWT in JWS compact form, RFC 7515, 7518, 7519, 8037), verified by the advice of RFC 8725: the key
-// decides which algorithms may be meant, never the token. The caller brings the clock.
+// Verifies JWTs in JWS compact form (RFC 7515, 7518, 7519 and 8037). As RFC 8725 recommends, the configured keys
+// determine which algorithms a token may use.
 
 #include <boost/json/object.hpp>
 #include <cstdint>
@@ -13,28 +13,30 @@
 
 namespace oncegate::base {
 
-/// A longer token is refused unread.
+/// Longer tokens are rejected before parsing.
 inline constexpr std::size_t token_bytes_max = 16U << 10;
 
-/// How far the issuer's clock may be from ours, when `exp` and `nbf` are judged.
+/// The clock skew that is tolerated when checking `exp` and `nbf`.
 inline constexpr std::int64_t token_leeway_seconds = 60;
 
 struct TokenRules {
     std::vector<TokenKey> keys;
-    std::vector<std::string> algorithms;  ///< accepted `alg`; empty: all that a key is for
-    std::vector<std::string> issuers;     ///< accepted `iss`; empty: any, and none
-    std::vector<std::string> audiences;   ///< one of `aud` must be among these; empty: any, and none
+    std::vector<std::string> algorithms;  ///< allowed `alg` values; if empty, all that the keys support
+    std::vector<std::string> issuers;     ///< allowed `iss` values; if empty, `iss` is not checked
+    std::vector<std::string> audiences;   ///< `aud` must include one of these; if empty, `aud` is not checked
 };
 
-/// "HS256", "RS256", ...: every algorithm that tokens can be verified with.
+/// Returns the names of all supported algorithms, such as "HS256" and "RS256".
 std::vector<std::string> token_algorithms();
 
-/// Whether one of the keys is for one of the accepted algorithms.
+/// Returns true if at least one key is compatible with an allowed algorithm.
 bool can_verify(const TokenRules& rules);
 
-/// The claims, or why the token is refused: one sentence for the client, in printable ASCII without quotes and
-/// backslashes (RFC 6750 §3), that says nothing of what is in the token. `now`: seconds since 1970.
-/// A token without `exp` never expires. Numbers that no integer of 64 bits can hold are texts among the claims.
+/// Verifies `token` at `now` (Unix time in seconds) and returns its claims. A token without `exp` never expires.
+/// Numeric claims that are not 64-bit integers are returned as strings to preserve their digits.
+///
+/// The error is a sentence for the client and never includes the token. It is printable ASCII without double quotes or
+/// backslashes, so it is valid in WWW-Authenticate (RFC 6750, section 3).
 Result<boost::json::object, Error> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now);
 
 }  // namespace oncegate::base

@@ -1,5 +1,5 @@
 #pragma once
-// ASCII letters as HTTP compares them (RFC 9110 §5.1: field names are case-insensitive). No locale takes part.
+// Locale-independent ASCII helpers for parsing and for case-insensitive comparison (RFC 9110, section 5.1).
 
 #include <algorithm>
 #include <array>
@@ -16,7 +16,7 @@ constexpr bool is_digit(char c) { return c >= '0' && c <= '9'; }
 
 constexpr bool is_alpha(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
-/// Compares two strings of equal length. It is separate so that the length check in iequals() is always inlined.
+/// Compares two strings of equal length, ignoring case. A separate function keeps iequals() small enough to inline.
 [[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {
     return a == b || std::equal(a.begin(), a.end(), b.begin(), [](char x, char y) { return lower(x) == lower(y); });
 }
@@ -25,8 +25,8 @@ constexpr bool iequals(std::string_view a, std::string_view b) {
     return a.size() == b.size() && equal_ignoring_case(a, b);
 }
 
-/// Whether `field` is another spelling of the field name `name` for servers that make one variable of `X-User` and
-/// `X_User`, as CGI and its heirs do; the name itself included.
+/// Compares two header names, ignoring case and treating '_' as '-'. CGI-style servers map `X-User` and `X_User` to the
+/// same variable.
 constexpr bool cgi_name_equals(std::string_view field, std::string_view name) {
     return std::equal(field.begin(), field.end(), name.begin(), name.end(),
                       [](char x, char y) { return lower(x == '_' ? '-' : x) == lower(y == '_' ? '-' : y); });
@@ -38,14 +38,15 @@ inline std::string to_lower(std::string_view text) {
     return out;
 }
 
-/// Without leading and trailing SP and HTAB (OWS, RFC 9110 §5.6.3).
+/// Returns `text` without leading and trailing spaces and tabs (OWS in RFC 9110, section 5.6.3).
 constexpr std::string_view trim_ows(std::string_view text) {
     while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) text.remove_prefix(1);
     while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) text.remove_suffix(1);
     return text;
 }
 
-/// Removes and returns the text before the first `separator`, which is also removed. Without one, takes all of `text`.
+/// Returns the text before the first `separator` and advances `text` past the separator. Consumes all of `text` if the
+/// separator is missing.
 constexpr std::string_view take_until(std::string_view& text, char separator) {
     const auto part = text.substr(0, text.find(separator));
     text.remove_prefix(std::min(part.size() + 1, text.size()));
@@ -81,7 +82,7 @@ std::optional<T> parse_integer(std::string_view text) {
     return value;
 }
 
-/// tchar of RFC 9110 §5.6.2.
+/// Lookup table for the characters allowed in a token (tchar in RFC 9110, section 5.6.2).
 inline constexpr auto token_characters = [] {
     std::array<bool, 256> table{};
     for (char c = '!'; c <= '~'; ++c) {

@@ -8,7 +8,7 @@
 namespace oncegate::base {
 namespace {
 
-/// The six-bit value of a base64 character, or -1 (RFC 4648 §4).
+/// Returns the six-bit value of a base64 character, or -1 if it is not in the alphabet (RFC 4648, section 4).
 constexpr int sextet(char c, Base64 alphabet) {
     if (c >= 'A' && c <= 'Z') return c - 'A';
     if (c >= 'a' && c <= 'z') return c - 'a' + 26;
@@ -27,17 +27,17 @@ Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alp
     std::string out;
     out.reserve(length * 3 / 4);
     std::uint32_t bits = 0;
-    int held = 0;
+    int bit_count = 0;
     for (std::size_t i = 0; i < length; ++i) {
         const int value = sextet(text[i], alphabet);
         if (value < 0) return i;
         bits = (bits << 6 | static_cast<std::uint32_t>(value)) & 0xFFFFFF;
-        held += 6;
-        if (held < 8) continue;
-        held -= 8;
-        out += static_cast<char>(bits >> held & 0xFF);
+        bit_count += 6;
+        if (bit_count < 8) continue;
+        bit_count -= 8;
+        out += static_cast<char>(bits >> bit_count & 0xFF);
     }
-    if (alphabet == Base64::url && (bits & ((1U << held) - 1U)) != 0) return length - 1;
+    if (alphabet == Base64::url && (bits & ((1U << bit_count) - 1U)) != 0) return length - 1;
     return out;
 }
 
@@ -49,12 +49,12 @@ std::string encode_base64(std::string_view bytes, Base64 alphabet) {
     std::string out;
     out.reserve((bytes.size() + group - 1) / group * 4);
     for (std::size_t i = 0; i < bytes.size(); i += group) {
-        const auto held = std::min(group, bytes.size() - i);
+        const auto byte_count = std::min(group, bytes.size() - i);
         std::uint32_t bits = 0;
         for (std::size_t j = 0; j < group; ++j)
-            bits = bits << 8 | (j < held ? static_cast<unsigned char>(bytes[i + j]) : 0U);
-        for (std::size_t j = 0; j <= held; ++j) out += digits[bits >> (18 - 6 * j) & 0x3F];
-        if (alphabet == Base64::standard) out.append(group - held, '=');
+            bits = bits << 8 | (j < byte_count ? static_cast<unsigned char>(bytes[i + j]) : 0U);
+        for (std::size_t j = 0; j <= byte_count; ++j) out += digits[bits >> (18 - 6 * j) & 0x3F];
+        if (alphabet == Base64::standard) out.append(group - byte_count, '=');
     }
     return out;
 }

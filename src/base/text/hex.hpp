@@ -12,7 +12,7 @@ namespace oncegate::base {
 /// Returns the lower-case digit for the lowest four bits of `value`.
 constexpr char hex_digit(std::uint64_t value) { return "0123456789abcdef"[value & 0xFU]; }
 
-/// Returns the value of a digit in either case, or -1 if `c` is not a digit.
+/// Returns the value of an upper-case or lower-case hexadecimal digit, or -1 for any other character.
 constexpr int hex_value(char c) {
     if (c >= '0' && c <= '9') return c - '0';
     if (c >= 'a' && c <= 'f') return c - 'a' + 10;

@@ -1,12 +1,12 @@
 #pragma once
-// Text inside HTML and XML.
+// Escaping for HTML and XML.
 
 #include <string>
 #include <string_view>
 
 namespace oncegate::base {
 
-/// `text` as element content or as a quoted attribute value: the five characters of XML 1.0 §2.4 as references.
+/// Escapes &, <, > and both quotes, for use in element content or a quoted attribute value (XML 1.0, section 2.4).
 std::string html_escape(std::string_view text);
 
 }  // namespace oncegate::base

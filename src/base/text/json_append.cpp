@@ -9,7 +9,7 @@ namespace oncegate::base {
 
 namespace {
 
-/// What stands for itself inside a JSON string.
+/// Lookup table for the bytes that need no escaping in a JSON string.
 constexpr auto plain_bytes = [] {
     std::array<bool, 256> plain{};
     for (std::size_t byte = 0x20; byte < 0x7F; ++byte) plain[byte] = byte != '"' && byte != '\\';

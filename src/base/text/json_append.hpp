@@ -1,6 +1,6 @@
 #pragma once
-// How values are written into log lines and spans, which are made for every request: appended to one text, without a
-// document in between.
+// Appends JSON values directly to a string. Log lines and spans are produced for every request, so they avoid the cost
+// of building a document.
 
 #include <cstdint>
 #include <string>
@@ -8,10 +8,11 @@
 
 namespace oncegate::base {
 
-/// As a JSON string. Request bytes need not be UTF-8, and the text must be valid JSON all the same: bytes from 0x80 on
-/// are written as if Latin-1.
+/// Appends `text` as a JSON string. Non-ASCII bytes are escaped as Latin-1 code points, so the output is valid JSON
+/// even if a request contains invalid UTF-8.
 void append_quoted(std::string& out, std::string_view text);
 
+/// Appends `value` in decimal.
 void append_digits(std::string& out, std::uint64_t value);
 
 }  // namespace oncegate::base

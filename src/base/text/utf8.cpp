@@ -6,9 +6,9 @@
 namespace oncegate::base {
 namespace {
 
-/// One UTF-8 sequence at the start of `text`: its length, or 0 when it is malformed, overlong, a surrogate or beyond
-/// U+10FFFF.
-std::size_t utf8_sequence(std::string_view text) {
+/// Returns the length of the UTF-8 sequence at the start of `text`, or 0 if it is malformed, overlong, a surrogate or
+/// above U+10FFFF.
+std::size_t utf8_sequence_length(std::string_view text) {
     const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
     const auto lead = byte(0);
     if (lead < 0x80) return 1;
@@ -17,7 +17,7 @@ std::size_t utf8_sequence(std::string_view text) {
                                : lead >= 0xF0 && lead <= 0xF4 ? 4U
                                                               : 0U;
     if (length == 0 || text.size() < length) return 0;
-    // The second byte carries the limits that the lead byte alone cannot express (RFC 3629 §4).
+    // The valid range of the second byte depends on the lead byte (RFC 3629, section 4).
     const unsigned char low = lead == 0xE0 ? 0xA0 : lead == 0xF0 ? 0x90 : 0x80;
     const unsigned char high = lead == 0xED ? 0x9F : lead == 0xF4 ? 0x8F : 0xBF;
     if (byte(1) < low || byte(1) > high) return 0;
@@ -27,25 +27,25 @@ std::size_t utf8_sequence(std::string_view text) {
     return length;
 }
 
-/// Bytes at the start of `text`, in steps of eight, that are ASCII: most texts are nothing else.
-std::size_t ascii_words(std::string_view text) {
+/// Returns the length of the ASCII prefix, rounded down to a multiple of eight. This is the fast path for most input.
+std::size_t ascii_prefix_length(std::string_view text) {
     constexpr std::uint64_t high_bits = 0x8080'8080'8080'8080;
-    std::size_t ascii = 0;
+    std::size_t length = 0;
     std::uint64_t word = 0;
-    for (; text.size() - ascii >= sizeof word; ascii += sizeof word) {
-        std::memcpy(&word, text.data() + ascii, sizeof word);
+    for (; text.size() - length >= sizeof word; length += sizeof word) {
+        std::memcpy(&word, text.data() + length, sizeof word);
         if ((word & high_bits) != 0) break;
     }
-    return ascii;
+    return length;
 }
 
 }  // namespace
 
 bool is_utf8(std::string_view text) {
     while (!text.empty()) {
-        text.remove_prefix(ascii_words(text));
+        text.remove_prefix(ascii_prefix_length(text));
         if (text.empty()) break;
-        const auto length = utf8_sequence(text);
+        const auto length = utf8_sequence_length(text);
         if (length == 0) return false;
         text.remove_prefix(length);
     }

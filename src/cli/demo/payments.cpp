@@ -22,7 +22,7 @@ namespace {
 
 constexpr std::size_t history_max = 10'000;
 constexpr std::size_t list_max = 20;
-constexpr std::int64_t longest_delay_ms = 60'000;
+constexpr std::int64_t max_delay_ms = 60'000;
 constexpr std::string_view payments_path = "/v1/payments";
 
 DemoResponse demo_response(int status, std::string_view content_type, std::string body) {
@@ -50,7 +50,7 @@ std::optional<std::int64_t> parse_integer(std::string_view text) {
     return value;
 }
 
-/// The value of `name` in a query or an urlencoded body, as it stands: what the demo reads needs no escapes.
+/// Returns the value of `name` in a query or URL-encoded body. The demo's parameters need no percent-decoding.
 std::optional<std::string_view> parameter(std::string_view pairs, std::string_view name) {
     if (pairs.starts_with('?')) pairs.remove_prefix(1);
     http::UrlencodedReader reader(pairs);
@@ -63,8 +63,8 @@ std::optional<std::string_view> parameter(std::string_view pairs, std::string_vi
 /// Reads a JSON object or a form. Invalid input gives an object that lacks the required members.
 json::object parse_order(const http::RequestHead& head, std::string_view body) {
     if (base::to_lower(head.fields.find("Content-Type").value_or("")).starts_with("application/json")) {
-        boost::system::error_code malformed;
-        auto parsed = json::parse(body, malformed);
+        boost::system::error_code error;
+        auto parsed = json::parse(body, error);
         return parsed.is_object() ? std::move(parsed.get_object()) : json::object();
     }
     json::object order;
@@ -104,13 +104,13 @@ DemoResponse DemoPayments::post(const http::RequestHead& head, std::string_view 
     if (path == "/v1/slow") {
         const auto ms = parse_integer(parameter(query, "ms").value_or("1000")).value_or(1000);
         auto out = demo_response(200, json::object{{"execution", execute(head)}, {"waited_ms", ms}});
-        out.delay = std::chrono::milliseconds(std::clamp<std::int64_t>(ms, 0, longest_delay_ms));
+        out.delay = std::chrono::milliseconds(std::clamp<std::int64_t>(ms, 0, max_delay_ms));
         return out;
     }
     if (path == "/v1/fail") {
         const auto status = parse_integer(parameter(query, "status").value_or("500")).value_or(0);
         if (status < 400 || status > 599) return demo_error(400, "status must be from 400 to 599");
-        return demo_error(static_cast<int>(status), fmt::format("failed as asked, in execution {}", execute(head)));
+        return demo_error(static_cast<int>(status), fmt::format("simulated failure in execution {}", execute(head)));
     }
     if (path == "/v1/echo") {
         execute(head);
@@ -123,7 +123,7 @@ DemoResponse DemoPayments::create_payment(const http::RequestHead& head, std::st
     auto order = parse_order(head, body);
     const auto amount = order["amount"].is_int64() ? order["amount"].get_int64() : 0;
     if (amount <= 0 || !order["currency"].is_string())
-        return demo_error(400, "a payment needs an amount above 0 and a currency");
+        return demo_error(400, "a payment requires a positive amount and a currency");
 
     const auto execution = execute(head);
     const auto id = fmt::format("pay_{}", ++created_);

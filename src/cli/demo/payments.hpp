@@ -1,7 +1,6 @@
 #pragma once
-// The payments API behind `oncegate demo-upstream`: answers requests and counts what it really executes, so that a
-// retry that came through twice shows. Knows nothing of sockets; demo_upstream serves it. A demonstration, not a model
-// of a ledger.
+// The mock payments API of `oncegate demo-upstream`. It counts executions to make duplicate requests visible. The
+// network code is in upstream.cpp.
 
 #include <chrono>
 #include <cstdint>
@@ -18,19 +17,19 @@ namespace oncegate::cli {
 struct DemoResponse {
     http::ResponseHead head;
     std::string body;
-    std::chrono::milliseconds delay{0};  ///< to wait before answering
+    std::chrono::milliseconds delay{0};  ///< time to wait before responding
 };
 
-/// Not thread-safe. Remembers the latest payments and keys only; the counts go on.
+/// An in-memory payments service. It retains only recent payments and keys, but counts all of them. Not thread-safe.
 class DemoPayments {
  public:
-    /// The answer to one complete request. `unix_seconds`: now, for the Date field.
+    /// Handles one complete request. `unix_seconds` is the current time, for the Date header.
     ///   POST /v1/payments            creates a payment from JSON or a form: 201, Location, two Set-Cookie lines
-    ///   GET  /v1/payments, /{id}     what was created
-    ///   POST /v1/slow?ms=N           executes, and answers after N milliseconds (a minute at most)
-    ///   POST /v1/fail?status=NNN     executes, and answers 4xx or 5xx
-    ///   POST /v1/echo                executes, and answers with the bytes it got
-    ///   GET  /count                  how many operations were executed, in all and by key
+    ///   GET  /v1/payments[/{id}]     lists recent payments, or returns one
+    ///   POST /v1/slow?ms=N           counts an execution and responds after N milliseconds (at most one minute)
+    ///   POST /v1/fail?status=NNN     counts an execution and responds with that 4xx or 5xx status
+    ///   POST /v1/echo                counts an execution and echoes the request body
+    ///   GET  /count                  returns the number of executions, in total and per key
     ///   GET  /healthz
     DemoResponse handle(const http::RequestHead& head, std::string_view body, std::int64_t unix_seconds);
 

@@ -39,8 +39,8 @@ class DemoServer final : public codec::RequestHandler {
         Timer delay(co_await asio::this_coro::executor, response.delay);
         if (response.delay.count() > 0) co_await delay.async_wait(as_result);
         stream.start_response(std::move(response.head), response.body.size());
-        const codec::BodyPart whole{response.body, true};
-        co_await stream.write(whole, timeout);
+        const codec::BodyPart response_body{response.body, true};
+        co_await stream.write(response_body, timeout);
     }
 
     Task<void> reject(codec::ServerStream& stream, codec::StreamError error) override {
@@ -59,7 +59,7 @@ class DemoServer final : public codec::RequestHandler {
 int run_demo_upstream(const std::string& bind, std::ostream& out) {
     const auto address = net::parse_bind(bind);
     if (!address) {
-        out << "cannot read the address '" << bind << "': ADDRESS:PORT is expected\n";
+        out << "invalid address '" << bind << "': expected ADDRESS:PORT\n";
         return exit_bad_input;
     }
     if (const auto error = net::probe_bind(*address)) {
@@ -69,7 +69,8 @@ int run_demo_upstream(const std::string& bind, std::ostream& out) {
     asio::io_context context(1);
     asio::signal_set signals(context, SIGINT, SIGTERM);
     net::Listener listener(context.get_executor(), *address);
-    out << "demo upstream on " << bind.substr(0, bind.rfind(':')) << ':' << listener.port() << '\n' << std::flush;
+    out << "demo upstream listening on " << bind.substr(0, bind.rfind(':')) << ':' << listener.port() << '\n'
+        << std::flush;
 
     DemoServer server;
     bool stopping = false;

@@ -66,7 +66,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         MessageStream::cancel();
     }
 
-    /// HTTP/1.1 has no way to refuse a request, so a single byte makes the outcome uncertain.
+    /// An HTTP/1.1 server cannot signal that it ignored a request, so the outcome is uncertain once any byte is sent.
     http::SendState send_state() const override {
         return bytes_written() == 0 ? http::SendState::not_sent : http::SendState::maybe_processed;
     }
@@ -76,7 +76,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
 
  private:
     void on_written(bool last) override {
-        // Whatever the server has sent, it cannot be the response to a request that it never received.
+        // If no part of the request was sent, data from the server cannot be its response.
         if (write_failed_ && send_state() == http::SendState::not_sent) cancel();
         if (last || write_failed_) sent_at_ = async::coarse_now();
         update_head_deadline();

@@ -60,10 +60,10 @@ class MessageStream : public Interface {
     Task<void> write(BodyPart part, Timeout idle) override {
         if (write_failed_) co_return;
         const auto buffers = serializer_->encode(part, outgoing_trailers_);
-        // Under load, this groups the responses of one event loop iteration. Alternating less often between request
-        // processing and the kernel's send path saves cache misses and client wake-ups. A request is never delayed,
-        // because its lease and its connection were checked just before this call.
-        // The yield also keeps a pipelining client from starving other connections.
+        // Yield before the last write of a response, so that the responses of one event loop iteration are sent
+        // together. This reduces cache misses and client wake-ups, and keeps a pipelining client from starving other
+        // connections. An upstream request is written without yielding, because the checks of its lease and its
+        // connection must directly precede the write.
         if (IsServer && part.last) co_await asio::post(connection_.stream().executor(), use_task);
         write_timeout_ = idle;
         update_deadline();
@@ -90,15 +90,16 @@ class MessageStream : public Interface {
     std::optional<Parser<IsServer>> parser_;
     std::optional<Serializer<!IsServer>> serializer_;
     std::optional<StreamError> read_error_;
-    std::optional<Timeout> write_timeout_;  ///< It is set while a write is in progress.
+    std::optional<Timeout> write_timeout_;  ///< Set while a write is in progress.
     bool write_failed_ = false;
 
  private:
     void fail_read(const error_code& error) {
         if (read_error_) return;
-        read_error_ = error == asio::error::timed_out
-                          ? StreamError{StreamError::Kind::timeout, "The body did not arrive in time.", 408}
-                          : StreamError{StreamError::Kind::truncated, "The body is incomplete."};
+        read_error_ =
+            error == asio::error::timed_out
+                ? StreamError{StreamError::Kind::timeout, "The body was not received before the timeout expired.", 408}
+                : StreamError{StreamError::Kind::truncated, "The body is incomplete."};
     }
 
     void set_read_timeout(Timeout timeout) {
@@ -106,11 +107,11 @@ class MessageStream : public Interface {
         update_deadline();
     }
 
-    /// A connection has one deadline, so the longer timeout applies while both directions are active.
+    /// Sets the connection's single deadline. If a read and a write are both in progress, the longer timeout applies.
     void update_deadline() { connection_.stream().deadline(*std::max(read_timeout_, write_timeout_)); }
 
     http::Fields outgoing_trailers_;
-    std::optional<Timeout> read_timeout_;  ///< It is set while a read is waiting.
+    std::optional<Timeout> read_timeout_;  ///< Set while a read is waiting.
     std::uint64_t bytes_before_;
     std::uint64_t bytes_read_ = 0;
 };

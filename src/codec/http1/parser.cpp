@@ -16,8 +16,8 @@ using ParseError = beast::http::error;
 
 /// A server should ignore empty lines before a request (RFC 9112, section 2.2).
 constexpr std::size_t max_leading_empty_lines = 4;
-/// Sixteen hexadecimal digits and CR LF.
-constexpr std::size_t plain_chunk_line = 18;
+/// The length of a chunk size line with 16 hexadecimal digits and no extensions, including CR LF.
+constexpr std::size_t max_chunk_size_line = 18;
 
 http::HttpVersion to_version(int version) {
     return version == 10 ? http::HttpVersion::http10 : http::HttpVersion::http11;
@@ -25,12 +25,13 @@ http::HttpVersion to_version(int version) {
 
 bool is_control(unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; }
 
-/// `line` must end with CR LF.
+/// Returns true if the chunk size in `line` is zero. `line` must end with CR LF.
 bool is_last_chunk(std::string_view line) {
     return line.front() == '0' && line.find_first_not_of('0') == line.find_first_of("\r; \t");
 }
 
-/// Beast reports an unsupported version and a malformed one with the same error.
+/// Returns true if a rejected request line ends with a well-formed HTTP version. This check is needed because Beast
+/// reports unsupported and malformed versions with the same error.
 bool has_unsupported_version(std::string_view line) {
     const auto version = line.substr(line.rfind(' ') + 1);
     return std::ranges::count(line, ' ') == 2 && version.size() == 10 && version.starts_with("HTTP/") &&
@@ -53,8 +54,10 @@ Result<std::string_view, StreamError> Parser<IsRequest>::next_line(std::string_v
     searched_ = end == std::string_view::npos ? input.size() - checked_ : 0;
     if (end == std::string_view::npos) return std::string_view();
     const auto line = input.substr(checked_, end + 1 - checked_);
-    if (line.size() < 2 || input[end - 1] != '\r') return malformed("A line does not end with CR LF.");
-    if (line.front() == ' ' || line.front() == '\t') return malformed("A line begins with white space.");
+    if (line.size() < 2 || input[end - 1] != '\r')
+        return malformed("The start line and each header line must end with CRLF.");
+    if (line.front() == ' ' || line.front() == '\t')
+        return malformed("The start line and header lines must not begin with whitespace.");
     checked_ = end + 1;
     return line;
 }
@@ -84,14 +87,14 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
         }
     }
     if (fields_offset_ == 0 && checked_ < input.size()) {
-        // Another protocol, such as TLS, might never send a line feed.
+        // Check the first byte now, because a peer that uses another protocol, such as TLS, may never send a line feed.
         const char first = input[checked_];
         const bool plausible = IsRequest ? first == '\r' || base::is_tchar(first) : first == 'H';
-        if (!plausible) return malformed("The message is not HTTP/1.x.");
+        if (!plausible) return malformed("The message is not a valid HTTP/1.x message.");
     }
     if (input.size() < head_limit_) return std::size_t{0};
-    if (fields_offset_ == 0) return malformed("The request line is longer than this server accepts.", 414);
-    return discard_head(malformed("The head is longer than this server accepts.", 431));
+    if (fields_offset_ == 0) return malformed("The request line exceeds the size limit. Use a shorter URL.", 414);
+    return discard_head(malformed("The header section exceeds the size limit. Send fewer or smaller headers.", 431));
 }
 
 template <bool IsRequest>
@@ -185,7 +188,7 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
         return std::nullopt;
     for (bool complete = false; !complete;) {
         const auto line = next_line(input);
-        if (!line || searched_ > max_overhead + plain_chunk_line) return std::nullopt;
+        if (!line || searched_ > max_overhead + max_chunk_size_line) return std::nullopt;
         if (line->empty()) return 0;
         if (chunk_part_ == ChunkPart::trailers) {
             complete = line->size() == 2;
@@ -193,7 +196,7 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
         } else {
             complete = !is_last_chunk(*line);
             if (!complete) chunk_part_ = ChunkPart::trailers;
-            overhead_ += line->size() - std::min(line->size(), plain_chunk_line);
+            overhead_ += line->size() - std::min(line->size(), max_chunk_size_line);
         }
         if (overhead_ > max_overhead || std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
     }

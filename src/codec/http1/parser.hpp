@@ -1,6 +1,6 @@
 #pragma once
-// Parses HTTP/1.x with Beast. It derives from basic_parser because Beast's own field container groups repeated names,
-// which would break exact replay.
+// Parses HTTP/1.x with Beast. The parser derives from basic_parser because Beast's own field container groups repeated
+// names, which would break exact replay.
 
 #include <boost/beast/http/basic_parser.hpp>
 #include <span>
@@ -12,7 +12,8 @@ namespace oncegate::codec::http1 {
 
 namespace beast = boost::beast;
 
-/// Parses one message. It does no I/O: the caller passes all unconsumed input to each call. Errors are final.
+/// Parses one message without doing I/O. The caller passes all unconsumed input to each call and must stop after an
+/// error.
 ///
 /// Beast receives only complete lines that have passed next_line(), because it unfolds continuation lines silently and
 /// accepts a bare LF inside a quoted chunk extension.
@@ -39,7 +40,7 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
 
     struct Decoded {
         std::size_t consumed = 0;
-        std::string_view data;  ///< It may precede an error.
+        std::string_view data;  ///< If the input is malformed, the data decoded before the error.
         bool malformed = false;
     };
     /// Decodes as much of the body as `input` holds. It joins chunks in place, so that tiny chunks do not cause one
@@ -81,7 +82,7 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
     std::size_t head_limit_;
     std::size_t checked_ = 0;        ///< The offset in the unconsumed input up to which lines have been checked.
     std::size_t searched_ = 0;       ///< The number of bytes after `checked_` that are known to contain no LF.
-    std::size_t fields_offset_ = 0;  ///< It is zero until the start line has been parsed.
+    std::size_t fields_offset_ = 0;  ///< Zero until the start line has been parsed.
     std::size_t overhead_ = 0;
     ChunkPart chunk_part_ = ChunkPart::size_line;
 };

@@ -11,13 +11,13 @@ namespace {
 /// Copying up to this many body bytes is cheaper than a gather write.
 constexpr std::size_t max_copied_bytes = 4096;
 
-/// Collects lines in a buffer of sufficient size, without a capacity check for each piece.
+/// Collects lines in a preallocated buffer, which avoids a capacity check on each append.
 class LineBuffer {
  public:
     LineBuffer(const http::Fields& fields, std::size_t other_bytes)
         : text_(fields.text_bytes() + 4 * fields.size() + other_bytes, '\0'), end_(text_.data()) {}
 
-    [[gnu::always_inline]] void add_line(const auto&... pieces) { (add(pieces), ..., add("\r\n")); }
+    [[gnu::always_inline]] void add_line(const auto&... parts) { (add(parts), ..., add("\r\n")); }
 
     /// Adds the empty line that ends a field section and returns the text.
     std::string finish() {
@@ -33,7 +33,7 @@ class LineBuffer {
     char* end_;
 };
 
-/// Formats a head whose start line consists of the three given words.
+/// Formats a message head. `start` holds the three parts of the request line or status line.
 std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields,
                         const Framing& framing) {
     constexpr std::size_t max_generated_bytes = 128;
@@ -78,7 +78,7 @@ template <bool IsRequest>
 Serializer<IsRequest>::Serializer(const Head& head, Framing framing) {
     message_.head = &head;
     message_.framing = framing;
-    serializer_.split(true);  // The head must be available before any body data is.
+    serializer_.split(true);  // Allows the head to be sent before any body data is available.
 }
 
 template <bool IsRequest>
@@ -87,7 +87,7 @@ typename Serializer<IsRequest>::Buffers Serializer<IsRequest>::encode(BodyPart p
     message_.body() = {part.data, part.last && !with_trailers};
     const auto borrowed = part.data.size() > max_copied_bytes ? part.data : std::string_view();
 
-    // Beast's buffers expire when they are consumed, so everything except a large part is copied.
+    // consume() invalidates Beast's buffers, so the output is copied. Only large body data is referenced in place.
     output_.clear();
     output_.reserve(512 + part.data.size() - borrowed.size());
     std::size_t borrowed_offset = 0;

@@ -12,7 +12,8 @@ namespace oncegate::codec::http1 {
 
 namespace beast = boost::beast;
 
-/// The fields that describe one hop. If `length` and `chunked` are both unset, the head declares no framing.
+/// The framing and connection fields to generate for an outgoing message. If `length` and `chunked` are both unset, the
+/// head has neither Content-Length nor Transfer-Encoding.
 struct Framing {
     BodyLength length = std::nullopt;
     bool chunked = false;

@@ -11,7 +11,7 @@ namespace {
 
 /// The server discards up to this much of an unread body to keep the connection open.
 constexpr std::uint64_t max_discarded_bytes = 256U << 10;
-constexpr net::Lingering brief_lingering{std::chrono::seconds(2), std::chrono::seconds(2)};
+constexpr net::LingerTimeouts short_linger{std::chrono::seconds(2), std::chrono::seconds(2)};
 
 class IncomingRequest final : public MessageStream<ServerStream, true> {
  public:
@@ -95,7 +95,7 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
             const auto filled = co_await connection_.fill(max_read_ahead);
             error = filled.error;
         }
-        // Simple tools half-close after a request that they marked as their last, and still expect the response.
+        // Some clients half-close after a request that disables keep-alive, and still expect the response.
         const bool half_closed = (error == asio::error::eof || error == net::tls_truncated()) &&
                                  !keeps_alive(request().version, request().fields);
         if (!half_closed && error != asio::error::no_buffer_space) co_return;
@@ -153,7 +153,7 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
     auto complete = request.parse_head();
     if (complete && !*complete) connection_.stream().deadline(limits.head);
     while (complete && !*complete) {
-        // Some clients send an empty line after a request. It does not start another one.
+        // Some clients send an empty line after a request. That line does not count as the start of a new request.
         const bool started = connection_.buffered().find_first_not_of("\r\n") != std::string_view::npos;
         if (!started && draining_) co_return State::responded_last;
         state_ = started ? State::busy : State::idle;
@@ -163,7 +163,8 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
             complete = request.parse_head();
         } else if (filled.error == asio::error::timed_out && started) {
             request.discard_head();
-            complete = StreamError{StreamError::Kind::timeout, "The request head did not arrive in time.", 408};
+            complete = StreamError{StreamError::Kind::timeout,
+                                   "The request headers were not received before the timeout expired.", 408};
         } else {
             co_return State::broken;
         }
@@ -181,24 +182,24 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
 
 Task<void> ServerConnection::reject(StreamError error) {
     state_ = State::responded_last;
-    lingering_ = brief_lingering;
+    linger_timeouts_ = short_linger;
     IncomingRequest request(connection_, 0, draining_);
     co_await handler_.reject(request, error);
 }
 
 Task<void> ServerConnection::close() {
-    // TLS needs room in the socket for its closing alert, which a plain close would not wait for.
-    const bool lingers = state_ == State::responded_last || connection_.stream().encrypted();
+    // The TLS close_notify alert may have to wait for space in the send buffer, and close() does not wait.
+    const bool should_linger = state_ == State::responded_last || connection_.stream().encrypted();
     state_ = State::lingering;
-    if (lingers) co_return co_await net::lingering_close(connection_, lingering_);
+    if (should_linger) co_return co_await net::lingering_close(connection_, linger_timeouts_);
     connection_.stream().close();
 }
 
 void ServerConnection::drain() {
     draining_ = true;
-    lingering_ = brief_lingering;
+    linger_timeouts_ = short_linger;
     auto& stream = connection_.stream();
-    if (state_ == State::lingering) stream.deadline(lingering_.whole);
+    if (state_ == State::lingering) stream.deadline(linger_timeouts_.total);
     if (state_ == State::fresh) stream.deadline(drain_grace);
     if (state_ == State::idle) stream.deadline(stream.is_idle() ? Timeout(0) : drain_grace);
 }

@@ -8,7 +8,7 @@
 
 namespace oncegate::codec::http1 {
 
-/// Serves the requests of one connection in order. It belongs to the event loop of its stream.
+/// Serves the requests of one connection in order. Use it only on the event loop of its stream.
 class ServerConnection {
  public:
     /// During a drain, a new connection has this long to start its request.
@@ -20,11 +20,11 @@ class ServerConnection {
 
     /// Serves requests until the connection must close. Exceptions from the handler propagate.
     Task<void> serve();
-    /// Passes `error` to the handler without reading a request. The caller uses it instead of serve().
+    /// Has the handler send an error response without reading a request. Call this instead of serve().
     Task<void> reject(StreamError error);
-    /// Closes the connection without destroying a response that the client has not read (RFC 9112, section 9.6).
+    /// Closes the connection gracefully, so that a TCP reset cannot discard an unread response (RFC 9112, section 9.6).
     Task<void> close();
-    /// Makes serve() return after the current request, or now if the connection is idle.
+    /// Makes serve() return after the current request, or immediately if the connection is idle.
     void drain();
 
  private:
@@ -34,7 +34,7 @@ class ServerConnection {
 
     net::BufferedStream connection_;
     RequestHandler& handler_;
-    net::Lingering lingering_{std::chrono::seconds(5), std::chrono::seconds(30)};
+    net::LingerTimeouts linger_timeouts_{std::chrono::seconds(5), std::chrono::seconds(30)};
     State state_ = State::fresh;
     bool draining_ = false;
 };

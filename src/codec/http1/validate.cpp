@@ -16,24 +16,24 @@ constexpr std::size_t max_target_bytes = 16U << 10;
 Result<void, StreamError> validate_target_form(const http::RequestHead& head) {
     if (head.method == "CONNECT") {
         if (http::is_host_and_port(head.target, http::PortRule::required)) return {};
-        return malformed("CONNECT needs host and port as its target.");
+        return malformed("The target of a CONNECT request must have the form host:port.");
     }
     if (head.target == "*") {
         if (head.method == "OPTIONS") return {};
-        return malformed("The target * is for OPTIONS only.");
+        return malformed("The request target * is allowed only with the OPTIONS method.");
     }
     if (!head.target.starts_with('/')) {
         const auto authority = http::target_authority(head.target);
-        if (!authority) return malformed("The request target is neither a path nor an http or https URI.");
+        if (!authority) return malformed("The request target must be an absolute path or an http or https URI.");
         if (!http::is_host_and_port(*authority, http::PortRule::optional)) {
-            return malformed("The authority of the request target is not a host with an optional port.");
+            return malformed("The request target must contain a valid host and an optional port.");
         }
     }
     const auto path = http::split_target(head.target).path;
-    for (auto at = path.find('%'); at != std::string_view::npos; at = path.find('%', at + 3)) {
-        const auto digits = path.substr(at + 1, 2);
+    for (auto pos = path.find('%'); pos != std::string_view::npos; pos = path.find('%', pos + 3)) {
+        const auto digits = path.substr(pos + 1, 2);
         if (base::hex_byte(digits) < 0) {
-            return malformed("The path contains an incomplete percent-encoding.");
+            return malformed("Each % in the request path must be followed by two hexadecimal digits.");
         }
     }
     return {};
@@ -46,8 +46,7 @@ StreamError unsupported_codings(std::string_view codings) {
         well_formed = well_formed && base::is_token(coding) && !ends_with_chunked;
         ends_with_chunked = base::iequals(coding, "chunked");
     });
-    if (well_formed && ends_with_chunked)
-        return malformed("A transfer coding other than chunked is not implemented.", 501);
+    if (well_formed && ends_with_chunked) return malformed("Only the chunked transfer coding is supported.", 501);
     return malformed("Transfer-Encoding must be exactly \"chunked\".");
 }
 
@@ -56,27 +55,27 @@ StreamError unsupported_codings(std::string_view codings) {
 Result<void, StreamError> validate_target(const http::RequestHead& head) {
     if (head.target.size() > max_target_bytes) return malformed("The request target is longer than 16 KiB.", 414);
     if (std::ranges::any_of(head.target, [](unsigned char c) { return c == '#' || c >= 0x7F; })) {
-        return malformed("The request target contains a fragment or a character that is not ASCII.");
+        return malformed("The request target must not contain a fragment or non-ASCII characters.");
     }
     if (const auto form = validate_target_form(head); !form) return form;
     const auto host = head.fields.find("Host");
     if (!host && head.version == http::HttpVersion::http10) return {};
-    if (!host) return malformed("Host is missing.");
-    if (head.fields.count("Host") > 1) return malformed("Host is present more than once.");
+    if (!host) return malformed("The Host header is required in HTTP/1.1 requests.");
+    if (head.fields.count("Host") > 1) return malformed("The request must not have more than one Host header.");
     if (!http::is_host_and_port(*host, http::PortRule::optional))
-        return malformed("Host is not a host with an optional port.");
+        return malformed("The Host header must contain a valid host and an optional port.");
     return {};
 }
 
 Result<void, StreamError> validate_framing(http::HttpVersion version, const http::Fields& fields) {
     const auto length = fields.find("Content-Length");
     if (const auto codings = fields.combined("Transfer-Encoding")) {
-        if (length) return malformed("Transfer-Encoding and Content-Length are both present.");
+        if (length) return malformed("A message must not have both Transfer-Encoding and Content-Length.");
         if (version == http::HttpVersion::http10)
-            return malformed("Transfer-Encoding is present in an HTTP/1.0 message.");
+            return malformed("Transfer-Encoding is not allowed in HTTP/1.0. Use Content-Length instead.");
         if (!base::iequals(*codings, "chunked")) return unsupported_codings(*codings);
     } else if (length && (fields.count("Content-Length") > 1 || !std::ranges::all_of(*length, base::is_digit))) {
-        return malformed("Content-Length is not one decimal number.");
+        return malformed("Content-Length must be a single decimal number.");
     }
     return {};
 }

@@ -6,11 +6,11 @@
 
 namespace oncegate::config {
 
-/// Adds an upstream for the service unless one already has the same single server.
+/// Loads `authorize`. Adds an upstream for the service unless an existing upstream has it as its only server.
 void load_authorize(const Node& node, std::vector<Upstream>& upstreams, Route& route, Diagnostics& errors);
 void load_jwt(const Node& node, Route& route, Diagnostics& errors);
 
-/// Reports conflicts between the two blocks and the policy. `node` is the route's mapping.
+/// Reports conflicts between `authorize` or `jwt` and the route's policy. `node` is the route's mapping.
 void check_auth(const Node& node, const Route& route, Diagnostics& errors);
 /// Reports scope and fingerprint parts that the route cannot supply or that `authorize` replaces.
 void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors);

@@ -21,42 +21,46 @@ using http::FieldTrait;
 /// Rejects the headers that the proxy manages in both directions.
 Result<void, Error> check_end_to_end(std::string_view name) {
     const auto known = http::known_field(name);
-    if (known.is(FieldTrait::framing)) return Error{"says where the content ends, which the proxy itself sets"};
-    if (known.is(FieldTrait::hop_by_hop)) return Error{"is of one connection, which the proxy itself speaks for"};
+    if (known.is(FieldTrait::framing)) return Error{"cannot be modified because the proxy controls message framing"};
+    if (known.is(FieldTrait::hop_by_hop)) return Error{"cannot be modified because it is a hop-by-hop header"};
     return {};
 }
 
 Result<void, Error> check_response_edit(std::string_view name) {
     if (http::known_field(name).id != FieldId::idempotency_outcome) return check_end_to_end(name);
-    return Error{"is for the proxy and never reaches a client"};
+    return Error{"is consumed by the proxy and is never sent to clients"};
 }
 
-/// Letters in lower case, digits and '_', a letter first: `remote_addr`.
+/// Returns true if the text has the form of an nginx variable name, such as `remote_addr`.
 bool is_nginx_name(std::string_view text) {
     return !text.empty() && text.front() >= 'a' && text.front() <= 'z' &&
            std::all_of(text.begin(), text.end(),
                        [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
 }
 
-/// In the midst of a text `$` is as often a sum of money: only what nginx itself knows counts there.
+/// Detects an nginx variable. Because `$` can be a currency sign, only well-known variable names are matched, unless
+/// the variable is the entire value.
 bool contains_nginx_variable(std::string_view value) {
-    constexpr std::array<std::string_view, 14> known{"host",    "http_",  "remote_", "scheme",    "request",
-                                                     "server_", "proxy_", "ssl_",    "upstream_", "arg_",
-                                                     "cookie_", "uri",    "realip_", "time_"};
-    for (auto at = value.find('$'); at != std::string_view::npos; at = value.find('$', at + 1)) {
-        auto name = value.substr(at + 1);
+    constexpr std::array<std::string_view, 14> prefixes{"host",    "http_",  "remote_", "scheme",    "request",
+                                                        "server_", "proxy_", "ssl_",    "upstream_", "arg_",
+                                                        "cookie_", "uri",    "realip_", "time_"};
+    for (auto position = value.find('$'); position != std::string_view::npos;
+         position = value.find('$', position + 1)) {
+        auto name = value.substr(position + 1);
         if (name.starts_with('{')) name.remove_prefix(1);
-        if (std::any_of(known.begin(), known.end(), [&](auto begin) { return name.starts_with(begin); })) return true;
+        if (std::any_of(prefixes.begin(), prefixes.end(), [&](auto prefix) { return name.starts_with(prefix); }))
+            return true;
     }
     return value.starts_with('$') && is_nginx_name(value.substr(1));
 }
 
-/// `%PROTOCOL%`, `%REQ(X-A)%`; not the `%E2%80%` of an encoded text.
+/// Detects an Envoy variable such as `%PROTOCOL%` or `%REQ(X-A)%`. Does not match percent-encoding such as `%E2%80%`.
 bool contains_envoy_variable(std::string_view value) {
-    for (auto at = value.find('%'); at != std::string_view::npos; at = value.find('%', at + 1)) {
-        std::size_t end = at + 1;
+    for (auto position = value.find('%'); position != std::string_view::npos;
+         position = value.find('%', position + 1)) {
+        std::size_t end = position + 1;
         while (end < value.size() && ((value[end] >= 'A' && value[end] <= 'Z') || value[end] == '_')) ++end;
-        if (end - at - 1 < 3) continue;
+        if (end - position - 1 < 3) continue;
         if (end < value.size() && value[end] == '(') end = std::min(value.find(')', end), value.size() - 1) + 1;
         if (end < value.size() && value[end] == '%') return true;
     }
@@ -69,35 +73,37 @@ bool contains_variable(std::string_view value) {
            value.find("%[") != std::string_view::npos;
 }
 
-/// RFC 9110 §5.5, but for the white space around it, which a recipient would drop.
+/// Validates a header value (RFC 9110, section 5.5). Surrounding whitespace is rejected because recipients strip it.
 bool is_field_value(std::string_view value) {
-    const bool clean = std::ranges::all_of(value, [](char c) {
+    const bool printable = std::ranges::all_of(value, [](char c) {
         const auto byte = static_cast<unsigned char>(c);
         return c == '\t' || (byte >= 0x20 && byte != 0x7f);
     });
-    return clean && base::trim_ows(value).size() == value.size();
+    return printable && base::trim_ows(value).size() == value.size();
 }
 
-constexpr const char* no_variables = "variables are not supported yet; the value would be sent as written";
+constexpr const char* variables_unsupported =
+    "appears to contain an nginx, Envoy or HAProxy variable, which is not supported";
 
-/// Where an upstream finds what the most copied variables stand for.
+/// Returns a hint about X-Forwarded-For if the value contains a variable for the client address.
 std::string client_hint(std::string_view value) {
-    const bool client = value.find("remote_addr") != std::string_view::npos ||
-                        value.find("forwarded_for") != std::string_view::npos ||
-                        value.find("REMOTE_ADDRESS") != std::string_view::npos || value.find("[src]") != value.npos;
-    return client ? ", and X-Forwarded-For carries the client's address already" : "";
+    const bool is_client_address =
+        value.find("remote_addr") != std::string_view::npos || value.find("forwarded_for") != std::string_view::npos ||
+        value.find("REMOTE_ADDRESS") != std::string_view::npos || value.find("[src]") != value.npos;
+    return is_client_address ? "; the client address is already sent in X-Forwarded-For" : "";
 }
 
-constexpr std::string_view empty_block = "has no effect: it is empty";
+constexpr std::string_view empty_block = "must not be empty; add an entry or remove the key";
 
 /// Reads `set` and `remove` for one direction. Each header name must pass `check` and can appear only once.
 http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void, Error> (*check)(std::string_view)) {
     std::set<std::string> seen;
     const auto accept = [&](const std::string& name, SourceLocation location, const std::string& path) {
         auto result = check(name);
-        if (!seen.insert(base::to_lower(name)).second) result = Error{"is already in these edits"};
-        if (name.find('*') != std::string::npos) result = Error{"is taken literally; patterns are not supported yet"};
-        if (!base::is_token(name)) result = Error{"is not a header name"};
+        if (!seen.insert(base::to_lower(name)).second) result = Error{"appears more than once in set and remove"};
+        if (name.find('*') != std::string::npos)
+            result = Error{"contains a wildcard, which is not supported; list each header by name"};
+        if (!base::is_token(name)) result = Error{"is not a valid header name"};
         if (!result) errors.add(location, "{}: '{}' {}", path, name, result.error().message);
         return result.has_value();
     };
@@ -106,21 +112,22 @@ http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void,
     if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
     if (const Node* set = section.optional("set")) {
         const bool mapping = set->kind == Node::Kind::mapping;
-        if (!mapping) errors.add(*set, "a mapping from header names to values is expected here");
+        if (!mapping) errors.add(*set, "expected a mapping of header names to values");
         if (mapping && set->entries.empty()) errors.add(*set, empty_block);
         for (const auto& [name, location, value] : set->entries) {
             if (!accept(name, location, set->path) || !text(value, errors)) continue;
             if (!is_field_value(value.text)) {
-                errors.add(value, "a header value may not hold control characters nor white space at its ends");
+                errors.add(value,
+                           "a header value must not contain control characters, or start or end with whitespace");
             }
             if (contains_variable(value.text)) {
-                errors.add(value, "'{}': {}{}", value.text, no_variables, client_hint(value.text));
+                errors.add(value, "'{}' {}{}", value.text, variables_unsupported, client_hint(value.text));
             }
             edits.set.emplace_back(name, value.text);
         }
     }
     if (const Node* remove = section.optional("remove")) {
-        for (const Node* item : items_of(*remove, errors, empty_block)) {
+        for (const Node* item : list_items(*remove, errors, empty_block)) {
             if (text(*item, errors) && accept(item->text, item->location, item->path))
                 edits.remove.push_back(item->text);
         }
@@ -134,64 +141,69 @@ bool has_active_policy(const Route& route) { return route.policy && route.policy
 void load_headers(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors, "{ response: { set: { NAME: VALUE } } }");
     if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
-    if (const Node* side = section.optional("request")) {
-        route.request_headers = read_edits(*side, errors, check_request_edit);
+    if (const Node* edits = section.optional("request")) {
+        route.request_headers = read_edits(*edits, errors, check_request_edit);
         auto edited = route.request_headers.remove;
         for (const auto& [name, value] : route.request_headers.set) edited.push_back(name);
         for (const auto& name : edited) {
             const auto* key = has_active_policy(route) ? find_key_header(route, name) : nullptr;
-            if (key)
-                errors.add(*side, "{} carries the key of this route and reaches the upstream untouched", key->name);
+            if (key) errors.add(*edits, "'{}' cannot be modified because it contains the idempotency key", key->name);
         }
     }
-    if (const Node* side = section.optional("response")) {
-        route.response_headers = read_edits(*side, errors, check_response_edit);
+    if (const Node* edits = section.optional("response")) {
+        route.response_headers = read_edits(*edits, errors, check_response_edit);
     }
     section.finish();
 }
 
 void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
-    const auto written = name(node, errors);
-    if (!written) return;
-    const std::vector<std::pair<std::string, HostRule::Kind>> words{{"preserve", HostRule::Kind::preserve},
-                                                                    {"upstream", HostRule::Kind::upstream}};
-    for (const auto& [word, kind] : words) {
-        if (*written == word) {
+    const auto value = name(node, errors);
+    if (!value) return;
+    const std::vector<std::pair<std::string, HostRule::Kind>> keywords{{"preserve", HostRule::Kind::preserve},
+                                                                       {"upstream", HostRule::Kind::upstream}};
+    for (const auto& [keyword, kind] : keywords) {
+        if (*value == keyword) {
             host.kind = kind;
             return;
         }
-        // Taken for a name, a slip of the fingers would be sent to the upstream.
-        if (edit_distance(base::to_lower(*written), word) <= 1) {
-            return errors.add(node, "'{}' is not known; did you mean '{}'?", *written, word);
+        // A misspelled keyword would otherwise be sent to the upstream as a host name.
+        if (edit_distance(base::to_lower(*value), keyword) <= 1) {
+            return errors.add(node, "unknown value '{}'; did you mean '{}'?", *value, keyword);
         }
     }
-    if (contains_variable(*written)) {
-        return errors.add(node, "'{}': {}, and preserve sends the client's Host", *written, no_variables);
+    if (contains_variable(*value)) {
+        return errors.add(node, "'{}' {}; use host: preserve to forward the client's Host header", *value,
+                          variables_unsupported);
     }
-    if (has_invalid_port(*written)) return errors.add(node, "'{}': the port must be from 1 to 65535", *written);
-    if (!is_host_with_port(*written)) {
-        return errors.add(node, "must be preserve, upstream or a host name, not '{}'", *written);
+    if (has_invalid_port(*value))
+        return errors.add(node, "'{}' has an invalid port; use a port between 1 and 65535", *value);
+    if (!is_host_with_port(*value)) {
+        return errors.add(node, "must be 'preserve', 'upstream' or a host name, not '{}'", *value);
     }
     host.kind = HostRule::Kind::name;
-    host.name = *written;
+    host.name = *value;
 }
 
 bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::find(names, "*") != names.end(); }
 
-/// Browsers take `*` for nothing but a character once credentials come along (Fetch standard, "CORS check").
+/// Rejects `*` if credentials are allowed, because browsers do not treat it as a wildcard in requests with credentials
+/// (Fetch standard, "CORS check").
 void check_credentials(const Node& node, const Cors& cors, Diagnostics& errors) {
     if (!cors.allow_credentials) return;
     if (has_wildcard(cors.allow_origins)) {
-        errors.add(node, "'*' in allow_origins and allow_credentials: true exclude each other; name the origins");
+        errors.add(node,
+                   "allow_origins cannot contain '*' when allow_credentials is true; list the origins explicitly");
     }
     if (has_wildcard(cors.allow_headers) || has_wildcard(cors.expose_headers)) {
-        errors.add(node, "'*' is no wildcard with allow_credentials: true; name the headers");
+        errors.add(node,
+                   "allow_headers and expose_headers cannot contain '*' when allow_credentials is true; list the "
+                   "headers explicitly");
     }
 }
 
 void load_origins(const Node& node, std::vector<std::string>& origins, Diagnostics& errors) {
     for (const Node* item :
-         items_of(node, errors, "must name at least one origin; leave the block out to allow none")) {
+         list_items(node, errors, "must contain at least one origin; remove the cors block to disable CORS")) {
         if (!text(*item, errors)) continue;
         if (const auto valid = http::validate_origin(item->text); item->text != "*" && !valid) {
             errors.add(*item, "'{}' {}", item->text, valid.error().message);
@@ -200,17 +212,19 @@ void load_origins(const Node& node, std::vector<std::string>& origins, Diagnosti
         if (std::ranges::count(origins, item->text) > 0) errors.add(*item, "is already in this list");
         origins.push_back(item->text);
     }
-    if (has_wildcard(origins) && origins.size() > 1) errors.add(node, "'*' allows every origin; it stands alone");
+    if (has_wildcard(origins) && origins.size() > 1) errors.add(node, "'*' cannot be combined with other origins");
 }
 
 void load_retries(const Node& node, Route& route, Diagnostics& errors) {
     if (node.kind == Node::Kind::mapping) {
-        return errors.add(node, "conditions are not supported yet; write a number of further tries");
+        return errors.add(node, "expected the number of retries; retry conditions are not supported");
     }
     route.retries = static_cast<unsigned>(Integer{0, 10}(node, errors).value_or(0));
     if (route.retries > 0 && !route.match.methods.empty() &&
         std::ranges::none_of(route.match.methods, is_safe_method)) {
-        errors.add(node, "has no effect: only GET, HEAD, OPTIONS and TRACE are tried again, and this route has none");
+        errors.add(node,
+                   "has no effect because only GET, HEAD, OPTIONS and TRACE are retried, and match.methods includes "
+                   "none of them");
     }
 }
 
@@ -226,7 +240,7 @@ void load_cors(const Node& node, Route& route, Diagnostics& errors) {
     check_credentials(node, cors, errors);
     for (const auto& [name, value] : route.response_headers.set) {
         if (!base::to_lower(name).starts_with("access-control-")) continue;
-        errors.add(node, "headers.response sets {}, which this block answers for; write it in one place", name);
+        errors.add(node, "conflicts with {} in headers.response.set; remove that header or the cors block", name);
     }
 }
 
@@ -239,8 +253,9 @@ void load_forwarding(Section& section, Route& route, Diagnostics& errors) {
         route.upgrade = flag(*upgrade, errors).value_or(false);
         // The proxy does not inspect tunnelled bytes, so it cannot apply a policy to them.
         if (route.upgrade && has_active_policy(route)) {
-            errors.add(*upgrade,
-                       "a route with an idempotency policy passes no upgrade on; give the upgraded path its own route");
+            errors.add(
+                *upgrade,
+                "cannot be enabled on a route with an idempotency policy; use a separate route for upgrade requests");
         }
     }
     if (const Node* retries = section.optional("retries")) load_retries(*retries, route, errors);
@@ -250,10 +265,11 @@ void load_forwarding(Section& section, Route& route, Diagnostics& errors) {
 Result<void, Error> check_request_edit(std::string_view name) {
     if (auto result = check_end_to_end(name); !result) return result;
     const auto known = http::known_field(name);
-    if (known.is(FieldTrait::proxy_only)) return Error{"is only for the proxy to send"};
-    if (known.id == FieldId::host) return Error{"is set with the route's own key: host"};
-    if (known.id == FieldId::via) return Error{"shows a request that runs in a circle, and must stay as it is"};
-    if (known.id == FieldId::expect) return Error{"is answered by the proxy and not passed on"};
+    if (known.is(FieldTrait::proxy_only)) return Error{"is reserved for use by the proxy"};
+    if (known.id == FieldId::host) return Error{"cannot be modified here; use the route's host setting"};
+    if (known.id == FieldId::via)
+        return Error{"cannot be modified because the proxy uses it to detect forwarding loops"};
+    if (known.id == FieldId::expect) return Error{"is handled by the proxy and is never forwarded"};
     return {};
 }
 

@@ -7,7 +7,7 @@
 
 namespace oncegate::config {
 
-/// The route's match and policy must already be loaded.
+/// Loads the forwarding settings into `route`. The route's match and policy must already be loaded.
 void load_forwarding(Section& section, Route& route, Diagnostics& errors);
 
 /// Fails if the configuration is not allowed to set or remove this request header.

@@ -20,17 +20,17 @@ bool requests_certificate(const Listener& listener) {
 
 void load_document(const Node& root, Config& config, Diagnostics& errors) {
     Section section(root, errors);
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     if (const Node* server = section.required("server")) load_server(*server, config.server, errors);
-    const auto certificates =
-        errors.count() != before || std::ranges::any_of(config.server.listeners, requests_certificate);
+    const auto allow_client_cert =
+        errors.count() != errors_before || std::ranges::any_of(config.server.listeners, requests_certificate);
     if (const Node* admin = section.optional("admin")) load_admin(*admin, config.admin, errors);
     if (const Node* store = section.optional("store")) load_store(*store, config.store, errors);
     if (const Node* upstreams = section.required("upstreams")) load_upstreams(*upstreams, config.upstreams, errors);
     NamedPolicies policies;
     if (const Node* named = section.optional("policies")) policies = read_named_policies(*named, errors);
     if (const Node* routes = section.required("routes")) {
-        load_routes(*routes, {config.upstreams, policies, certificates}, config.routes, errors);
+        load_routes(*routes, {config.upstreams, policies, allow_client_cert}, config.routes, errors);
     }
     if (const Node* log = section.optional("log")) load_log(*log, config.log, errors);
     if (const Node* tracing = section.nullable("tracing")) load_tracing(*tracing, config.tracing.emplace(), errors);
@@ -40,31 +40,31 @@ void load_document(const Node& root, Config& config, Diagnostics& errors) {
 
 }  // namespace
 
-Loaded load_text(std::string_view yaml, const std::string& file_name, const Environment& environment) {
+LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment) {
     Diagnostics errors;
     Config config;
     if (auto root = parse_yaml(yaml, environment, errors)) {
         if (root->kind == Node::Kind::blank) {
             errors.add(SourceLocation{1, 1},
-                       "the file holds no configuration; server, upstreams and routes are needed");
+                       "the configuration is empty; the server, upstreams and routes sections are required");
         } else {
             load_document(*root, config, errors);
         }
     }
-    Loaded loaded;
-    loaded.errors = errors.sorted(file_name);
-    loaded.known_keys = errors.known_keys();
-    if (loaded.errors.empty()) loaded.config = std::move(config);
-    return loaded;
+    LoadResult result;
+    result.errors = errors.sorted(file_name);
+    result.known_keys = errors.known_keys();
+    if (result.errors.empty()) result.config = std::move(config);
+    return result;
 }
 
-Loaded load_file(const std::string& path, const Environment& environment) {
+LoadResult load_file(const std::string& path, const Environment& environment) {
     const auto yaml = read_file(path);
-    if (!yaml) return {std::nullopt, {{path, 0, 0, "the file cannot be read: " + yaml.error().message}}, {}};
+    if (!yaml) return {std::nullopt, {{path, 0, 0, "cannot read the configuration file: " + yaml.error().message}}, {}};
     return load_text(*yaml, path, environment);
 }
 
-std::optional<std::string> admin_bind_of(const std::string& path, const Environment& environment) {
+std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment) {
     Diagnostics ignored;
     const auto yaml = read_file(path);
     const auto root = yaml ? parse_yaml(*yaml, environment, ignored) : std::nullopt;

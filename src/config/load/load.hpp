@@ -1,6 +1,6 @@
 #pragma once
-// YAML text to Config: every error of the file at once, each with its place. Never logs, reads only the file and the
-// `*_file` secrets it names, and takes the environment as an argument.
+// Loads a Config from YAML and reports all errors with their source locations. The loader never logs, and accesses only
+// the configuration file and the files that it references. The caller supplies the environment variables.
 
 #include <optional>
 #include <set>
@@ -14,20 +14,22 @@
 
 namespace oncegate::config {
 
-struct Loaded {
-    std::optional<Config> config;     ///< present exactly when there are no errors
-    std::vector<ConfigError> errors;  ///< in the file's order
+struct LoadResult {
+    std::optional<Config> config;     ///< Present if and only if there are no errors.
+    std::vector<ConfigError> errors;  ///< Sorted by source location.
 
-    /// Every key that may be written in the sections that are there: "server.limits.in_flight". What the reference of
-    /// the keys is held against.
+    /// The paths of all valid keys in the sections that were loaded, such as "server.limits.in_flight". Tests use them
+    /// to check that the manual documents every key.
     std::set<std::string> known_keys;
 };
 
-Loaded load_file(const std::string& path, const Environment& environment);
-Loaded load_text(std::string_view yaml, const std::string& file_name, const Environment& environment);
+/// Loads a configuration file. An unreadable file produces a single error with line and column 0.
+LoadResult load_file(const std::string& path, const Environment& environment);
+/// Loads a configuration from a string. `file_name` is used only in error messages.
+LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment);
 
 /// Returns the file's `admin.bind` or its default, or nullopt if the file is not readable YAML. Other errors are
 /// ignored, so that a bad edit does not fail the health check of a running process.
-std::optional<std::string> admin_bind_of(const std::string& path, const Environment& environment);
+std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment);
 
 }  // namespace oncegate::config

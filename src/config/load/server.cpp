@@ -8,23 +8,26 @@ namespace oncegate::config {
 
 namespace {
 
-void check_pair(const Node& first, const Node& second, Diagnostics& errors) {
+void check_listener_overlap(const Node& first, const Node& second, Diagnostics& errors) {
     if (!binds_overlap(first.text, second.text)) return;
-    if (first.text == second.text) return errors.add(second, "another listener is bound to {} already", second.text);
-    errors.add(second, "{} and {} of line {} overlap; only one of them can be bound", second.text, first.text,
+    if (first.text == second.text) return errors.add(second, "{} is already used by another listener", second.text);
+    errors.add(second, "{} overlaps with {} on line {}; use a different address or port", second.text, first.text,
                first.location.line);
 }
 
-void check_admin(const Node& listener, const Node* written, const std::string& admin, Diagnostics& errors) {
+void check_admin_overlap(const Node& listener, const Node* admin_node, const std::string& admin, Diagnostics& errors) {
     if (!binds_overlap(listener.text, admin)) return;
     const bool equal = listener.text == admin;
-    if (written == nullptr) {
-        const std::string what = equal ? "is the default of admin.bind too" : "overlaps the default of admin.bind, ";
-        return errors.add(listener, "{} {}{}; write admin.bind", listener.text, what, equal ? "" : admin);
+    if (admin_node == nullptr) {
+        const std::string conflict =
+            equal ? "is also the default admin address" : "overlaps with the default admin address ";
+        return errors.add(listener, "{} {}{}; set admin.bind to a different address", listener.text, conflict,
+                          equal ? "" : admin);
     }
-    const std::string line = " of line " + std::to_string(listener.location.line);
-    if (equal) return errors.add(*written, "{} is a listener's address too, that{}", admin, line);
-    errors.add(*written, "{} and the listener {}{} overlap; only one of them can be bound", admin, listener.text, line);
+    const std::string line = " on line " + std::to_string(listener.location.line);
+    if (equal) return errors.add(*admin_node, "{} is already used by the listener{}", admin, line);
+    errors.add(*admin_node, "{} overlaps with the listener {}{}; use a different address or port", admin, listener.text,
+               line);
 }
 
 using std::chrono::hours;
@@ -37,42 +40,43 @@ std::optional<std::string> bind(const Node& node, Diagnostics& errors) {
     return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
 
-const Choice<base::ClientAuth> client_auths{{{"none", base::ClientAuth::none},
-                                             {"optional", base::ClientAuth::optional},
-                                             {"required", base::ClientAuth::required}}};
+const Choice<base::ClientAuth> client_auth_modes{{{"none", base::ClientAuth::none},
+                                                  {"optional", base::ClientAuth::optional},
+                                                  {"required", base::ClientAuth::required}}};
 
-/// The client rules of a listener, which may stand beside any of its certificates.
-struct ClientRules {
+/// The first `client_ca` and `client_auth` nodes of a listener. They can appear in any of its certificate entries.
+struct ClientAuthNodes {
     const Node* ca_node = nullptr;
     const Node* auth_node = nullptr;
-    bool auth_written = false;  ///< perhaps as something that is not known
+    bool has_client_auth = false;  ///< True even if the value is invalid.
 };
 
-/// Keeps the first value; another one beside another certificate cannot be, for a client that asks for one name may
-/// not be let off under another.
+/// Stores the first value of a listener-wide setting and reports any later value that differs. If client authentication
+/// varied by certificate, a client could bypass it by choosing another server name.
 template <class T>
 void merge_listener_value(const Node& node, const Node*& first, T& target, T value, Diagnostics& errors) {
     if (first == nullptr) {
         first = &node;
         target = std::move(value);
     } else if (value != target) {
-        errors.add(node, "differs from line {}; it holds for the whole listener, whatever name the client asks for",
+        errors.add(node,
+                   "must match the value on line {} because this setting applies to all certificates of the listener",
                    first->location.line);
     }
 }
 
-void load_certificate(const Node& node, ListenerTls& tls, ClientRules& rules, Diagnostics& errors) {
+void load_certificate(const Node& node, ListenerTls& tls, ClientAuthNodes& nodes, Diagnostics& errors) {
     Section section(node, errors);
     CertificateFiles files;
     section.read_required("certificate", files.certificate, readable_file);
     section.read_required("private_key", files.private_key, readable_file);
     if (const Node* ca = section.nullable("client_ca")) {
-        merge_listener_value(*ca, rules.ca_node, tls.client_ca, readable_file(*ca, errors).value_or(""), errors);
+        merge_listener_value(*ca, nodes.ca_node, tls.client_ca, readable_file(*ca, errors).value_or(""), errors);
     }
     if (const Node* auth = section.optional("client_auth")) {
-        rules.auth_written = true;
-        if (const auto value = client_auths(*auth, errors)) {
-            merge_listener_value(*auth, rules.auth_node, tls.client_auth, *value, errors);
+        nodes.has_client_auth = true;
+        if (const auto value = client_auth_modes(*auth, errors)) {
+            merge_listener_value(*auth, nodes.auth_node, tls.client_auth, *value, errors);
         }
     }
     section.finish();
@@ -80,15 +84,16 @@ void load_certificate(const Node& node, ListenerTls& tls, ClientRules& rules, Di
 }
 
 void load_listener_tls(const Node& node, ListenerTls& tls, Diagnostics& errors) {
-    ClientRules rules;
-    for (const Node* item : one_or_more(node, errors, "must name at least one certificate and its private_key")) {
-        load_certificate(*item, tls, rules, errors);
+    ClientAuthNodes nodes;
+    for (const Node* item :
+         one_or_more(node, errors, "must contain at least one entry with certificate and private_key")) {
+        load_certificate(*item, tls, nodes, errors);
     }
-    if (tls.client_auth != base::ClientAuth::none && rules.ca_node == nullptr) {
-        errors.add(*rules.auth_node, "needs client_ca, the authority that client certificates are checked against");
+    if (tls.client_auth != base::ClientAuth::none && nodes.ca_node == nullptr) {
+        errors.add(*nodes.auth_node, "requires client_ca to verify client certificates");
     }
-    if (rules.ca_node != nullptr && !rules.auth_written) {
-        errors.add(*rules.ca_node, "has no effect without client_auth: optional or required");
+    if (nodes.ca_node != nullptr && !nodes.has_client_auth) {
+        errors.add(*nodes.ca_node, "has no effect unless client_auth is 'optional' or 'required'");
     }
 }
 
@@ -103,15 +108,16 @@ void load_listener(const Node& node, Server& server, Diagnostics& errors) {
 }
 
 void load_trusted_proxies(const Node& node, std::vector<base::Cidr>& networks, Diagnostics& errors) {
-    for (const Node* item : items_of(node, errors)) {
-        const auto written = text(*item, errors);
-        if (!written) continue;
-        const auto network = base::Cidr::parse(*written);
+    for (const Node* item : list_items(node, errors)) {
+        const auto value = text(*item, errors);
+        if (!value) continue;
+        const auto network = base::Cidr::parse(*value);
         if (!network) {
-            errors.add(*item, "'{}' is not an address or a network such as 10.0.0.0/8", *written);
+            errors.add(*item, "'{}' is not a valid IP address or CIDR range, such as 10.0.0.0/8", *value);
         } else if (network->masked() != *network) {
-            errors.add(*item, "'{}' is an address within a network; write {} for the network, or the address alone",
-                       *written, network->masked().text());
+            errors.add(*item,
+                       "'{}' has host bits set; use {} for the network, or omit the prefix length for a single address",
+                       *value, network->masked().text());
         } else {
             networks.push_back(*network);
         }
@@ -134,7 +140,7 @@ void load_limits(const Node& node, Limits& limits, Diagnostics& errors) {
 }
 
 void load_timeouts(const Node& node, Timeouts& timeouts, Diagnostics& errors) {
-    Section section(node, errors, "each by its name, such as { connect: 2s } or { head: 10s }");
+    Section section(node, errors, "{ head: 10s }");
     section.read("head", timeouts.head, timeout_range);
     section.read("body_idle", timeouts.body_idle, timeout_range);
     section.read("keep_alive", timeouts.keep_alive, timeout_range);
@@ -149,7 +155,7 @@ void load_server(const Node& node, Server& server, Diagnostics& errors) {
     Section section(node, errors);
     if (const Node* listeners = section.required("listeners")) {
         for (const Node* item :
-             items_of(*listeners, errors, "must name at least one listener, such as - bind: 127.0.0.1:8080"))
+             list_items(*listeners, errors, "must contain at least one listener, such as { bind: 127.0.0.1:8080 }"))
             load_listener(*item, server, errors);
     }
     section.read("threads", server.threads, Integer{0, 1024});
@@ -167,7 +173,7 @@ void load_admin(const Node& node, Admin& admin, Diagnostics& errors) {
     const Node* token_file = section.nullable("token_file");
     if (token_file != nullptr) admin.token = read_secret(*token_file, errors).value_or("");
     if (token_file == nullptr && !parse_bind(admin.bind)->is_loopback()) {
-        errors.add(*address, "{} can be reached from other machines; that needs admin.token_file", admin.bind);
+        errors.add(*address, "{} is not a loopback address, so admin.token_file is required", admin.bind);
     }
     section.finish();
 }
@@ -190,12 +196,12 @@ void load_log(const Node& node, Log& log, Diagnostics& errors) {
     section.finish();
 }
 
-/// A collector takes spans at /v1/traces where it is not told otherwise (OTLP/HTTP).
 void load_tracing(const Node& node, Tracing& tracing, Diagnostics& errors) {
     Section section(node, errors);
     if (const Node* collector = section.required("otlp")) {
         if (auto url = parse_scalar(*collector, errors, parse_service_url)) {
             tracing.server = std::move(url->server);
+            // /v1/traces is the default path in the OTLP/HTTP specification.
             tracing.target = url->target == "/" ? "/v1/traces" : std::move(url->target);
         }
     }
@@ -211,8 +217,8 @@ void check_binds(const Node& root, const Admin& admin, Diagnostics& errors) {
     for (const auto& item : listeners->items) {
         const Node* address = item.find("bind");
         if (address == nullptr) continue;
-        for (const Node* other : earlier) check_pair(*other, *address, errors);
-        check_admin(*address, child(root.find("admin"), "bind"), admin.bind, errors);
+        for (const Node* other : earlier) check_listener_overlap(*other, *address, errors);
+        check_admin_overlap(*address, child(root.find("admin"), "bind"), admin.bind, errors);
         earlier.push_back(address);
     }
 }

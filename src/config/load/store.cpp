@@ -12,27 +12,27 @@ namespace oncegate::config {
 
 namespace {
 
-bool has_port_or_none(std::string_view host) {
+bool has_valid_port_syntax(std::string_view host) {
     const auto colon = host.rfind(':');
     if (colon == std::string_view::npos || host.find(']', colon) != std::string_view::npos) return true;
     const auto port = host.substr(colon + 1);
     return std::ranges::all_of(port, base::is_digit);
 }
 
-/// Whether a PostgreSQL URL means what it says. One whose password has a character that should have been escaped is
-/// read as another server, and complaints about that would show the password.
+/// Returns false if a PostgreSQL URL appears to contain unescaped credentials. Part of the password could then be
+/// parsed as the host, port or database name and leak in connection errors.
 bool is_unambiguous(std::string_view url) {
     if (boost::urls::make_pct_string_view(url).has_error() || url.find("%00") != std::string_view::npos) return false;
     url.remove_prefix(url.find("//") + 2);
     url = url.substr(0, url.find('?'));
     auto hosts = url.substr(0, url.find('/'));
-    const auto at = hosts.find('@');
-    if (at == std::string_view::npos && url.find('@') != std::string_view::npos) return false;
-    if (at != std::string_view::npos) hosts.remove_prefix(at + 1);
+    const auto at_sign = hosts.find('@');
+    if (at_sign == std::string_view::npos && url.find('@') != std::string_view::npos) return false;
+    if (at_sign != std::string_view::npos) hosts.remove_prefix(at_sign + 1);
     if (hosts.find('@') != std::string_view::npos) return false;
     for (;;) {
         const auto comma = hosts.find(',');
-        if (!has_port_or_none(hosts.substr(0, comma))) return false;
+        if (!has_valid_port_syntax(hosts.substr(0, comma))) return false;
         if (comma == std::string_view::npos) return true;
         hosts.remove_prefix(comma + 1);
     }
@@ -42,9 +42,9 @@ bool is_unambiguous(std::string_view url) {
 void check_store_url(const Node& node, std::string_view url, std::string_view expected, Diagnostics& errors) {
     if (url.starts_with("postgresql://") || url.starts_with("postgres://")) {
         if (is_unambiguous(url)) return;
-        return errors.add(
-            node,
-            "is no PostgreSQL URL: in a user's name and password / ? @ : and % are written %2F %3F %40 %3A and %25");
+        return errors.add(node,
+                          "invalid PostgreSQL URL; percent-encode / ? @ : and % in the user name and password as %2F "
+                          "%3F %40 %3A and %25");
     }
     const bool has_host = url.starts_with("sqlite://") && !url.starts_with("sqlite:///");
     // An in-memory database would lose every key at a restart.
@@ -53,15 +53,16 @@ void check_store_url(const Node& node, std::string_view url, std::string_view ex
     }
 }
 
-/// A lower-case SQL identifier: it needs no quoting and is the same with it.
+/// Reads a lower-case SQL identifier, which has the same meaning whether or not it is quoted.
 std::optional<std::string> schema_name(const Node& node, Diagnostics& errors) {
-    auto written = name(node, errors);
-    if (!written) return std::nullopt;
+    auto value = name(node, errors);
+    if (!value) return std::nullopt;
     const bool valid =
-        written->size() <= 63 && !base::is_digit(written->front()) &&
-        std::ranges::all_of(*written, [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
-    if (valid) return written;
-    return errors.reject(node, "must be a lower-case SQL name of letters, digits and '_', at most 63 long");
+        value->size() <= 63 && !base::is_digit(value->front()) &&
+        std::ranges::all_of(*value, [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
+    if (valid) return value;
+    return errors.reject(
+        node, "must consist of at most 63 lower-case letters, digits or underscores, and must not start with a digit");
 }
 
 void load_url(Section& section, Store& store, Diagnostics& errors) {
@@ -72,14 +73,14 @@ void load_url(Section& section, Store& store, Diagnostics& errors) {
         check_store_url(*url, store.url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
     }
     if (url_file == nullptr) return;
-    if (url != nullptr) errors.add(*url_file, "store.url is written too; only one of the two may be");
+    if (url != nullptr) errors.add(*url_file, "cannot be combined with store.url; remove one of them");
     const auto secret = read_secret(*url_file, errors);
     if (!secret) return;
     store.url = *secret;
-    check_store_url(*url_file, store.url, "hold sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
+    check_store_url(*url_file, store.url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
 }
 
-/// Records in memory. Above half a minute `max_age` would mean nothing: they are read anew after so long in any case.
+/// Loads `store.cache`. `max_age` is limited to 30 seconds because cache entries always expire after that time.
 void load_cache(const Node& node, Store::Cache& cache, Diagnostics& errors) {
     Section section(node, errors);
     section.read("size", cache.bytes, Size{0, std::uint64_t{1} << 40});

@@ -14,16 +14,17 @@ constexpr Duration upstream_timeout_range{milliseconds(1), hours(24)};
 constexpr Duration interval_range{milliseconds(10), hours(24)};
 
 void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
-    for (const Node* item : items_of(node, errors, "must name at least one server, such as http://127.0.0.1:9000")) {
+    for (const Node* item :
+         list_items(node, errors, "must contain at least one server, such as http://127.0.0.1:9000")) {
         if (item->kind == Node::Kind::mapping) {
-            errors.add(*item, "a server is its URL alone; weight, backup and the like are not supported yet");
+            errors.add(*item, "expected a URL; server options such as weight and backup are not supported");
         } else if (name(*item, errors)) {
             if (auto server = parse_scalar(*item, errors, parse_server)) upstream.servers.push_back(std::move(*server));
         }
     }
 }
 
-const Choice<base::Balance> balances{
+const Choice<base::Balance> balance_methods{
     {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
 
 void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
@@ -32,9 +33,10 @@ void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
     if (const Node* path = section.required("path")) {
         health.path = name(*path, errors).value_or("/");
         if (!health.path.starts_with('/')) {
-            errors.add(*path, "must begin with '/'");
+            errors.add(*path, "must start with '/'");
         } else if (!is_request_target(health.path)) {
-            errors.add(*path, "'{}' holds what a request target cannot, such as a space or '#'", health.path);
+            errors.add(*path, "'{}' contains an invalid character, such as a space or '#'; percent-encode it",
+                       health.path);
         }
     }
     section.read("interval", health.interval, interval_range);
@@ -44,12 +46,12 @@ void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
 }
 
 void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& errors) {
-    Section section(node, errors, "{ failures: 3 }, or { failures: 0 } for never");
+    Section section(node, errors, "{ failures: 3 }, or { failures: 0 } to disable ejection");
     section.read("failures", ejection.failures, Integer{0, 1000});
     const Node* time = section.optional("time");
     if (time != nullptr) ejection.time = interval_range(*time, errors).value_or(ejection.time);
     if (time != nullptr && ejection.failures == 0) {
-        errors.add(*time, "has no effect with failures: 0, which leaves no server out");
+        errors.add(*time, "has no effect because failures: 0 disables ejection");
     }
     section.finish();
 }
@@ -57,38 +59,40 @@ void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& erro
 void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid, Diagnostics& errors) {
     UpstreamTls& tls = upstream.tls;
     Section section(node, errors);
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     section.read_nullable("ca", tls.ca, readable_file);
     section.read_nullable("certificate", tls.certificate, readable_file);
     section.read_nullable("private_key", tls.private_key, readable_file);
     if (const Node* server_name = section.nullable("server_name")) {
         tls.server_name = name(*server_name, errors).value_or("");
         if (!tls.server_name.empty() && !is_host(tls.server_name)) {
-            errors.add(*server_name, "'{}' is not a host name; a port takes no part", tls.server_name);
+            errors.add(*server_name, "'{}' is not a valid host name; use a DNS name or IP address without a port",
+                       tls.server_name);
         }
     }
     section.read("verify", tls.verify, flag);
     section.finish();
-    if (errors.count() != before) return;
+    if (errors.count() != errors_before) return;
     if (tls.certificate.empty() != tls.private_key.empty()) {
-        errors.add(node, tls.certificate.empty() ? "private_key needs certificate" : "certificate needs private_key");
+        errors.add(node, tls.certificate.empty() ? "private_key is set but certificate is missing"
+                                                 : "certificate is set but private_key is missing");
     }
     if (!tls.verify && !tls.ca.empty()) {
-        errors.add(*node.find("ca"), "has no effect with verify: false, which checks no certificate");
+        errors.add(*node.find("ca"), "has no effect because verify: false disables certificate verification");
     }
     if (tls != UpstreamTls{} && servers_valid && !upstream.has_https()) {
-        errors.add(node, "has no effect: none of these servers is https://");
+        errors.add(node, "has no effect because this upstream has no https:// servers");
     }
 }
 
 void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Section section(node, errors);
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     if (const Node* servers = section.required("servers")) load_servers(*servers, upstream, errors);
-    const auto servers_valid = errors.count() == before;
-    section.read("balance", upstream.balance, balances);
+    const auto servers_valid = errors.count() == errors_before;
+    section.read("balance", upstream.balance, balance_methods);
     if (const Node* timeouts = section.optional("timeouts")) {
-        Section inner(*timeouts, errors, "each by its name, such as { connect: 2s } or { head: 10s }");
+        Section inner(*timeouts, errors, "{ connect: 2s }");
         inner.read("connect", upstream.timeouts.connect, upstream_timeout_range);
         inner.read("response", upstream.timeouts.response, upstream_timeout_range);
         inner.read("idle", upstream.timeouts.idle, upstream_timeout_range);
@@ -109,13 +113,13 @@ void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
 
 void load_upstreams(const Node& node, std::vector<Upstream>& upstreams, Diagnostics& errors) {
     if (node.kind != Node::Kind::mapping) {
-        return errors.add(node, "a mapping from upstream names to upstreams is expected here");
+        return errors.add(node, "expected a mapping of upstream names to their settings");
     }
-    if (node.entries.empty()) errors.add(node, "must name at least one upstream");
+    if (node.entries.empty()) errors.add(node, "must contain at least one upstream");
     for (const auto& entry : node.entries) {
         Upstream& upstream = upstreams.emplace_back();
         upstream.name = entry.key;
-        if (entry.key.empty()) errors.add(entry.location, "an upstream needs a name");
+        if (entry.key.empty()) errors.add(entry.location, "an upstream name must not be empty");
         load_upstream(entry.value, upstream, errors);
     }
 }

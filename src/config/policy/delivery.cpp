@@ -1,4 +1,4 @@
-// The rows about requests that the proxy sends by itself: the completer, messages that are taken in, and their order.
+// Policy settings for background delivery: `completer`, `delivery`, `accepted` and `order`.
 
 #include <fmt/format.h>
 
@@ -20,22 +20,23 @@ using core::Policy;
 constexpr Duration delay_range{milliseconds(1), std::chrono::hours(24)};
 constexpr std::uint64_t max_attempts = 1000;
 
-const Choice<Delivery> deliveries{core::named_values<Delivery>()};
+const Choice<Delivery> delivery_modes{core::named_values<Delivery>()};
 
-/// `5s..5m`: the first pause and the longest.
+/// Reads the initial and maximum retry delay, such as `5s..5m`.
 void read_backoff(const Node& node, Diagnostics& errors, CompleterRule& rule) {
-    const auto written = text(node, errors);
-    if (!written) return;
-    const auto dots = written->find("..");
-    const auto first = parse_duration(written->substr(0, dots));
-    const auto longest = parse_duration(dots == std::string::npos ? "" : written->substr(dots + 2));
+    const auto value = text(node, errors);
+    if (!value) return;
+    const auto separator = value->find("..");
+    const auto first = parse_duration(value->substr(0, separator));
+    const auto longest = parse_duration(separator == std::string::npos ? "" : value->substr(separator + 2));
     if (!first || !longest || *first > *longest) {
-        errors.add(node, "'{}' is not a span of durations; write 5s..5m", *written);
+        errors.add(node, "'{}' is not a valid duration range; use MIN..MAX, such as 5s..5m", *value);
     } else if (*first < delay_range.min || *longest > delay_range.max) {
-        errors.add(node, "must lie within {}..{}", duration_text(delay_range.min), duration_text(delay_range.max));
+        errors.add(node, "both durations must be between {} and {}", duration_text(delay_range.min),
+                   duration_text(delay_range.max));
     } else {
-        rule.backoff_first = *first;
-        rule.backoff_longest = *longest;
+        rule.backoff_min = *first;
+        rule.backoff_max = *longest;
     }
 }
 
@@ -52,25 +53,25 @@ std::string show_completer(const Policy& policy) {
     if (!policy.completer) return {};
     const auto& rule = *policy.completer;
     return fmt::format("{{after: {}, attempts: {}, backoff: {}..{}}}", duration_text(rule.after), rule.attempts,
-                       duration_text(rule.backoff_first), duration_text(rule.backoff_longest));
+                       duration_text(rule.backoff_min), duration_text(rule.backoff_max));
 }
 
 void read_accepted(const Node& node, Diagnostics& errors, Policy& policy) {
-    const auto before = errors.count();
-    core::AcceptedResponse answer;
+    const auto errors_before = errors.count();
+    core::AcceptedResponse response;
     Section section(node, errors);
-    section.read("status", answer.status, Integer{200, 299});
+    section.read("status", response.status, Integer{200, 299});
     const Node* type = section.optional("content_type");
-    if (type != nullptr) answer.content_type = media_type(*type, errors).value_or("");
-    section.read("body", answer.body, text);
+    if (type != nullptr) response.content_type = media_type(*type, errors).value_or("");
+    section.read("body", response.body, text);
     section.finish();
-    if (errors.count() != before) return;
-    const bool has_no_content = answer.status == 204 || answer.status == 205;
-    if (has_no_content && !answer.body.empty())
-        return errors.add(node, "an answer with status {} has no body", answer.status);
-    if (type != nullptr && answer.body.empty()) return errors.add(*type, "has no effect without a body");
-    if (!answer.body.empty() && answer.content_type.empty()) answer.content_type = "application/json";
-    policy.accepted = std::move(answer);
+    if (errors.count() != errors_before) return;
+    const bool forbids_body = response.status == 204 || response.status == 205;
+    if (forbids_body && !response.body.empty())
+        return errors.add(node, "a response with status {} cannot have a body", response.status);
+    if (type != nullptr && response.body.empty()) return errors.add(*type, "has no effect without a body");
+    if (!response.body.empty() && response.content_type.empty()) response.content_type = "application/json";
+    policy.accepted = std::move(response);
 }
 
 std::string show_accepted(const Policy& policy) {
@@ -80,10 +81,10 @@ std::string show_accepted(const Policy& policy) {
     return fmt::format("{{status: {}, content_type: {}, body: {}}}", status, yaml_text(type), yaml_text(body));
 }
 
-/// `json:/data/id`.
+/// Reads a value such as `json:/data/id` and returns its JSON pointer.
 std::optional<std::string> json_source(const Node& node, Diagnostics& errors) {
     if (!text(node, errors)) return std::nullopt;
-    if (!node.text.starts_with("json:/")) return errors.reject(node, "must be json:/POINTER");
+    if (!node.text.starts_with("json:/")) return errors.reject(node, "must have the form json:/POINTER");
     Node pointer = node;
     pointer.text = node.text.substr(node.text.find('/'));
     return json_pointer(pointer, errors);
@@ -108,7 +109,7 @@ std::string show_order(const Policy& policy) {
 std::vector<Setting> delivery_settings() {
     return {
         {"completer", read_completer, show_completer},
-        field<&Policy::delivery>("delivery", deliveries),
+        field<&Policy::delivery>("delivery", delivery_modes),
         {"accepted", read_accepted, show_accepted},
         {"order", read_order, show_order},
     };

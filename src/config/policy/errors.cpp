@@ -1,5 +1,4 @@
-// The rows `errors` and `documentation`: problem documents or templates by the name of the problem, and where they
-// point.
+// Policy settings for error responses: custom templates (`errors`) and the documentation URL (`documentation`).
 
 #include <fmt/format.h>
 
@@ -15,13 +14,13 @@ namespace {
 using core::Policy;
 
 std::optional<core::ErrorTemplate> read_template(const Node& node, Diagnostics& errors) {
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     core::ErrorTemplate out;
     Section section(node, errors);
     section.read("content_type", out.content_type, media_type);
     section.read_required("body", out.body, text);
     section.finish();
-    if (errors.count() != before) return std::nullopt;
+    if (errors.count() != errors_before) return std::nullopt;
     const auto valid = core::validate_template(out);
     if (valid) return out;
     return errors.reject(*node.find("body"), "{}", valid.error().message);
@@ -30,18 +29,19 @@ std::optional<core::ErrorTemplate> read_template(const Node& node, Diagnostics& 
 void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
     policy.errors.clear();
     if (node.kind == Node::Kind::scalar) {
-        if (node.text != "problem") errors.add(node, "must be problem, or templates by problem name");
+        if (node.text != "problem") errors.add(node, "must be 'problem' or a mapping of problem types to templates");
         return;
     }
     Section templates(node, errors);
     for (const auto kind : core::all_problem_kinds()) {
-        const Node* one = templates.optional(core::fragment(kind));
-        if (one == nullptr) continue;
+        const Node* template_node = templates.optional(core::fragment(kind));
+        if (template_node == nullptr) continue;
         if (!core::has_route(kind)) {
-            errors.add(*one, "is answered before a route is known, always as a problem document");
+            errors.add(*template_node, "cannot be customized because this error occurs before a route is selected");
             continue;
         }
-        if (auto read = read_template(*one, errors)) policy.errors.insert_or_assign(kind, std::move(*read));
+        if (auto error_template = read_template(*template_node, errors))
+            policy.errors.insert_or_assign(kind, std::move(*error_template));
     }
     templates.finish();
 }

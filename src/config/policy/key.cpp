@@ -1,4 +1,4 @@
-// The rows of `key.*`: where the key is read, and what it must look like.
+// The `key.*` policy settings, which define the source and format of the idempotency key.
 
 #include <fmt/format.h>
 
@@ -25,30 +25,30 @@ using core::Policy;
 using Locations = std::vector<KeyLocation>;
 
 std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
-    const auto written = text(node, errors);
-    if (!written) return std::nullopt;
-    const auto colon = written->find(':');
-    const auto kind = written->substr(0, colon);
-    const auto name = colon == std::string::npos ? std::string() : written->substr(colon + 1);
-    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *written, reason); };
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    const auto colon = value->find(':');
+    const auto kind = value->substr(0, colon);
+    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
+    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
     if (kind == "header") {
-        if (!base::is_token(name)) return reject("does not name a header; write header:Idempotency-Key");
+        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
         if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
         return KeyLocation{KeyLocation::Kind::header, name};
     }
     if (kind == "json") {
-        if (!is_json_pointer(name) || name.empty()) return reject("does not hold a JSON pointer; write json:/id");
+        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
         return KeyLocation{KeyLocation::Kind::json, name};
     }
     if (kind == "query" || kind == "form") {
-        if (name.empty()) return reject(fmt::format("does not name a parameter; write {}:NAME", kind));
+        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
         return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
     }
-    return reject("is no place to read a key from" +
+    return reject("is not a valid key source" +
                   name_hint(kind, {"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"}));
 }
 
-/// Field names and pointers have one spelling each for this purpose: a place named twice is a slip.
+/// Returns true if `locations` contains `location`. Only header names are compared case-insensitively.
 bool contains_location(const Locations& locations, const KeyLocation& location) {
     return std::ranges::any_of(locations, [&](const KeyLocation& other) {
         if (other.kind != location.kind) return false;
@@ -62,27 +62,27 @@ bool same_locations(const Locations& a, const Locations& b) {
            std::ranges::all_of(a, [&](const KeyLocation& location) { return contains_location(b, location); });
 }
 
-/// `{all: [...]}`: every place must hold its part.
-Locations compound(const Node& list, Diagnostics& errors) {
+/// Reads the list in `{all: [...]}`. Each source supplies one required part of the key.
+Locations read_compound_key(const Node& list, Diagnostics& errors) {
     Locations parts;
-    for (const Node* item : items_of(list, errors, "must name at least one place")) {
+    for (const Node* item : list_items(list, errors, "must contain at least one key source")) {
         auto part = key_location(*item, errors);
         if (!part) continue;
-        if (contains_location(parts, *part)) errors.add(*item, "{} is named twice", yaml_text(*part));
+        if (contains_location(parts, *part)) errors.add(*item, "{} is already in this list", yaml_text(*part));
         parts.push_back(std::move(*part));
     }
     if (has_kind(parts, KeyLocation::Kind::json) && has_kind(parts, KeyLocation::Kind::form)) {
-        errors.add(list, "no body is JSON and a form, so these are never all there");
+        errors.add(list, "cannot combine json and form sources because a request body has only one format");
     }
     return parts;
 }
 
-Locations alternative(const Node& node, Diagnostics& errors) {
+Locations read_alternative(const Node& node, Diagnostics& errors) {
     if (node.kind == Node::Kind::mapping) {
         Section section(node, errors);
         const Node* all = section.required("all");
         section.finish();
-        return all == nullptr ? Locations{} : compound(*all, errors);
+        return all == nullptr ? Locations{} : read_compound_key(*all, errors);
     }
     auto single = key_location(node, errors);
     return single ? Locations{std::move(*single)} : Locations{};
@@ -93,30 +93,30 @@ void read_from(const Node& node, Diagnostics& errors, Policy& policy) {
     if (node.kind == Node::Kind::mapping && node.find("all") == nullptr) {
         Section section(node, errors);
         if (const Node* any = section.required("any")) {
-            for (const Node* item : items_of(*any, errors, "must name at least one place")) {
-                auto parts = alternative(*item, errors);
+            for (const Node* item : list_items(*any, errors, "must contain at least one key source")) {
+                auto parts = read_alternative(*item, errors);
                 const auto same = [&](const Locations& other) { return same_locations(parts, other); };
-                if (std::ranges::any_of(from, same)) errors.add(*item, "is named twice");
+                if (std::ranges::any_of(from, same)) errors.add(*item, "is already in this list");
                 from.push_back(std::move(parts));
             }
         }
         section.finish();
     } else {
-        from.push_back(alternative(node, errors));
+        from.push_back(read_alternative(node, errors));
     }
     policy.key.from = std::move(from);
 }
 
 void read_required(const Node& node, Diagnostics& errors, Policy& policy) {
-    const auto written = text(node, errors);
-    if (!written) return;
-    if (node.style == Node::Style::plain && (*written == "true" || *written == "false")) {
-        policy.key.required = *written == "true" ? KeyRule::Required::yes : KeyRule::Required::no;
-    } else if (const auto date = parse_date(*written)) {
+    const auto value = text(node, errors);
+    if (!value) return;
+    if (node.style == Node::Style::plain && (*value == "true" || *value == "false")) {
+        policy.key.required = *value == "true" ? KeyRule::Required::yes : KeyRule::Required::no;
+    } else if (const auto date = parse_date(*value)) {
         policy.key.required = KeyRule::Required::from_date;
         policy.key.required_from = *date;
     } else {
-        errors.add(node, "must be true, false or a date such as 2027-01-31, not '{}'", *written);
+        errors.add(node, "must be true, false or a date such as 2027-01-31, not '{}'", *value);
     }
 }
 
@@ -126,20 +126,20 @@ std::string show_required(const Policy& policy) {
 }
 
 void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
-    const auto written = text(node, errors);
-    if (!written) return;
-    auto compiled = core::KeyPattern::compile(*written);
+    const auto value = text(node, errors);
+    if (!value) return;
+    auto compiled = core::KeyPattern::compile(*value);
     if (!compiled) {
-        errors.add(node, "not a regular expression (RE2): {}", compiled.error().message);
+        errors.add(node, "invalid regular expression (RE2 syntax): {}", compiled.error().message);
         return;
     }
-    policy.key.pattern_text = *written;
-    policy.key.pattern = written->empty() ? nullptr : std::move(*compiled);
+    policy.key.pattern_text = *value;
+    policy.key.pattern = value->empty() ? nullptr : std::move(*compiled);
 }
 
 const Choice<KeySyntax> syntaxes{core::named_values<KeySyntax>()};
 
-/// A request head holds at most so many bytes of one field in practice; longer keys are a mistake.
+/// The upper limit for configured key lengths, in bytes. Longer header values are impractical.
 constexpr std::uint64_t max_key_length = 4096;
 
 }  // namespace

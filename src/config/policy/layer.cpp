@@ -15,11 +15,11 @@ namespace oncegate::config {
 
 namespace {
 
-/// The layers of a policy, from the most distant base to the route.
+/// The layers of a policy in inheritance order: base policies first and the route's own settings last.
 using PolicyChain = std::vector<const PolicyLayer*>;
 using core::Policy;
 
-bool rejects(const Policy& policy) { return policy.in_flight.action == core::InFlightRule::Action::reject; }
+bool rejects_duplicates(const Policy& policy) { return policy.in_flight.action == core::InFlightRule::Action::reject; }
 bool never_probes(const Policy& policy) { return policy.unknown_outcome != core::UnknownOutcome::ask; }
 bool is_async(const Policy& policy) { return policy.delivery == core::Delivery::async; }
 bool is_sync(const Policy& policy) { return !is_async(policy); }
@@ -27,22 +27,23 @@ bool never_redelivers(const Policy& policy) {
     return is_sync(policy) && policy.unknown_outcome != core::UnknownOutcome::retry;
 }
 bool fingerprint_disabled(const Policy& policy) { return policy.fingerprint.off; }
-bool compares_no_json(const Policy& policy) { return policy.fingerprint.body != core::BodyComparison::json; }
-bool compares_no_content(const Policy& policy) {
+bool json_comparison_disabled(const Policy& policy) { return policy.fingerprint.body != core::BodyComparison::json; }
+bool body_excluded(const Policy& policy) {
     using Kind = core::FingerprintPart::Kind;
     return !has_kind(policy.fingerprint.include, Kind::body) && !has_kind(policy.fingerprint.include, Kind::json);
 }
 
-/// `path` has no effect where `by` makes the policy so; one that ends with a dot stands for its group.
+/// A dependency between two settings. `disables` returns true if the value of the setting `controlled_by` makes the
+/// setting `path` ineffective. A path that ends with a dot matches every setting in that group.
 struct Rule {
     std::string_view path;
-    std::string_view by;
+    std::string_view controlled_by;
     bool (*disables)(const Policy&);
 };
 
 constexpr std::array rules{
-    Rule{"in_flight.wait", "in_flight.action", rejects},
-    Rule{"in_flight.waiters", "in_flight.action", rejects},
+    Rule{"in_flight.wait", "in_flight.action", rejects_duplicates},
+    Rule{"in_flight.waiters", "in_flight.action", rejects_duplicates},
     Rule{"in_flight.", "delivery", is_async},
     Rule{"replay.", "delivery", is_async},
     Rule{"ask", "unknown_outcome", never_probes},
@@ -50,9 +51,9 @@ constexpr std::array rules{
     Rule{"completer", "delivery", never_redelivers},
     Rule{"accepted", "delivery", is_sync},
     Rule{"order", "delivery", is_sync},
-    Rule{"fingerprint.ignore", "fingerprint.body", compares_no_json},
-    Rule{"fingerprint.ignore", "fingerprint.include", compares_no_content},
-    Rule{"fingerprint.body", "fingerprint.include", compares_no_content},
+    Rule{"fingerprint.ignore", "fingerprint.body", json_comparison_disabled},
+    Rule{"fingerprint.ignore", "fingerprint.include", body_excluded},
+    Rule{"fingerprint.body", "fingerprint.include", body_excluded},
     Rule{"suspect_window", "fingerprint", fingerprint_disabled},
 };
 
@@ -60,25 +61,25 @@ bool applies_to(const Rule& rule, std::string_view path) {
     return rule.path.ends_with('.') ? path.starts_with(rule.path) : path == rule.path;
 }
 
-/// The position of the last layer that writes the value, or else of the last one with a preset; nothing: it is the
-/// default.
-std::optional<std::size_t> decided_at(const PolicyChain& chain, std::string_view path) {
-    std::optional<std::size_t> by_preset;
+/// Returns the index of the last layer that sets `path`, falling back to the last layer that selects a preset. Returns
+/// nullopt if the setting has its default value.
+std::optional<std::size_t> find_defining_layer(const PolicyChain& chain, std::string_view path) {
+    std::optional<std::size_t> preset_layer;
     for (auto i = chain.size(); i-- > 0;) {
         for (const auto& assignment : chain[i]->assignments) {
             if (assignment.setting->path == path) return i;
         }
-        if (!by_preset && chain[i]->preset) by_preset = i;
+        if (!preset_layer && chain[i]->preset) preset_layer = i;
     }
-    return by_preset;
+    return preset_layer;
 }
 
 /// Returns true if a later layer disables the value that `layer` sets at `path`. `merged` has all layers applied.
 bool is_overridden(const PolicyChain& chain, std::size_t layer, std::string_view path, const Policy& merged) {
     return std::ranges::any_of(rules, [&](const Rule& rule) {
         if (!applies_to(rule, path) || !rule.disables(merged)) return false;
-        const auto decided = decided_at(chain, rule.by);
-        return decided && layer < *decided;
+        const auto defining_layer = find_defining_layer(chain, rule.controlled_by);
+        return defining_layer && layer < *defining_layer;
     });
 }
 
@@ -93,50 +94,50 @@ const Node* find_value(Section& section, std::string_view key, Setting::Blank bl
 
 bool accepts(const Setting& setting, const Node& node, Diagnostics& errors) {
     Policy scratch;
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     setting.read(node, errors, scratch);
-    return errors.count() == before;
+    return errors.count() == errors_before;
 }
 
 void read_preset(PolicyLayer& layer, Section& section, Diagnostics& errors) {
     layer.preset_node = section.optional("preset");
     if (layer.preset_node == nullptr) return;
-    const auto written = text(*layer.preset_node, errors);
-    if (!written) return;
-    if (core::preset(*written)) {
-        layer.preset = *written;
+    const auto value = text(*layer.preset_node, errors);
+    if (!value) return;
+    if (core::preset(*value)) {
+        layer.preset = *value;
     } else {
-        errors.add(*layer.preset_node, "'{}' is not a preset{}", *written, name_hint(*written, core::preset_names()));
+        errors.add(*layer.preset_node, "unknown preset '{}'{}", *value, name_hint(*value, core::preset_names()));
     }
 }
 
-/// The settings under one key ("key", "record"), or those without a group.
+/// Reads the settings of a group such as "key" or "record". An empty `group` selects the top-level settings.
 void read_group(PolicyLayer& layer, Section& section, const std::string& group, Diagnostics& errors) {
     const std::string prefix = group.empty() ? "" : group + ".";
     for (const auto& setting : policy_settings()) {
-        const bool inside =
+        const bool in_group =
             group.empty() ? setting.path.find('.') == std::string::npos : setting.path.starts_with(prefix);
-        if (!inside) continue;
+        if (!in_group) continue;
         const Node* node = find_value(section, setting.path.substr(prefix.size()), setting.blank);
         // An invalid value is recorded too, so that it is not also reported as missing.
         if (node != nullptr) layer.assignments.push_back({&setting, node, accepts(setting, *node, errors)});
     }
 }
 
-/// `in_flight: wait` gives a value where its group is expected: which of the group's keys could have been meant? Not
-/// one that takes any text.
+/// Reports a scalar where a group is expected, as in `in_flight: wait`, and suggests the first key in the group that
+/// accepts the value. Keys that accept arbitrary strings are skipped because they would always match.
 void reject_bare_value(const Node& node, const std::string& group, Diagnostics& errors) {
     const std::string prefix = group + ".";
     Diagnostics ignored;
-    Node any_text = node;
-    any_text.text = "no-value-of-any-key";
+    Node arbitrary_value = node;
+    arbitrary_value.text = "no-value-of-any-key";
     for (const auto& setting : policy_settings()) {
         if (!setting.path.starts_with(prefix)) continue;
-        if (!accepts(setting, node, ignored) || accepts(setting, any_text, ignored)) continue;
-        return errors.add(node, "a mapping is expected here; write {}: {{ {}: {} }}", group,
-                          setting.path.substr(prefix.size()), yaml_text(node.text));
+        if (!accepts(setting, node, ignored) || accepts(setting, arbitrary_value, ignored)) continue;
+        return errors.add(node, "expected a mapping; use {}: {{ {}: {} }}", group, setting.path.substr(prefix.size()),
+                          yaml_text(node.text));
     }
-    errors.add(node, "a mapping of keys is expected here");
+    errors.add(node, "expected a mapping");
 }
 
 std::vector<std::string> groups() {
@@ -150,25 +151,28 @@ std::vector<std::string> groups() {
     return names;
 }
 
-std::string origin_of(const PolicyLayer& layer, const Node& node) {
+std::string format_origin(const PolicyLayer& layer, const Node& node) {
     return fmt::format("{}:{}", layer.title, node.location.line);
 }
 
-std::optional<PolicyChain> chain_of(const PolicyLayer& route, const NamedPolicies& named, Diagnostics& errors) {
+std::optional<PolicyChain> build_chain(const PolicyLayer& route, const NamedPolicies& named, Diagnostics& errors) {
     PolicyChain chain{&route};
     while (chain.back()->base_node != nullptr) {
         const Node& base = *chain.back()->base_node;
-        const auto written = text(base, errors);
-        if (!written) return std::nullopt;
+        const auto value = text(base, errors);
+        if (!value) return std::nullopt;
         std::vector<std::string> names;
         for (const auto& [name, layer] : named) names.push_back(name);
-        const auto found = std::ranges::find(names, *written);
+        const auto found = std::ranges::find(names, *value);
         if (found == names.end()) {
-            return errors.reject(base, "there is no policy '{}'{}", *written, name_hint(*written, names));
+            if (std::ranges::count(core::preset_names(), *value) != 0)
+                return errors.reject(base, "unknown policy '{0}'; did you mean 'preset: {0}'?", *value);
+            return errors.reject(base, "unknown policy '{}'{}", *value, name_hint(*value, names));
         }
         const PolicyLayer* layer = &named[static_cast<std::size_t>(found - names.begin())].second;
         if (std::ranges::find(chain, layer) != chain.end()) {
-            return errors.reject(base, "policies that start from each other in a circle");
+            return errors.reject(
+                base, "circular policy inheritance; a policy cannot inherit from itself, directly or indirectly");
         }
         chain.push_back(layer);
     }
@@ -176,7 +180,7 @@ std::optional<PolicyChain> chain_of(const PolicyLayer& route, const NamedPolicie
     return chain;
 }
 
-core::Policy merged(const PolicyChain& chain, core::Policy policy) {
+core::Policy merge_layers(const PolicyChain& chain, core::Policy policy) {
     Diagnostics already_reported;
     for (const auto* layer : chain) {
         for (const auto& [setting, node, valid] : layer->assignments) {
@@ -201,8 +205,8 @@ const std::vector<Setting>& policy_settings() {
 }
 
 const Node& ResolvedPolicy::node_for(const std::string& path, const std::string& fallback) const {
-    const auto written = nodes.find(is_explicit(path) ? path : fallback);
-    return written == nodes.end() ? *block : *written->second;
+    const auto entry = nodes.find(is_explicit(path) ? path : fallback);
+    return entry == nodes.end() ? *block : *entry->second;
 }
 
 PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& errors) {
@@ -215,7 +219,7 @@ PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& 
     read_group(layer, section, "", errors);
     for (const auto& group : groups()) {
         const Node* inner = section.optional(group);
-        // `fingerprint` is both a row of its own (off) and a group; as a row it has been checked already.
+        // `fingerprint` is both a setting (`off`) and a group. Values other than mappings were validated above.
         if (inner == nullptr || (group == "fingerprint" && inner->kind != Node::Kind::mapping)) continue;
         if (inner->kind == Node::Kind::scalar) {
             reject_bare_value(*inner, group, errors);
@@ -232,19 +236,19 @@ PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& 
 NamedPolicies read_named_policies(const Node& node, Diagnostics& errors) {
     NamedPolicies named;
     if (node.kind != Node::Kind::mapping) {
-        errors.add(node, "a mapping from policy names to policies is expected here");
+        errors.add(node, "expected a mapping of policy names to their settings");
         return named;
     }
     for (const auto& entry : node.entries) {
         named.emplace_back(entry.key, read_policy_layer(entry.value, "policy " + entry.key, errors));
     }
-    for (const auto& policy : named) chain_of(policy.second, named, errors);  // a policy no route uses is checked too
+    for (const auto& policy : named) build_chain(policy.second, named, errors);  // Also validates unused policies.
     return named;
 }
 
 std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named,
                                              Diagnostics& errors) {
-    const auto chain = chain_of(route, named, errors);
+    const auto chain = build_chain(route, named, errors);
     if (!chain) return std::nullopt;
 
     ResolvedPolicy out;
@@ -254,26 +258,26 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
     for (const auto* layer : *chain) {
         if (!layer->preset) continue;
         preset_name = *layer->preset;
-        origins["preset"] = origin_of(*layer, *layer->preset_node);
+        origins["preset"] = format_origin(*layer, *layer->preset_node);
     }
     const core::Policy defaults;
     const core::Policy base = core::preset(preset_name).value_or(defaults);
     out.policy = base;
 
     Diagnostics already_reported;
-    const auto everything = merged(*chain, base);
+    const auto merged_policy = merge_layers(*chain, base);
     for (std::size_t i = 0; i < chain->size(); ++i) {
         const auto& layer = *(*chain)[i];
         for (const auto& [setting, node, valid] : layer.assignments) {
-            if (is_overridden(*chain, i, setting->path, everything)) continue;
+            if (is_overridden(*chain, i, setting->path, merged_policy)) continue;
             if (valid) setting->read(*node, already_reported, out.policy);
-            origins[setting->path] = origin_of(layer, *node);
+            origins[setting->path] = format_origin(layer, *node);
             out.nodes[setting->path] = node;
         }
     }
 
-    // What is acknowledged must be sent in the end, written or not; and its sender does not come back, so that an
-    // upstream may be away for the better part of a day.
+    // Asynchronous delivery always needs a completer, because the client does not retry an accepted request. With the
+    // default backoff, 200 attempts cover an upstream outage that lasts most of a day.
     if (out.policy.delivery == core::Delivery::async && !out.policy.completer) {
         out.policy.completer.emplace().attempts = 200;
     }
@@ -282,11 +286,11 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
     for (const auto& setting : policy_settings()) {
         const auto value = setting.show(out.policy);
         if (value.empty()) continue;
-        const auto written = origins.find(setting.path);
+        const auto entry = origins.find(setting.path);
         const bool from_preset = setting.show(base) != setting.show(defaults);
-        const std::string origin = written != origins.end() ? written->second
-                                   : from_preset            ? "preset " + preset_name
-                                                            : "default";
+        const std::string origin = entry != origins.end() ? entry->second
+                                   : from_preset          ? "preset " + preset_name
+                                                          : "default";
         out.values.push_back({setting.path, value, origin});
     }
     return out;

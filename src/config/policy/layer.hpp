@@ -1,6 +1,6 @@
 #pragma once
-// A policy as it was written in one place, and how such layers become one policy: default < preset < named policy <
-// route. Each value remembers the layer it came from.
+// Merges policy layers into a route's effective policy and records the origin of each value. In increasing order of
+// precedence, the layers are the defaults, the preset, named policies and the route.
 
 #include <cstddef>
 #include <cstdint>
@@ -21,41 +21,43 @@ namespace oncegate::config {
 /// Returns every policy setting, in the order in which `explain` prints them.
 const std::vector<Setting>& policy_settings();
 
-/// What one mapping writes. Points into the tree it was read from.
+/// The settings of one named policy or one route's `idempotency` block. Holds pointers into the YAML tree.
 struct PolicyLayer {
     struct Assignment {
         const Setting* setting;
         const Node* node;
         bool valid;
     };
-    std::string title;           ///< "policy money", "route create-payment"
-    const Node* node = nullptr;  ///< the whole mapping
+    std::string title;           ///< "policy NAME" or "route NAME".
+    const Node* node = nullptr;  ///< The mapping that defines the layer.
     std::optional<std::string> preset;
     const Node* preset_node = nullptr;
-    const Node* base_node = nullptr;  ///< of `policy: NAME`
+    const Node* base_node = nullptr;  ///< The value of `policy: NAME`, or null.
     std::vector<Assignment> assignments;
 };
 
 using NamedPolicies = std::vector<std::pair<std::string, PolicyLayer>>;
 
-/// Checks every value on its own. `node` must outlive the layer.
+/// Reads a layer and validates each value individually. `node` must outlive the layer.
 PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& errors);
 
-/// The top-level `policies:`.
+/// Reads the top-level `policies` section. `node` must outlive the result.
 NamedPolicies read_named_policies(const Node& node, Diagnostics& errors);
 
 struct ResolvedPolicy {
     core::Policy policy;
-    std::vector<PolicyValue> values;           ///< every value with its origin, `preset` first
-    std::map<std::string, const Node*> nodes;  ///< of the values that were written, by path
-    const Node* block = nullptr;               ///< the route's whole idempotency block
+    std::vector<PolicyValue> values;           ///< Each value and its origin, starting with `preset`.
+    std::map<std::string, const Node*> nodes;  ///< The nodes of explicitly set values, by setting path.
+    const Node* block = nullptr;               ///< The route's `idempotency` block.
 
-    /// Returns the node that sets `path`, or else the one that sets `fallback`, or else the block.
+    /// Returns the YAML node at which to report an error about the setting `path`. If `path` is not set explicitly,
+    /// returns the node of the setting `fallback`, or `block` if neither is set.
     const Node& node_for(const std::string& path, const std::string& fallback = {}) const;
     bool is_explicit(const std::string& path) const { return nodes.contains(path); }
 };
 
-/// Nothing when a base is missing or goes round in circles, which is reported.
+/// Returns the route's effective policy. Reports an error and returns nullopt if a base policy is unknown or the
+/// inheritance is circular.
 std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named, Diagnostics& errors);
 
 }  // namespace oncegate::config

@@ -1,5 +1,5 @@
-// The rows that say what happens to a key over time: mode, in flight, lease, unknown outcome, ttl, a store that is
-// down.
+// Policy settings for the lifecycle of a key: mode, concurrent duplicates, leases, unknown outcomes, expiry and store
+// outages.
 
 #include <fmt/format.h>
 
@@ -23,25 +23,25 @@ using core::UnknownOutcome;
 using std::chrono::hours;
 using std::chrono::seconds;
 
-constexpr milliseconds none{0};
+constexpr milliseconds zero_duration{0};
 constexpr std::uint64_t max_waiters = 1'000'000;
 constexpr milliseconds ten_years = hours(24) * 3650;
 
 const Choice<Mode> modes{core::named_values<Mode>()};
 const Choice<InFlightRule::Action> actions{core::named_values<InFlightRule::Action>()};
 const Choice<UnknownOutcome> outcomes{core::named_values<UnknownOutcome>()};
-const Choice<AfterTtl> after_ttls{core::named_values<AfterTtl>()};
-const Choice<StoreDown> store_downs{core::named_values<StoreDown>()};
+const Choice<AfterTtl> after_ttl_actions{core::named_values<AfterTtl>()};
+const Choice<StoreDown> store_down_actions{core::named_values<StoreDown>()};
 
-bool waits(const Policy& policy) { return policy.in_flight.action == InFlightRule::Action::wait; }
+bool duplicates_wait(const Policy& policy) { return policy.in_flight.action == InFlightRule::Action::wait; }
 
-/// A status, a class or a range, or a list of them.
+/// Reads a status code, class or range, or a list of them.
 std::optional<core::StatusSet> one_or_more_statuses(const Node& node, Diagnostics& errors) {
-    return status_set(one_or_more(node, errors, "must name at least one status"), errors);
+    return status_set(one_or_more(node, errors, "must contain at least one status"), errors);
 }
 
 void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
-    const auto before = errors.count();
+    const auto errors_before = errors.count();
     Section section(node, errors);
     core::AskRule rule;
     if (const Node* get = section.required("get")) {
@@ -49,20 +49,20 @@ void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
         const bool valid = rule.get.starts_with('/') && rule.get.find("{key}") != std::string::npos &&
                            rule.get.find_first_of(" #\t\r\n") == std::string::npos;
         if (!rule.get.empty() && !valid) {
-            errors.add(*get, "must be a path that holds {key}, such as /payments/by-key/{key}");
+            errors.add(*get, "must be a path that contains {key}, such as /payments/by-key/{key}");
         }
     }
     section.read("done", rule.done, one_or_more_statuses);
     section.read("not_done", rule.not_done, one_or_more_statuses);
-    section.read("not_done_after", rule.not_done_after, Duration{none, hours(24)});
+    section.read("not_done_after", rule.not_done_after, Duration{zero_duration, hours(24)});
     section.finish();
-    if (errors.count() == before && rule.done.overlaps(rule.not_done)) {
-        errors.add(node, "a status cannot mean both done and not_done");
+    if (errors.count() == errors_before && rule.done.overlaps(rule.not_done)) {
+        errors.add(node, "a status code cannot be in both done and not_done");
     }
     policy.ask = std::move(rule);
 }
 
-/// Not worth a line while nobody is asked.
+/// Formats the `ask` block, or returns an empty string if outcome probes are disabled.
 std::string show_ask(const Policy& policy) {
     if (policy.ask.get.empty() || policy.unknown_outcome != UnknownOutcome::ask) return {};
     return fmt::format("{{get: {}, done: {}, not_done: {}, not_done_after: {}}}", yaml_text(policy.ask.get),
@@ -77,19 +77,20 @@ std::vector<Setting> mode_settings() { return {field<&Policy::mode>("mode", mode
 std::vector<Setting> lifecycle_settings() {
     return {
         field<&Policy::in_flight, &InFlightRule::action>("in_flight.action", actions),
-        shown_if(waits,
+        shown_if(duplicates_wait,
                  field<&Policy::in_flight, &InFlightRule::wait>("in_flight.wait", Duration{milliseconds(1), hours(1)})),
-        shown_if(waits,
+        shown_if(duplicates_wait,
                  field<&Policy::in_flight, &InFlightRule::waiters>("in_flight.waiters", Integer{1, max_waiters})),
-        field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after", Duration{none, hours(24)}),
+        field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after",
+                                                              Duration{zero_duration, hours(24)}),
         field<&Policy::lease>("lease", Duration{seconds(1), hours(24)}),
         field<&Policy::unknown_outcome>("unknown_outcome", outcomes),
         {"ask", read_ask, show_ask},
         field<&Policy::ttl>("ttl", Duration{seconds(1), ten_years}),
-        field<&Policy::after_ttl>("after_ttl", after_ttls),
-        field<&Policy::tombstone>("tombstone", Duration{none, ten_years}),
-        field<&Policy::store_down>("store_down", store_downs),
-        field<&Policy::suspect_window>("suspect_window", Duration{none, hours(24)}),
+        field<&Policy::after_ttl>("after_ttl", after_ttl_actions),
+        field<&Policy::tombstone>("tombstone", Duration{zero_duration, ten_years}),
+        field<&Policy::store_down>("store_down", store_down_actions),
+        field<&Policy::suspect_window>("suspect_window", Duration{zero_duration, hours(24)}),
         field<&Policy::expose_token>("expose_token", flag),
         field<&Policy::status_endpoint>("status_endpoint", flag),
     };

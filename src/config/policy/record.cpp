@@ -1,4 +1,4 @@
-// The rows of `record.*` and `replay.*`: what is kept of a response, and how it is given back.
+// The `record.*` and `replay.*` policy settings, which control how responses are stored and replayed.
 
 #include <algorithm>
 #include <array>
@@ -21,14 +21,14 @@ using core::ReplayRule;
 using core::StatusSet;
 
 const Choice<AcceptEncoding> encodings{core::named_values<AcceptEncoding>()};
-const Choice<ReplayRule::Content> contents{core::named_values<ReplayRule::Content>()};
-const Choice<ReplayRule::Date> dates{core::named_values<ReplayRule::Date>()};
+const Choice<ReplayRule::Content> replay_modes{core::named_values<ReplayRule::Content>()};
+const Choice<ReplayRule::Date> date_modes{core::named_values<ReplayRule::Date>()};
 
 std::optional<StatusSet> statuses(const Node& node, Diagnostics& errors) {
-    return status_set(items_of(node, errors), errors);
+    return status_set(list_items(node, errors), errors);
 }
 
-/// Fields that a replay must not lose to the marker, and those that the connection or the framing own.
+/// Returns true for headers that the replay marker must not overwrite, including hop-by-hop and framing headers.
 bool is_reserved_header(std::string_view name) {
     constexpr std::array connection{"Connection", "Keep-Alive",      "TE", "Trailer", "Transfer-Encoding",
                                     "Upgrade",    "Proxy-Connection"};
@@ -43,11 +43,11 @@ bool is_reserved_header(std::string_view name) {
 
 std::optional<std::string> marker(const Node& node, Diagnostics& errors) {
     if (node.kind == Node::Kind::blank || (node.kind == Node::Kind::scalar && node.text.empty())) return std::string();
-    auto written = field_name(node, errors);
-    if (written && is_reserved_header(*written)) {
-        return errors.reject(node, "'{}' has a meaning of its own on a response; take another name", *written);
+    auto value = field_name(node, errors);
+    if (value && is_reserved_header(*value)) {
+        return errors.reject(node, "'{}' is a reserved response header; choose a different name", *value);
     }
-    return written;
+    return value;
 }
 
 constexpr std::uint64_t max_body_limit = 16ULL << 30;
@@ -63,9 +63,9 @@ std::vector<Setting> record_settings() {
         field<&Policy::record, &RecordRule::exclude_headers>("record.exclude_headers", field_names),
         field<&Policy::record, &RecordRule::respect_no_store>("record.respect_no_store", flag),
         field<&Policy::record, &RecordRule::accept_encoding>("record.accept_encoding", encodings),
-        field<&Policy::replay, &ReplayRule::mode>("replay.mode", contents),
+        field<&Policy::replay, &ReplayRule::mode>("replay.mode", replay_modes),
         field<&Policy::replay, &ReplayRule::marker>("replay.marker", marker, Setting::Blank::empty),
-        field<&Policy::replay, &ReplayRule::date>("replay.date", dates),
+        field<&Policy::replay, &ReplayRule::date>("replay.date", date_modes),
         field<&Policy::replay, &ReplayRule::exclude_headers>("replay.exclude_headers", field_names),
     };
 }

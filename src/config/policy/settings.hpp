@@ -1,6 +1,6 @@
 #pragma once
-// Every key of an idempotency policy as a row: how it is read and how it is shown. The loader and `explain` walk these
-// rows; neither knows a key by name.
+// Describes how each idempotency policy setting is parsed and formatted. The loader and `explain` iterate over these
+// descriptions instead of handling each setting separately.
 
 #include <algorithm>
 #include <cstdint>
@@ -16,7 +16,7 @@
 namespace oncegate::config {
 
 struct Setting {
-    std::string path;  ///< "in_flight.wait"
+    std::string path;  ///< For example, "in_flight.wait".
 
     /// Stores the node's value in the policy. After an error, the caller must discard the policy.
     std::function<void(const Node&, Diagnostics&, core::Policy&)> read;
@@ -24,12 +24,12 @@ struct Setting {
     /// Formats the value as YAML. An empty result omits the setting from `explain`.
     std::function<std::string(const core::Policy&)> show;
 
-    /// What a key without a value means: an error, as if it were not written, or an empty text.
+    /// How a key without a value is treated: as an error, as if it were absent, or as an empty string.
     enum class Blank : std::uint8_t { invalid, ignored, empty };
     Blank blank = Blank::invalid;
 };
 
-/// The groups that policy_settings() concatenates.
+/// Each function returns one group of related settings. policy_settings() concatenates the groups.
 std::vector<Setting> mode_settings();
 std::vector<Setting> key_settings();
 std::vector<Setting> identity_settings();
@@ -38,7 +38,7 @@ std::vector<Setting> record_settings();
 std::vector<Setting> error_settings();
 std::vector<Setting> delivery_settings();
 
-/// Formats a value with the reader's format() if it has one, as readers of units and enumerations do.
+/// Formats a value as YAML. Uses the reader's format() if it has one (Duration, Size and Choice do).
 std::string format_value(const auto& reader, const auto& value) {
     if constexpr (requires { reader.format(value); }) {
         return reader.format(value);

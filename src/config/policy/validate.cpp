@@ -22,15 +22,15 @@ void check_key(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& key = resolved.policy.key;
     if (key.min_length > key.max_length) {
         errors.add(resolved.node_for("key.min_length", "key.max_length"),
-                   "key.min_length {} is above key.max_length {}", key.min_length, key.max_length);
+                   "key.min_length ({}) must not exceed key.max_length ({})", key.min_length, key.max_length);
     }
-    const bool elsewhere = std::ranges::any_of(key.from, [](const auto& parts) {
+    const bool has_non_header_source = std::ranges::any_of(key.from, [](const auto& parts) {
         return std::ranges::any_of(parts,
                                    [](const KeyLocation& part) { return part.kind != KeyLocation::Kind::header; });
     });
-    if (elsewhere && key.syntax == core::KeySyntax::string) {
+    if (has_non_header_source && key.syntax == core::KeySyntax::string) {
         errors.add(resolved.node_for("key.syntax", "key.from"),
-                   "syntax string is for header fields; a key from elsewhere needs key.syntax: bare or any");
+                   "key.syntax: string applies only to headers; use 'bare' or 'any' for a key in the query or body");
     }
 }
 
@@ -38,144 +38,156 @@ void check_in_flight(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.in_flight;
     for (const auto* path : {"in_flight.wait", "in_flight.waiters"}) {
         if (rule.action != InFlightRule::Action::reject || !resolved.is_explicit(path)) continue;
-        errors.add(resolved.node_for(path), "has no effect without in_flight.action: wait");
+        errors.add(resolved.node_for(path), "has no effect unless in_flight.action is 'wait'");
     }
     if (rule.action == InFlightRule::Action::wait && rule.wait.count() == 0 &&
         !resolved.is_explicit("in_flight.wait")) {
-        errors.add(resolved.node_for("in_flight.action"), "wait needs in_flight.wait, the longest time to wait");
+        errors.add(resolved.node_for("in_flight.action"),
+                   "'wait' requires in_flight.wait, which sets the maximum waiting time");
     }
 }
 
 void check_statuses(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& record = resolved.policy.record;
     if (!record.free_statuses.overlaps(record.unknown_statuses)) return;
-    core::StatusSet both;
+    core::StatusSet overlap;
     for (int status = 200; status < 600; ++status) {
-        if (record.free_statuses.contains(status) && record.unknown_statuses.contains(status)) both.add(status, status);
+        if (record.free_statuses.contains(status) && record.unknown_statuses.contains(status))
+            overlap.add(status, status);
     }
     errors.add(resolved.node_for("record.unknown_statuses", "record.free_statuses"),
-               "{} would be in record.free_statuses and in record.unknown_statuses; a status has one meaning",
-               both.describe());
+               "{} cannot be in both record.free_statuses and record.unknown_statuses", overlap.describe());
 }
 
 void check_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (policy.ttl < policy.lease) {
-        errors.add(resolved.node_for("ttl", "lease"), "ttl {} is below lease {}", duration_text(policy.ttl),
-                   duration_text(policy.lease));
+        errors.add(resolved.node_for("ttl", "lease"), "ttl ({}) must not be shorter than lease ({})",
+                   duration_text(policy.ttl), duration_text(policy.lease));
     }
     if (policy.after_ttl == core::AfterTtl::reject && policy.tombstone.count() == 0) {
         errors.add(resolved.node_for("after_ttl"),
-                   "reject needs tombstone, the time for which an expired key is remembered");
+                   "'reject' requires a non-zero tombstone, which sets how long expired keys are retained");
     }
 }
 
-/// Whether `inner` leads into what `outer` leads to.
+/// Returns true if the JSON pointer `inner` refers to a descendant of `outer`.
 bool is_inside(const std::string& inner, const std::string& outer) {
     return inner.size() > outer.size() && inner.starts_with(outer) && inner[outer.size()] == '/';
 }
 
-/// What is left out must be a piece of something that is compared.
+/// Checks that each ignored pointer is nested inside a value that the fingerprint includes.
 void check_ignore(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
     if (rule.off || rule.ignore.empty()) return;
     const auto report = [&](const std::string& reason) { errors.add(resolved.node_for("fingerprint.ignore"), reason); };
-    if (rule.body != core::BodyComparison::json) return report("works on JSON only; it needs fingerprint.body: json");
+    if (rule.body != core::BodyComparison::json) return report("requires fingerprint.body: json");
     using Kind = core::FingerprintPart::Kind;
     for (const auto& pointer : rule.ignore) {
         bool has_effect = false;
         for (const auto& part : rule.include) {
-            const bool whole = part.kind == Kind::json && (part.name == pointer || is_inside(part.name, pointer));
-            if (whole)
-                return report(fmt::format("{} leaves out all of json:{}, which include names", pointer, part.name));
+            const bool excludes_part =
+                part.kind == Kind::json && (part.name == pointer || is_inside(part.name, pointer));
+            if (excludes_part)
+                return report(fmt::format("{} excludes all of json:{}, which is listed in fingerprint.include", pointer,
+                                          part.name));
             has_effect =
                 has_effect || part.kind == Kind::body || (part.kind == Kind::json && is_inside(pointer, part.name));
         }
-        if (!has_effect) return report(pointer + " has no effect: nothing that include names holds it");
+        if (!has_effect)
+            return report(pointer + " has no effect because it is not inside any part of fingerprint.include");
     }
 }
 
-/// Another comparison than the default, of a body that takes no part.
+/// Reports a non-default `fingerprint.body` if the fingerprint does not include the body.
 void check_body_comparison(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
     if (rule.off || rule.body == core::BodyComparison::bytes || !resolved.is_explicit("fingerprint.body")) return;
-    if (!rule.ignore.empty()) return;  // check_ignore() says it of what is ignored
+    if (!rule.ignore.empty()) return;  // check_ignore() reports this case.
     using Kind = core::FingerprintPart::Kind;
     if (has_kind(rule.include, Kind::body) || has_kind(rule.include, Kind::json)) return;
-    errors.add(resolved.node_for("fingerprint.body"), "has no effect: body is not in fingerprint.include");
+    errors.add(resolved.node_for("fingerprint.body"),
+               "has no effect because fingerprint.include does not contain 'body'");
 }
 
-/// `{key}` stands for one text: a compound key has several.
+/// Reports settings that are incompatible with outcome probes.
 void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (policy.unknown_outcome != core::UnknownOutcome::ask) return;
     if (policy.expose_token) {
-        errors.add(resolved.node_for("expose_token", "unknown_outcome"),
-                   "ask and expose_token do not go together: a question takes the key from the attempt that it is "
-                   "about, whose upstream could then not record its answer; write unknown_outcome: retry, or hold");
+        errors.add(
+            resolved.node_for("expose_token", "unknown_outcome"),
+            "expose_token cannot be combined with unknown_outcome: ask because an outcome probe takes over the key, "
+            "which prevents the upstream from recording its response; set unknown_outcome to 'retry' or 'hold'");
     }
     if (!resolved.is_explicit("ask")) return;
     const bool compound = std::ranges::any_of(policy.key.from, [](const auto& parts) { return parts.size() > 1; });
-    if (compound) errors.add(resolved.node_for("ask"), "{key} cannot stand for a key of several parts (key.from: all)");
+    if (compound)
+        errors.add(resolved.node_for("ask"),
+                   "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
 }
 
-/// A question about a key is a GET of its own: it has no body, and another method and path than the request it is
-/// about.
+/// Reports key sources and scope parts that conflict with `status_endpoint`. A status query is a separate GET request,
+/// so it cannot supply the body, method or path of the original request.
 void check_status_endpoint(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (!policy.status_endpoint) return;
     const auto report = [&](const std::string& reason) { errors.add(resolved.node_for("status_endpoint"), reason); };
-    if (core::reads_content(policy.key)) report("needs a key in a header or in the query; key.from looks into bodies");
+    if (core::reads_body(policy.key))
+        report("requires a key in a header or query parameter, but key.from reads the request body");
     for (const auto& part : policy.scope) {
-        const bool of_the_request =
+        const bool needs_original_request =
             part.kind == core::ScopePart::Kind::method || part.kind == core::ScopePart::Kind::path;
-        if (of_the_request) report("cannot find keys whose scope has " + core::name_of(part));
+        if (needs_original_request) report("cannot be enabled when the scope includes " + core::scope_part_name(part));
     }
 }
 
-/// A kept request must come to its turn while its key lives.
+/// Checks that the completer's delays are shorter than the TTL, so that a stored request is sent before it expires.
 void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
-    const auto check = [&](const char* what, milliseconds time) {
+    const auto check = [&](const char* label, milliseconds time) {
         if (time < policy.ttl) return;
-        errors.add(resolved.node_for("completer", "ttl"), "the completer's {} {} is not below ttl {}", what,
+        errors.add(resolved.node_for("completer", "ttl"), "{} ({}) must be shorter than ttl ({})", label,
                    duration_text(time), duration_text(policy.ttl));
     };
-    check("after", policy.completer->after);
-    check("longest backoff", policy.completer->backoff_longest);
+    check("completer.after", policy.completer->after);
+    check("the maximum of completer.backoff", policy.completer->backoff_max);
 }
 
-/// Written, and not what it is anyway.
+/// Reports explicit, non-default `in_flight` and `replay` settings, which asynchronous delivery ignores.
 void check_async_replay_settings(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy defaults;
     for (const auto& setting : policy_settings()) {
-        const bool about_duplicates = setting.path.starts_with("in_flight.") || setting.path.starts_with("replay.");
-        if (!about_duplicates || !resolved.is_explicit(setting.path)) continue;
+        const bool affects_duplicates = setting.path.starts_with("in_flight.") || setting.path.starts_with("replay.");
+        if (!affects_duplicates || !resolved.is_explicit(setting.path)) continue;
         if (setting.show(resolved.policy) == setting.show(defaults)) continue;
         errors.add(resolved.node_for(setting.path),
-                   "has no effect with delivery: async, where each duplicate gets the accepted answer");
+                   "has no effect with delivery: async because every duplicate receives the 'accepted' response");
     }
 }
 
 void check_async(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (policy.mode == core::Mode::shadow) {
-        errors.add(resolved.node_for("mode"),
-                   "shadow forwards every request at once; delivery: async cannot be tried out that way");
+        errors.add(
+            resolved.node_for("mode"),
+            "'shadow' cannot be combined with delivery: async because shadow mode forwards every request immediately");
     }
     if (policy.unknown_outcome == UnknownOutcome::ask || policy.unknown_outcome == UnknownOutcome::fail) {
-        errors.add(resolved.node_for("unknown_outcome", "delivery"),
-                   "delivery: async needs unknown_outcome: retry, or hold when nothing may be sent twice");
+        errors.add(
+            resolved.node_for("unknown_outcome", "delivery"),
+            "delivery: async requires unknown_outcome to be 'retry', or 'hold' if a request must never be sent twice");
     }
     if (policy.store_down == core::StoreDown::pass) {
         errors.add(resolved.node_for("store_down"),
-                   "delivery: async acknowledges what is stored; without its store there is nothing to pass");
+                   "'pass' cannot be combined with delivery: async because a request must be stored before it is "
+                   "acknowledged; use 'reject'");
     }
     check_async_replay_settings(resolved, errors);
     if (policy.order && policy.expose_token) {
         errors.add(resolved.node_for("expose_token", "order"),
-                   "order and expose_token do not go together: an answer that the upstream records itself comes past "
-                   "the order");
+                   "expose_token cannot be combined with order because a response recorded by the upstream bypasses "
+                   "sequence tracking");
     }
 }
 
@@ -186,10 +198,11 @@ void check_delivery(const ResolvedPolicy& resolved, Diagnostics& errors) {
     if (policy.delivery == Delivery::async) return check_async(resolved, errors);
     if (policy.completer && policy.unknown_outcome != UnknownOutcome::retry) {
         errors.add(resolved.node_for("completer"),
-                   "sends again what may have been done; that needs unknown_outcome: retry");
+                   "requires unknown_outcome: retry because the completer resends requests that may already have been "
+                   "executed");
     }
     for (const auto* path : {"accepted", "order"}) {
-        if (resolved.is_explicit(path)) errors.add(resolved.node_for(path), "has no effect without delivery: async");
+        if (resolved.is_explicit(path)) errors.add(resolved.node_for(path), "has no effect unless delivery is 'async'");
     }
 }
 
@@ -199,8 +212,8 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (policy.scope.empty() && policy.mode != core::Mode::off && !resolved.is_explicit("scope")) {
         errors.add(*resolved.block,
-                   "scope must be written: it says whose key it is, such as [route, header:Authorization]; "
-                   "[route] when all clients share one scope");
+                   "scope is required; use a scope such as [route, header:Authorization] to separate the keys of "
+                   "different clients, or [route] if all clients share one scope");
     }
     check_key(resolved, errors);
     check_in_flight(resolved, errors);
@@ -209,13 +222,15 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_ask(resolved, errors);
     check_body_comparison(resolved, errors);
     if (policy.suspect_window.count() > 0 && policy.fingerprint.off) {
-        errors.add(resolved.node_for("suspect_window"), "compares fingerprints, and fingerprint is off");
+        errors.add(resolved.node_for("suspect_window"),
+                   "requires a fingerprint; enable fingerprint or remove suspect_window");
     }
     if (resolved.is_explicit("ask") && policy.unknown_outcome != core::UnknownOutcome::ask) {
-        errors.add(resolved.node_for("ask"), "has no effect without unknown_outcome: ask");
+        errors.add(resolved.node_for("ask"), "has no effect unless unknown_outcome is 'ask'");
     }
     if (policy.unknown_outcome == core::UnknownOutcome::ask && !resolved.is_explicit("ask")) {
-        errors.add(resolved.node_for("unknown_outcome"), "ask needs the block ask: { get: \"/path/{key}\" }");
+        errors.add(resolved.node_for("unknown_outcome"),
+                   "'ask' requires an outcome probe; add ask: { get: \"/path/{key}\" }");
     }
     check_ignore(resolved, errors);
     check_delivery(resolved, errors);

@@ -10,7 +10,7 @@ namespace oncegate::config {
 
 namespace {
 
-/// What is quoted from the file may hold line ends, and what a terminal takes for commands.
+/// Escapes control characters, because values quoted from the file can contain newlines or terminal escape sequences.
 std::string escape_controls(std::string_view message) {
     std::string line;
     for (const char c : message) {
@@ -26,13 +26,24 @@ std::string escape_controls(std::string_view message) {
     return line;
 }
 
+/// Replaces the user name and password of each quoted URL in `message`, because configuration errors are logged.
+std::string redact_credentials(std::string message) {
+    for (auto start = message.find("://"); start != std::string::npos; start = message.find("://", start)) {
+        start += 3;
+        if (message[message.rfind(' ', start - 1) + 1] != '\'') continue;
+        const auto at = message.rfind('@');
+        if (at != std::string::npos && at > start) message.replace(start, at - start, "***");
+    }
+    return message;
+}
+
 }  // namespace
 
 std::string ConfigError::text() const { return fmt::format("{}:{}:{}: {}", file, line, column, message); }
 
 void Diagnostics::add(SourceLocation location, std::string_view message) {
     ++count_;
-    if (!muted_.contains(location)) messages_.emplace(location, escape_controls(message));
+    if (!muted_.contains(location)) messages_.emplace(location, redact_credentials(escape_controls(message)));
 }
 
 void Diagnostics::add(const Node& node, std::string_view message) {
@@ -55,8 +66,8 @@ std::size_t edit_distance(std::string_view a, std::string_view b) {
     std::iota(cost[0].begin(), cost[0].end(), std::size_t{0});
     for (std::size_t i = 1; i <= a.size(); ++i) {
         for (std::size_t j = 1; j <= b.size(); ++j) {
-            const std::size_t differs = a[i - 1] == b[j - 1] ? 0 : 1;
-            cost[i][j] = std::min({cost[i - 1][j] + 1, cost[i][j - 1] + 1, cost[i - 1][j - 1] + differs});
+            const std::size_t substitution_cost = a[i - 1] == b[j - 1] ? 0 : 1;
+            cost[i][j] = std::min({cost[i - 1][j] + 1, cost[i][j - 1] + 1, cost[i - 1][j - 1] + substitution_cost});
             if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1]) {
                 cost[i][j] = std::min(cost[i][j], cost[i - 2][j - 2] + 1);
             }
@@ -65,13 +76,13 @@ std::size_t edit_distance(std::string_view a, std::string_view b) {
     return cost[a.size()][b.size()];
 }
 
-std::string name_hint(std::string_view written, const std::vector<std::string>& known) {
+std::string name_hint(std::string_view input, const std::vector<std::string>& known) {
     constexpr std::size_t max_compared_length = 64;
     const std::string* nearest = nullptr;
-    std::size_t nearest_distance = std::max<std::size_t>(1, written.size() / 3) + 1;
-    if (written.size() <= max_compared_length) {
+    std::size_t nearest_distance = std::max<std::size_t>(1, input.size() / 3) + 1;
+    if (input.size() <= max_compared_length) {
         for (const auto& name : known) {
-            const auto distance = edit_distance(written, name);
+            const auto distance = edit_distance(input, name);
             if (distance < nearest_distance) {
                 nearest = &name;
                 nearest_distance = distance;

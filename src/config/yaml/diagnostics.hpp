@@ -1,5 +1,5 @@
 #pragma once
-// Every error of one configuration, each with its place. Collected, not thrown: a user sees all of them at once.
+// Collects configuration errors with their source locations, so that a single run can report all of them.
 
 #include <fmt/format.h>
 
@@ -14,23 +14,22 @@
 
 namespace oncegate::config {
 
-/// `message` is one sentence with a hint where there is one. Line and column are 0 when it is about the file as a
-/// whole: it cannot be read.
+/// A configuration error with a single-line message. `line` and `column` are 0 if the file could not be read.
 struct ConfigError {
     std::string file;
     std::size_t line = 0;
     std::size_t column = 0;
     std::string message;
 
-    /// FILE:LINE:COL: message
+    /// Formats the error as `FILE:LINE:COL: message`.
     std::string text() const;
 };
 
 class Diagnostics {
  public:
-    /// Control characters of the message are written as escapes: it is one line, whatever it quotes.
+    /// Adds an error. Control characters are escaped so that the message is always a single line.
     void add(SourceLocation location, std::string_view message);
-    /// The message after the node's path: "server.threads: must be a whole number".
+    /// Adds an error prefixed with the node's path, as in "server.threads: has no value".
     void add(const Node& node, std::string_view message);
     /// Formats the message with fmt. `where` is a Node or a SourceLocation.
     template <class Where, class First, class... Rest>
@@ -38,24 +37,25 @@ class Diagnostics {
              const Rest&... rest) {
         add(where, fmt::format(format, first, rest...));
     }
-    /// Adds an error and returns nullopt, which is the result of a reader that failed.
+    /// Adds an error and returns nullopt, so that a reader can fail with `return errors.reject(...)`.
     template <class... Args>
     std::nullopt_t reject(const Node& node, fmt::format_string<const Args&...> format, const Args&... args) {
         add(node, fmt::format(format, args...));
         return std::nullopt;
     }
 
-    /// Drops what will be added at this place: it would only repeat in other words what is reported there already.
+    /// Suppresses further errors at this location, which would only be consequences of an error already reported.
     void mute(SourceLocation location) { muted_.insert(location); }
 
-    /// Grows with every report, dropped ones included: compare it to learn whether something was wrong.
+    /// Returns the number of errors added, including muted and duplicate ones. Callers compare the count before and
+    /// after a step to detect failure.
     std::size_t count() const { return count_; }
 
-    /// Notes a key that may be written at this place, whether it was or not.
+    /// Records that `key` is valid in `section`, whether or not the file sets it.
     void register_key(const Node& section, std::string_view key);
     const std::set<std::string>& known_keys() const { return known_keys_; }
 
-    /// In the file's order; what was found twice appears once.
+    /// Returns the errors sorted by source location, without duplicates.
     std::vector<ConfigError> sorted(const std::string& file) const;
 
  private:
@@ -65,10 +65,11 @@ class Diagnostics {
     std::set<std::string> known_keys_;
 };
 
-/// Levenshtein's distance where swapping two neighbours counts once: the commonest slip of the fingers.
+/// Returns the Levenshtein distance, except that transposing adjacent characters (a common typo) counts as one edit.
 std::size_t edit_distance(std::string_view a, std::string_view b);
 
-/// "; did you mean 'request_body'?" when one of `known` is near, else "; expected one of a, b, c" when they are few.
-std::string name_hint(std::string_view written, const std::vector<std::string>& known);
+/// Returns a suffix for an error about an unknown name: "; did you mean 'x'?" if `input` resembles a known name,
+/// "; expected one of a, b, c" if there are few known names, and otherwise an empty string.
+std::string name_hint(std::string_view input, const std::vector<std::string>& known);
 
 }  // namespace oncegate::config

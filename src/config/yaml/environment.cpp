@@ -16,18 +16,19 @@ bool is_variable_name(std::string_view name) {
     return std::ranges::all_of(name, [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; });
 }
 
-/// The value of what stands between `${` and `}`.
-Result<std::string, Error> value_of(std::string_view reference, const Environment& environment) {
-    const auto split = reference.find(":-");
-    const std::string name(reference.substr(0, split));
+/// Expands one variable reference. `reference` is the text between `${` and `}`.
+Result<std::string, Error> expand_reference(std::string_view reference, const Environment& environment) {
+    const auto separator = reference.find(":-");
+    const std::string name(reference.substr(0, separator));
     if (!is_variable_name(name)) {
-        return Error{fmt::format("'${{{}}}' is not ${{NAME}} or ${{NAME:-default}}", reference)};
+        return Error{
+            fmt::format("invalid variable reference '${{{}}}'; use ${{NAME}} or ${{NAME:-default}}", reference)};
     }
     auto value = environment(name);
-    if (split != std::string_view::npos && (!value || value->empty()))
-        return {boost::system::in_place_value, std::string(reference.substr(split + 2))};
+    if (separator != std::string_view::npos && (!value || value->empty()))
+        return {boost::system::in_place_value, std::string(reference.substr(separator + 2))};
     if (value) return {boost::system::in_place_value, *value};
-    return Error{fmt::format("the environment variable {0} is not set; set it, or write ${{{0}:-default}}", name)};
+    return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
 }
 
 }  // namespace
@@ -43,19 +44,19 @@ Environment process_environment() {
 Result<std::string, Error> substitute(std::string_view text, const Environment& environment) {
     std::string out;
     while (true) {
-        const auto at = text.find("${");
-        if (at == std::string_view::npos) return {boost::system::in_place_value, out.append(text)};
-        if (at > 0 && text[at - 1] == '$') {
-            out.append(text.substr(0, at - 1)).append("${");
-            text.remove_prefix(at + 2);
+        const auto start = text.find("${");
+        if (start == std::string_view::npos) return {boost::system::in_place_value, out.append(text)};
+        if (start > 0 && text[start - 1] == '$') {
+            out.append(text.substr(0, start - 1)).append("${");
+            text.remove_prefix(start + 2);
             continue;
         }
-        out.append(text.substr(0, at));
-        const auto end = text.find('}', at);
+        out.append(text.substr(0, start));
+        const auto end = text.find('}', start);
         if (end == std::string_view::npos) {
-            return Error{"'${' without a '}' after it; write $${ for the two characters"};
+            return Error{"'${' has no closing '}'; use $${ for a literal '${'"};
         }
-        const auto value = value_of(text.substr(at + 2, end - at - 2), environment);
+        const auto value = expand_reference(text.substr(start + 2, end - start - 2), environment);
         if (!value) return value.error();
         out.append(*value);
         text.remove_prefix(end + 1);

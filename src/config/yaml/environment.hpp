@@ -1,6 +1,6 @@
 #pragma once
-// `${NAME}` and `${NAME:-default}` in the values of a configuration. The environment is an argument: nothing here reads
-// the process's own but process_environment().
+// Expands `${NAME}` and `${NAME:-default}` in configuration values. Only process_environment() accesses the real
+// environment, so tests can supply their own variables.
 
 #include <functional>
 #include <optional>
@@ -11,13 +11,13 @@
 
 namespace oncegate::config {
 
-/// Value of an environment variable, or nothing.
+/// Returns the value of an environment variable, or nullopt if it is not set.
 using Environment = std::function<std::optional<std::string>(const std::string& name)>;
 Environment process_environment();
 
-/// `text` with every reference replaced; `$${` stands for a literal `${`, any other `$` for itself. A default may be
-/// empty and is taken as it is (it is not searched for references). `:-` also replaces a variable that is set but
-/// empty, as in a shell. Fails if a variable is not set or a reference is malformed.
+/// Returns `text` with all variable references expanded. `$${` produces a literal `${`, and any other `$` is unchanged.
+/// As in a shell, the default applies if the variable is unset or empty. A default may be empty and is not expanded.
+/// Fails if a reference is malformed or a variable without a default is not set.
 Result<std::string, Error> substitute(std::string_view text, const Environment& environment);
 
 }  // namespace oncegate::config

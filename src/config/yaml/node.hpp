@@ -1,6 +1,6 @@
 #pragma once
-// YAML as a tree in which every node knows its place and its path. Typing is left to the readers: a scalar is its text
-// and whether it was quoted, so that `010`, `yes` and `~` are never guessed at. Duplicate keys are errors.
+// A YAML tree that records the source location and path of each node. Scalars store only their text and quoting style.
+// The readers convert them, so values such as `010` and `yes` are never implicitly typed.
 
 #include <compare>
 #include <cstdint>
@@ -10,7 +10,7 @@
 
 namespace oncegate::config {
 
-/// Lines and columns count from 1; columns count bytes.
+/// A 1-based line and column. Columns are measured in bytes.
 struct SourceLocation {
     std::size_t line = 0;
     std::size_t column = 0;
@@ -23,20 +23,20 @@ struct Node {
     enum class Style : std::uint8_t { plain, quoted };
     struct Entry;
 
-    Kind kind = Kind::blank;  ///< blank: nothing after the colon, `~` or `null`
+    Kind kind = Kind::blank;  ///< A blank node is a missing value, `~` or `null`.
     Style style = Style::plain;
     SourceLocation location;
-    std::string path;            ///< "routes[0].match.path"; empty for the whole document
-    std::string text;            ///< of a scalar, environment substituted
-    std::vector<Node> items;     ///< of a list
-    std::vector<Entry> entries;  ///< of a mapping, in the file's order, no key twice
+    std::string path;            ///< For example, "routes[0].match.path". Empty for the root.
+    std::string text;            ///< A scalar's text, with environment variables expanded.
+    std::vector<Node> items;     ///< A list's items.
+    std::vector<Entry> entries;  ///< A mapping's entries in source order. Keys are unique.
 
     const Node* find(std::string_view key) const;
 };
 
 struct Node::Entry {
     std::string key;
-    SourceLocation location;  ///< of the key
+    SourceLocation location;  ///< The location of the key.
     Node value;
 };
 

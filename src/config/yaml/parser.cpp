@@ -13,24 +13,24 @@ namespace oncegate::config {
 
 namespace {
 
-/// Aliases of aliases can make a short text into a huge tree.
+/// Limits alias expansion, because nested aliases can grow exponentially (the "billion laughs" attack).
 constexpr std::size_t max_nodes = 100'000;
 
-SourceLocation location_of(const YAML::Mark& mark) {
+SourceLocation to_location(const YAML::Mark& mark) {
     if (mark.is_null()) return {};
     return {static_cast<std::size_t>(mark.line) + 1, static_cast<std::size_t>(mark.column) + 1};
 }
 
-Node blank_at(SourceLocation location) {
+Node make_blank(SourceLocation location) {
     Node node;
     node.location = location;
     return node;
 }
 
-std::size_t size_of(const Node& node) {
+std::size_t count_nodes(const Node& node) {
     std::size_t nodes = 1;
-    for (const auto& item : node.items) nodes += size_of(item);
-    for (const auto& entry : node.entries) nodes += size_of(entry.value);
+    for (const auto& item : node.items) nodes += count_nodes(item);
+    for (const auto& entry : node.entries) nodes += count_nodes(entry.value);
     return nodes;
 }
 
@@ -44,24 +44,25 @@ class TreeBuilder final : public YAML::EventHandler {
     void OnDocumentEnd() override {}
 
     void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override {
-        const Node node = blank_at(location_of(mark));
-        keep(anchor, node);
+        const Node node = make_blank(to_location(mark));
+        save_anchor(anchor, node);
         attach(node);
     }
 
     void OnAlias(const YAML::Mark& mark, YAML::anchor_t anchor) override {
-        const auto named = anchors_.find(anchor);
-        if (named == anchors_.end()) {
-            errors_.add(location_of(mark), "an alias cannot stand inside what it names");
-            return attach(blank_at(location_of(mark)));
+        const auto target = anchors_.find(anchor);
+        if (target == anchors_.end()) {
+            errors_.add(to_location(mark), "recursive YAML aliases are not supported");
+            return attach(make_blank(to_location(mark)));
         }
-        nodes_ += size_of(named->second);
+        nodes_ += count_nodes(target->second);
         if (nodes_ > max_nodes) {
-            if (!too_large_) errors_.add(location_of(mark), "aliases make this file too large");
+            if (!too_large_)
+                errors_.add(to_location(mark), "the configuration is too large after expanding YAML aliases");
             too_large_ = true;
-            return attach(blank_at(location_of(mark)));
+            return attach(make_blank(to_location(mark)));
         }
-        attach(Node(named->second));
+        attach(Node(target->second));
     }
 
     void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
@@ -70,9 +71,9 @@ class TreeBuilder final : public YAML::EventHandler {
         Node node;
         node.kind = Node::Kind::scalar;
         node.style = tag == "?" ? Node::Style::plain : Node::Style::quoted;
-        node.location = location_of(mark);
+        node.location = to_location(mark);
         node.text = value;
-        keep(anchor, node);
+        save_anchor(anchor, node);
         attach(std::move(node));
     }
 
@@ -101,18 +102,18 @@ class TreeBuilder final : public YAML::EventHandler {
 
     void check_tag(const YAML::Mark& mark, const std::string& tag) {
         if (tag != "?" && tag != "!" && tag != "tag:yaml.org,2002:str" && !tag.empty()) {
-            errors_.add(location_of(mark), "YAML tags are not used here; quote the value to make it text");
+            errors_.add(to_location(mark), "YAML tags are not supported; to specify a string, quote the value");
         }
     }
 
-    void keep(YAML::anchor_t anchor, const Node& node) {
+    void save_anchor(YAML::anchor_t anchor, const Node& node) {
         if (anchor != 0) anchors_[anchor] = node;
     }
 
     void open(Node::Kind kind, const YAML::Mark& mark, YAML::anchor_t anchor) {
         Frame frame;
         frame.node.kind = kind;
-        frame.node.location = location_of(mark);
+        frame.node.location = to_location(mark);
         frame.anchor = anchor;
         stack_.push_back(std::move(frame));
     }
@@ -125,7 +126,7 @@ class TreeBuilder final : public YAML::EventHandler {
                 if (frame.node.find(entry.key) == nullptr) frame.node.entries.push_back(std::move(entry));
             }
         }
-        keep(frame.anchor, frame.node);
+        save_anchor(frame.anchor, frame.node);
         attach(std::move(frame.node));
     }
 
@@ -149,14 +150,13 @@ class TreeBuilder final : public YAML::EventHandler {
 
     void add_entry(Frame& frame, const Node& key, Node value) {
         if (key.kind != Node::Kind::scalar) {
-            errors_.add(key.location, "a key must be text");
+            errors_.add(key.location, "a mapping key must be a string");
         } else if (key.text == "<<" && key.style == Node::Style::plain) {
             merge(frame, std::move(value));
         } else if (const auto* first = frame.node.find(key.text)) {
-            errors_.add(key.location, "duplicate key '{}'; it was already given in line {}", key.text,
-                        first->location.line);
+            errors_.add(key.location, "duplicate key '{}'; first defined on line {}", key.text, first->location.line);
         } else {
-            // yaml-cpp places what is not there at the next token, which is another key's.
+            // yaml-cpp reports a missing value at the next token, which belongs to another key.
             if (value.kind == Node::Kind::blank) value.location = key.location;
             frame.node.entries.push_back({key.text, key.location, std::move(value)});
         }
@@ -168,7 +168,7 @@ class TreeBuilder final : public YAML::EventHandler {
         } else if (value.kind == Node::Kind::list) {
             for (auto& item : value.items) merge(frame, std::move(item));
         } else {
-            errors_.add(value.location, "'<<' merges mappings only");
+            errors_.add(value.location, "the value of the merge key '<<' must be a mapping or a list of mappings");
         }
     }
 
@@ -180,9 +180,9 @@ class TreeBuilder final : public YAML::EventHandler {
     bool too_large_ = false;
 };
 
-void substitute_in(Node& node, const Environment& environment, Diagnostics& errors) {
-    for (auto& item : node.items) substitute_in(item, environment, errors);
-    for (auto& entry : node.entries) substitute_in(entry.value, environment, errors);
+void expand_variables(Node& node, const Environment& environment, Diagnostics& errors) {
+    for (auto& item : node.items) expand_variables(item, environment, errors);
+    for (auto& entry : node.entries) expand_variables(entry.value, environment, errors);
     if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
     auto text = substitute(node.text, environment);
     if (!text) {
@@ -195,13 +195,14 @@ void substitute_in(Node& node, const Environment& environment, Diagnostics& erro
     node.style = Node::Style::plain;
 }
 
-/// YAML allows no control characters, but yaml-cpp accepts them.
-bool is_text(std::string_view yaml, Diagnostics& errors) {
+/// Reports the first control character, if any, and returns false. YAML forbids control characters other than tabs and
+/// line breaks, but yaml-cpp accepts them.
+bool check_characters(std::string_view yaml, Diagnostics& errors) {
     SourceLocation location{1, 1};
     for (const char c : yaml) {
         const auto byte = static_cast<unsigned char>(c);
         if ((byte < 0x20 && c != '\t' && c != '\n' && c != '\r') || byte == 0x7f) {
-            errors.add(location, "not valid YAML: a control character");
+            errors.add(location, "invalid YAML: unexpected control character");
             return false;
         }
         location =
@@ -210,7 +211,7 @@ bool is_text(std::string_view yaml, Diagnostics& errors) {
     return true;
 }
 
-/// What most often is behind an error of the parser, which itself names only what it looked for.
+/// Returns a hint about the likely cause of a syntax error. yaml-cpp reports only the token that it expected.
 std::string syntax_hint(std::string_view yaml, const YAML::ParserException& error) {
     const std::string_view message = error.msg;
     std::string_view line = yaml;
@@ -226,25 +227,26 @@ std::string syntax_hint(std::string_view yaml, const YAML::ParserException& erro
         if (line[column] == '{') return fmt::format(hint, '{', R"(["http://${HOST}"] or { path: "/orders/{id}" })");
     }
     if (line.find("]:") != std::string_view::npos && line.find_first_of("\"'") == std::string_view::npos) {
-        return "; an address that begins with [ needs quotes";
+        return "; an address that starts with '[' must be quoted";
     }
-    if (message.find("flow not found") != std::string_view::npos) return "; a ] or } is missing before this";
+    if (message.find("flow not found") != std::string_view::npos)
+        return "; check for a missing ']' or '}' before this position";
     if (message.find("not found") == std::string_view::npos && message != "illegal map value") return {};
     const auto indentation = line.substr(0, line.find_first_not_of(" \t"));
     if (indentation.find('\t') != std::string_view::npos) return "; the line is indented with a tab; use spaces";
-    return "; is the line indented like its neighbours? A text with ': ' in it needs quotes";
+    return "; check the indentation, and quote any value that contains ': '";
 }
 
-void name_paths(Node& node, const std::string& path) {
+void assign_paths(Node& node, const std::string& path) {
     node.path = path;
-    for (std::size_t i = 0; i < node.items.size(); ++i) name_paths(node.items[i], fmt::format("{}[{}]", path, i));
-    for (auto& entry : node.entries) name_paths(entry.value, path.empty() ? entry.key : path + "." + entry.key);
+    for (std::size_t i = 0; i < node.items.size(); ++i) assign_paths(node.items[i], fmt::format("{}[{}]", path, i));
+    for (auto& entry : node.entries) assign_paths(entry.value, path.empty() ? entry.key : path + "." + entry.key);
 }
 
 }  // namespace
 
 std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors) {
-    if (!is_text(yaml, errors)) return std::nullopt;
+    if (!check_characters(yaml, errors)) return std::nullopt;
     std::istringstream input{std::string(yaml)};
     TreeBuilder builder(errors);
     Node root;
@@ -253,14 +255,14 @@ std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environ
         if (!parser.HandleNextDocument(builder)) return root;
         root = builder.take_root();
         if (parser.HandleNextDocument(builder)) {
-            errors.add(builder.take_root().location, "a second YAML document; the file may hold one only");
+            errors.add(builder.take_root().location, "the file must contain only one YAML document");
         }
     } catch (const YAML::ParserException& error) {
-        errors.add(location_of(error.mark), "not valid YAML: {}{}", error.msg, syntax_hint(yaml, error));
+        errors.add(to_location(error.mark), "invalid YAML: {}{}", error.msg, syntax_hint(yaml, error));
         return std::nullopt;
     }
-    name_paths(root, "");
-    substitute_in(root, environment, errors);
+    assign_paths(root, "");
+    expand_variables(root, environment, errors);
     return root;
 }
 

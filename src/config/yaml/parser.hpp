@@ -9,9 +9,10 @@
 
 namespace oncegate::config {
 
-/// The document's root, or nothing when the text is not YAML. Anchors, aliases and the `<<` merge key are resolved;
-/// tags, several documents and keys that are not text are reported. A blank document is a blank node.
-/// A scalar in which a variable was replaced counts as plain, and as blank when nothing is left of a plain one.
+/// Parses a document and returns its root, or nullopt on a syntax error. An empty document yields a blank node.
+/// Resolves anchors, aliases and `<<` merge keys. Reports tags, multiple documents, and duplicate or non-string keys.
+/// A scalar that contains a variable is treated as unquoted after expansion. An unquoted scalar that expands to an
+/// empty string becomes a blank node.
 std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors);
 
 }  // namespace oncegate::config

@@ -18,20 +18,20 @@ namespace oncegate::config {
 
 namespace {
 
-/// The text of a scalar that must be plain: `"5"` is text where 5 is a number.
+/// Reads a scalar that must be unquoted. In YAML, `"5"` is a string and `5` is a number.
 std::optional<std::string> plain_text(const Node& node, Diagnostics& errors, const char* expected) {
-    auto written = text(node, errors);
-    if (written && node.style == Node::Style::quoted) {
-        return errors.reject(node, "a quoted text where {} is expected; write it without quotes", expected);
+    auto input = text(node, errors);
+    if (input && node.style == Node::Style::quoted) {
+        return errors.reject(node, "expected {}, not a quoted string; remove the quotes", expected);
     }
-    return written;
+    return input;
 }
 
 template <class T, class Text>
-std::optional<T> within_limits(const Node& node, Diagnostics& errors, std::optional<T> value, T min, T max,
-                               Text as_text) {
+std::optional<T> check_range(const Node& node, Diagnostics& errors, std::optional<T> value, T min, T max,
+                             Text to_text) {
     if (!value || (*value >= min && *value <= max)) return value;
-    return errors.reject(node, "must be from {} to {}, not {}", as_text(min), as_text(max), as_text(*value));
+    return errors.reject(node, "must be between {} and {}, not {}", to_text(min), to_text(max), to_text(*value));
 }
 
 Result<std::ifstream, Error> open_file(const std::string& path) {
@@ -39,7 +39,7 @@ Result<std::ifstream, Error> open_file(const std::string& path) {
     if (std::filesystem::is_directory(path, ignored)) return Error{std::generic_category().message(EISDIR)};
     errno = 0;
     std::ifstream file(path, std::ios::binary);
-    if (!file) return Error{errno == 0 ? "it does not open" : std::generic_category().message(errno)};
+    if (!file) return Error{errno == 0 ? "unknown error" : std::generic_category().message(errno)};
     return file;
 }
 
@@ -49,44 +49,47 @@ std::optional<std::string> text(const Node& node, Diagnostics& errors) {
     switch (node.kind) {
         case Node::Kind::scalar: return node.text;
         case Node::Kind::blank: errors.add(node, "has no value"); break;
-        case Node::Kind::list: errors.add(node, "a single value is expected here, not a list"); break;
-        case Node::Kind::mapping: errors.add(node, "a single value is expected here, not a mapping"); break;
+        case Node::Kind::list: errors.add(node, "expected a single value, not a list"); break;
+        case Node::Kind::mapping:
+            errors.add(node,
+                       "expected a single value, not a mapping; YAML treats a colon followed by a space as a mapping");
+            break;
     }
     return std::nullopt;
 }
 
 std::optional<std::string> name(const Node& node, Diagnostics& errors) {
-    auto written = text(node, errors);
-    if (!written) return std::nullopt;
-    const bool printable = std::ranges::all_of(*written, [](char c) {
+    auto input = text(node, errors);
+    if (!input) return std::nullopt;
+    const bool printable = std::ranges::all_of(*input, [](char c) {
         const auto byte = static_cast<unsigned char>(c);
         return byte >= 0x20 && byte != 0x7f;
     });
-    if (!written->empty() && printable) return written;
-    return errors.reject(node, "{}", written->empty() ? "must not be empty" : "must not hold control characters");
+    if (!input->empty() && printable) return input;
+    return errors.reject(node, "{}", input->empty() ? "must not be empty" : "must not contain control characters");
 }
 
 std::optional<bool> flag(const Node& node, Diagnostics& errors) {
-    const auto written = plain_text(node, errors, "true or false");
-    if (!written) return std::nullopt;
-    if (*written == "true") return true;
-    if (*written == "false") return false;
-    return errors.reject(node, "must be true or false, not '{}'", *written);
+    const auto input = plain_text(node, errors, "true or false");
+    if (!input) return std::nullopt;
+    if (*input == "true") return true;
+    if (*input == "false") return false;
+    return errors.reject(node, "must be true or false, not '{}'", *input);
 }
 
 std::optional<double> fraction(const Node& node, Diagnostics& errors) {
-    const auto written = plain_text(node, errors, "a number");
-    if (!written) return std::nullopt;
+    const auto input = plain_text(node, errors, "a number");
+    if (!input) return std::nullopt;
     double value = -1;
-    const auto [end, error] = std::from_chars(written->data(), written->data() + written->size(), value);
-    if (error == std::errc{} && end == written->data() + written->size() && value >= 0 && value <= 1) return value;
-    return errors.reject(node, "must be a number from 0 to 1, not '{}'", *written);
+    const auto [end, error] = std::from_chars(input->data(), input->data() + input->size(), value);
+    if (error == std::errc{} && end == input->data() + input->size() && value >= 0 && value <= 1) return value;
+    return errors.reject(node, "must be a number between 0 and 1, not '{}'", *input);
 }
 
-std::vector<const Node*> items_of(const Node& node, Diagnostics& errors, std::string_view if_empty) {
+std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::string_view if_empty) {
     if (node.kind == Node::Kind::list && node.items.empty() && !if_empty.empty()) errors.add(node, if_empty);
     std::vector<const Node*> items;
-    if (node.kind != Node::Kind::list) errors.add(node, "a list is expected here, such as [a, b]");
+    if (node.kind != Node::Kind::list) errors.add(node, "expected a list, such as [a, b]");
     for (const auto& item : node.items) {
         if (item.kind == Node::Kind::blank) {
             errors.add(item, "has no value");
@@ -98,7 +101,7 @@ std::vector<const Node*> items_of(const Node& node, Diagnostics& errors, std::st
 }
 
 std::vector<const Node*> one_or_more(const Node& node, Diagnostics& errors, std::string_view if_empty) {
-    return node.kind == Node::Kind::list ? items_of(node, errors, if_empty) : std::vector{&node};
+    return node.kind == Node::Kind::list ? list_items(node, errors, if_empty) : std::vector{&node};
 }
 
 core::StatusSet status_set(const std::vector<const Node*>& items, Diagnostics& errors) {
@@ -111,58 +114,60 @@ core::StatusSet status_set(const std::vector<const Node*>& items, Diagnostics& e
 }
 
 std::optional<std::string> field_name(const Node& node, Diagnostics& errors) {
-    auto written = text(node, errors);
-    if (!written || base::is_token(*written)) return written;
-    return errors.reject(node, "'{}' is not a header name", *written);
+    auto input = text(node, errors);
+    if (!input || base::is_token(*input)) return input;
+    return errors.reject(node, "'{}' is not a valid header name", *input);
 }
 
 std::optional<std::vector<std::string>> field_names(const Node& node, Diagnostics& errors) {
     std::vector<std::string> names;
-    for (const Node* item : items_of(node, errors)) {
-        if (auto one = field_name(*item, errors)) names.push_back(std::move(*one));
+    for (const Node* item : list_items(node, errors)) {
+        if (auto header = field_name(*item, errors)) names.push_back(std::move(*header));
     }
     return names;
 }
 
 std::optional<std::string> media_type(const Node& node, Diagnostics& errors) {
-    auto written = text(node, errors);
-    if (!written) return std::nullopt;
-    const auto valid = core::validate_media_type(*written);
-    if (valid) return written;
-    return errors.reject(node, "'{}' {}", *written, valid.error().message);
+    auto input = text(node, errors);
+    if (!input) return std::nullopt;
+    const auto valid = core::validate_media_type(*input);
+    if (valid) return input;
+    return errors.reject(node, "'{}' {}", *input, valid.error().message);
 }
 
 std::optional<std::string> http_url(const Node& node, Diagnostics& errors) {
-    auto written = text(node, errors);
-    if (written && written->find('#') != std::string::npos) {
-        return errors.reject(node, "'{}' has a fragment; the problem's own is added to it", *written);
+    auto input = text(node, errors);
+    if (input && input->find('#') != std::string::npos) {
+        return errors.reject(
+            node, "'{}' must not contain a fragment because the problem type is appended as the fragment", *input);
     }
-    if (!written || is_http_url(*written)) return written;
-    return errors.reject(node, "'{}' is not an http:// or https:// URL", *written);
+    if (!input || is_http_url(*input)) return input;
+    return errors.reject(node, "'{}' is not a valid http:// or https:// URL", *input);
 }
 
 std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors) {
-    auto written = text(node, errors);
-    if (!written || is_json_pointer(*written)) return written;
-    return errors.reject(node, "'{}' is not a JSON pointer; it begins with '/', and '~' is written ~0, '/' ~1",
-                         *written);
+    auto input = text(node, errors);
+    if (!input || is_json_pointer(*input)) return input;
+    return errors.reject(
+        node, "'{}' is not a valid JSON pointer; start it with '/', and escape '~' as ~0 and '/' as ~1 in member names",
+        *input);
 }
 
 std::optional<std::uint64_t> Integer::operator()(const Node& node, Diagnostics& errors) const {
-    const auto written = plain_text(node, errors, "a number");
-    if (!written) return std::nullopt;
-    if (written->starts_with('-') && parse_integer(written->substr(1))) {
-        return errors.reject(node, "must be from {} to {}, not {}", min, max, *written);
+    const auto input = plain_text(node, errors, "a number");
+    if (!input) return std::nullopt;
+    if (input->starts_with('-') && parse_integer(input->substr(1))) {
+        return errors.reject(node, "must be between {} and {}, not {}", min, max, *input);
     }
-    return within_limits(node, errors, parse_scalar(node, errors, parse_integer), min, max, std::identity());
+    return check_range(node, errors, parse_scalar(node, errors, parse_integer), min, max, std::identity());
 }
 
 std::optional<milliseconds> Duration::operator()(const Node& node, Diagnostics& errors) const {
-    return within_limits(node, errors, parse_scalar(node, errors, parse_duration), min, max, format);
+    return check_range(node, errors, parse_scalar(node, errors, parse_duration), min, max, format);
 }
 
 std::optional<std::uint64_t> Size::operator()(const Node& node, Diagnostics& errors) const {
-    return within_limits(node, errors, parse_scalar(node, errors, parse_size), min, max, format);
+    return check_range(node, errors, parse_scalar(node, errors, parse_size), min, max, format);
 }
 
 Result<std::string, Error> read_file(const std::string& path) {
@@ -175,7 +180,7 @@ std::optional<std::string> readable_file(const Node& node, Diagnostics& errors) 
     auto path = name(node, errors);
     if (!path) return std::nullopt;
     const auto file = open_file(*path);
-    if (!file) return errors.reject(node, "the file '{}' cannot be read: {}", *path, file.error().message);
+    if (!file) return errors.reject(node, "cannot read file '{}': {}", *path, file.error().message);
     return path;
 }
 
@@ -183,9 +188,9 @@ std::optional<std::string> read_secret(const Node& node, Diagnostics& errors) {
     const auto path = name(node, errors);
     if (!path) return std::nullopt;
     auto secret = read_file(*path);
-    if (!secret) return errors.reject(node, "the file '{}' cannot be read: {}", *path, secret.error().message);
+    if (!secret) return errors.reject(node, "cannot read file '{}': {}", *path, secret.error().message);
     secret->erase(secret->find_last_not_of("\r\n") + 1);
-    if (secret->empty()) return errors.reject(node, "the file '{}' is empty", *path);
+    if (secret->empty()) return errors.reject(node, "file '{}' is empty", *path);
     return *secret;
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// How one node becomes one value. A reader is a function of (node, errors): the value, or nothing after reporting why
-// not.
+// Readers convert YAML nodes to typed values. A reader is a callable that takes (node, errors) and returns the value,
+// or reports an error and returns nullopt.
 
 #include <algorithm>
 #include <chrono>
@@ -16,10 +16,10 @@
 
 namespace oncegate::config {
 
-/// The scalar's text; numbers and `yes` are text too. Empty only when it was written as "".
+/// Reads any scalar as a string, including numbers and `yes`. A missing value is an error, but "" is allowed.
 std::optional<std::string> text(const Node& node, Diagnostics& errors);
 
-/// Text of at least one character and without control characters.
+/// Reads a non-empty string without control characters.
 std::optional<std::string> name(const Node& node, Diagnostics& errors);
 
 /// Returns the contents of a file, or the system's error message.
@@ -34,40 +34,40 @@ std::optional<std::string> read_secret(const Node& node, Diagnostics& errors);
 /// Converts a scalar with `parse`, and reports its error at the node.
 template <class T>
 std::optional<T> parse_scalar(const Node& node, Diagnostics& errors, Result<T, Error> (*parse)(std::string_view)) {
-    const auto written = text(node, errors);
-    if (!written) return std::nullopt;
-    auto value = parse(*written);
+    const auto input = text(node, errors);
+    if (!input) return std::nullopt;
+    auto value = parse(*input);
     if (!value) return errors.reject(node, "{}", value.error().message);
     return std::move(*value);
 }
 
-/// `true` or `false`, unquoted.
+/// Reads an unquoted `true` or `false`.
 std::optional<bool> flag(const Node& node, Diagnostics& errors);
 
-/// A number from 0 to 1, such as `0.25`.
+/// Reads a number from 0 to 1, such as `0.25`.
 std::optional<double> fraction(const Node& node, Diagnostics& errors);
 
-/// A list's items, blank ones reported and left out. Reports a node that is no list.
+/// Returns the items of a list. Blank items are reported and skipped. Reports an error if the node is not a list.
 /// If `if_empty` is given, an empty list is reported with that message.
-std::vector<const Node*> items_of(const Node& node, Diagnostics& errors, std::string_view if_empty = {});
+std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::string_view if_empty = {});
 
-/// Like items_of(), but treats any other node as a list of one item.
+/// Like list_items(), but treats any other node as a list of one item.
 std::vector<const Node*> one_or_more(const Node& node, Diagnostics& errors, std::string_view if_empty);
 
 /// Reads statuses (`404`), ranges (`500-504`) and classes (`5xx`).
 core::StatusSet status_set(const std::vector<const Node*>& items, Diagnostics& errors);
 
-/// A field name: a token of RFC 9110 §5.6.2.
+/// Reads a header name, which must be a token (RFC 9110, section 5.6.2).
 std::optional<std::string> field_name(const Node& node, Diagnostics& errors);
 std::optional<std::vector<std::string>> field_names(const Node& node, Diagnostics& errors);
 
-/// `application/json`, with parameters or without.
+/// Reads a media type such as `application/json`, with optional parameters.
 std::optional<std::string> media_type(const Node& node, Diagnostics& errors);
 
-/// http:// or https:// with a host, nothing a URL may not hold.
+/// Reads an absolute http:// or https:// URL without credentials or a fragment.
 std::optional<std::string> http_url(const Node& node, Diagnostics& errors);
 
-/// "/" and what follows; "" for the whole document (RFC 6901).
+/// Reads a JSON pointer (RFC 6901). The empty pointer refers to the whole document.
 std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors);
 
 struct Integer {
@@ -90,20 +90,20 @@ struct Size {
     static std::string format(std::uint64_t bytes) { return size_text(bytes); }
 };
 
-/// One of a few words.
+/// Reads one of a fixed set of keywords and returns the associated value.
 template <class Value>
 struct Choice {
     std::vector<std::pair<std::string, Value>> values;
 
     std::optional<Value> operator()(const Node& node, Diagnostics& errors) const {
-        const auto written = text(node, errors);
-        if (!written) return std::nullopt;
-        std::vector<std::string> words;
-        for (const auto& [word, value] : values) {
-            if (word == *written) return value;
-            words.push_back(word);
+        const auto input = text(node, errors);
+        if (!input) return std::nullopt;
+        std::vector<std::string> keywords;
+        for (const auto& [keyword, value] : values) {
+            if (keyword == *input) return value;
+            keywords.push_back(keyword);
         }
-        return errors.reject(node, "'{}' is not known{}", *written, name_hint(*written, words));
+        return errors.reject(node, "unknown value '{}'{}", *input, name_hint(*input, keywords));
     }
 
     std::string format(Value value) const {

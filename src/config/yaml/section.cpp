@@ -20,15 +20,15 @@ const std::map<std::string_view, std::set<std::string_view>> keys_by_section{
      {"scope", "ttl", "lease", "in_flight", "fingerprint", "record", "replay", "key", "unknown_outcome"}},
 };
 
-/// "; it belongs under match: is the line indented right?" for a key that stands elsewhere.
+/// Returns a hint to check the indentation if `key` belongs to another section, and otherwise an empty string.
 std::string indentation_hint(std::string_view key, std::string_view path) {
-    // Deeper down the same word is rather meant as something else: `key` of a certificate.
-    const bool near_the_top =
+    // In a deeply nested section, the name probably has another meaning, such as `key` for a TLS private key.
+    const bool is_shallow =
         path.find('.') == std::string_view::npos || path.ends_with(".match") || path.ends_with(".idempotency");
-    if (!near_the_top) return {};
+    if (!is_shallow) return {};
     for (const auto& [section, keys] : keys_by_section) {
         if (keys.contains(key) && !path.ends_with(section)) {
-            return fmt::format("; it belongs under {}: is the line indented right?", section);
+            return fmt::format("; this key belongs under '{}', so check its indentation", section);
         }
     }
     return {};
@@ -38,9 +38,8 @@ std::string indentation_hint(std::string_view key, std::string_view path) {
 
 Section::Section(const Node& node, Diagnostics& errors, std::string_view example) : node_(node), errors_(errors) {
     if (node.kind == Node::Kind::mapping) return;
-    const auto* message = node.kind == Node::Kind::blank ? "has no value; a mapping of keys is expected"
-                                                         : "a mapping of keys is expected here";
-    errors.add(node, "{}{}{}", message, example.empty() ? "" : "; write ", example);
+    const auto* message = node.kind == Node::Kind::blank ? "has no value; expected a mapping" : "expected a mapping";
+    errors.add(node, "{}{}{}", message, example.empty() ? "" : ", such as ", example);
 }
 
 const Node* Section::find(std::string_view key) {
@@ -57,14 +56,14 @@ const Node* Section::nullable(std::string_view key) {
 const Node* Section::optional(std::string_view key) {
     const Node* value = nullable(key);
     if (value != nullptr) return value;
-    if (const Node* blank = node_.find(key)) errors_.add(*blank, "has no value; write one or leave the key out");
+    if (const Node* blank = node_.find(key)) errors_.add(*blank, "has no value; set a value or remove the key");
     return nullptr;
 }
 
 const Node* Section::required(std::string_view key) {
     const Node* value = optional(key);
     if (node_.kind == Node::Kind::mapping && node_.find(key) == nullptr) {
-        errors_.add(node_, "the key '{}' is missing", key);
+        errors_.add(node_, "missing required key '{}'", key);
     }
     return value;
 }

@@ -1,6 +1,6 @@
 #pragma once
-// A mapping whose keys are known: what is asked for is known, what is left over in the end is reported with the nearest
-// known name.
+// Reads a YAML mapping with a fixed set of keys. Each lookup registers its key as valid. finish() reports the remaining
+// keys as unknown and suggests the closest valid name.
 
 #include <string>
 #include <string_view>
@@ -13,22 +13,22 @@ namespace oncegate::config {
 
 class Section {
  public:
-    /// Reports a node that is no mapping; every key is then absent. The error suggests `example`.
+    /// If `node` is not a mapping, reports an error that includes `example` and treats all keys as absent.
     Section(const Node& node, Diagnostics& errors, std::string_view example = {});
 
-    /// The value of `key`; null when it is absent, or present without a value, which is reported.
+    /// Returns the value of `key`, or null if it is absent or blank. A blank value is reported as an error.
     const Node* optional(std::string_view key);
 
-    /// The same for a key that may be written and left blank.
+    /// Like optional(), but a blank value is not an error.
     const Node* nullable(std::string_view key);
 
-    /// The same for a key whose blank has a meaning: the blank node itself.
+    /// Returns the value of `key` even if it is blank, or null if the key is absent.
     const Node* find(std::string_view key);
 
-    /// The same for a key that must be there.
+    /// Like optional(), but also reports an absent key as an error.
     const Node* required(std::string_view key);
 
-    /// Reads `key`, when present, into `target`. `reader` is one of readers.hpp.
+    /// Reads `key` into `target` if it is present. See readers.hpp for the available readers.
     template <class T, class Reader>
     void read(std::string_view key, T& target, const Reader& reader) {
         if (const Node* node = optional(key)) assign(*node, target, reader);
@@ -43,7 +43,7 @@ class Section {
         if (const Node* node = required(key)) assign(*node, target, reader);
     }
 
-    /// Reports every key nobody asked for. To be called once, after the last lookup.
+    /// Reports every key that was not looked up as unknown. Call this once, after the last lookup.
     void finish();
 
  private:

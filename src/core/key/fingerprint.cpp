@@ -13,18 +13,18 @@ namespace oncegate::core {
 
 namespace {
 
-/// Absence and an empty value are different values.
-base::Digest hash_of(const std::optional<std::string_view>& value) {
+/// Hashes a value so that an absent value differs from an empty one.
+base::Digest hash_optional(const std::optional<std::string_view>& value) {
     base::Sha256 hash;
     hash.update_byte(value ? '\1' : '\0');
     if (value) hash.update(*value);
     return hash.finish();
 }
 
-/// What was made of the content says how, so that a hash of bytes is never one of a value.
-base::Digest tagged(std::string_view how, const base::Digest& digest) {
+/// Tags a digest with the method that produced it, so that raw bytes cannot collide with a parsed value.
+base::Digest tagged(std::string_view tag, const base::Digest& digest) {
     base::Sha256 hash;
-    hash.update_prefixed(how);
+    hash.update_prefixed(tag);
     hash.update(digest);
     return hash.finish();
 }
@@ -39,13 +39,13 @@ bool reads_json(const FingerprintRule& rule) {
            (has_part(rule, FingerprintPart::Kind::body) && rule.body == BodyComparison::json);
 }
 
-/// The parts of one request, hashed by a rule. However many of them are JSON, the content is read once.
+/// Hashes the individual parts of a request. The body is parsed as JSON at most once.
 class PartHasher {
  public:
-    PartHasher(const FingerprintRule& rule, const http::RequestHead& head, const Content& content)
-        : rule_(rule), head_(head), content_(content), target_(http::split_target(head.target)) {
+    PartHasher(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body)
+        : rule_(rule), head_(head), body_(body), target_(http::split_target(head.target)) {
         if (!reads_json(rule)) return;
-        document_ = base::JsonDocument::read(content.bytes);
+        document_ = base::JsonDocument::read(body.bytes);
         if (document_) values_.emplace(*document_, rule.ignore);
     }
     PartHasher(const PartHasher&) = delete;
@@ -53,77 +53,76 @@ class PartHasher {
 
     base::Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
-            case FingerprintPart::Kind::method: return hash_of(head_.method);
-            case FingerprintPart::Kind::path: return hash_of(target_.path);
-            case FingerprintPart::Kind::query: return hash_of(target_.query);
-            case FingerprintPart::Kind::header: return header(part.name);
-            case FingerprintPart::Kind::body: return body();
-            case FingerprintPart::Kind::json: return value_at(part.name);
+            case FingerprintPart::Kind::method: return hash_optional(head_.method);
+            case FingerprintPart::Kind::path: return hash_optional(target_.path);
+            case FingerprintPart::Kind::query: return hash_optional(target_.query);
+            case FingerprintPart::Kind::header: return hash_header(part.name);
+            case FingerprintPart::Kind::body: return hash_body();
+            case FingerprintPart::Kind::json: return hash_json(part.name);
         }
         std::abort();
     }
 
  private:
-    /// Each try of a form's sender makes a boundary of its own.
-    base::Digest header(std::string_view name) const {
+    /// Hashes a header value. Form comparison ignores the multipart boundary, which clients regenerate for each retry.
+    base::Digest hash_header(std::string_view name) const {
         const bool strip_boundary = rule_.body == BodyComparison::form && base::iequals(name, "Content-Type");
         const auto lines = head_.fields.count(name);
-        if (lines == 0 || (lines == 1 && !strip_boundary)) return hash_of(head_.fields.find(name));
+        if (lines == 0 || (lines == 1 && !strip_boundary)) return hash_optional(head_.fields.find(name));
         const auto value = head_.fields.combined(name).value_or("");
-        return hash_of(strip_boundary ? http::without_boundary(value) : value);
+        return hash_optional(strip_boundary ? http::without_boundary(value) : value);
     }
 
-    base::Digest body() const {
+    base::Digest hash_body() const {
         switch (rule_.body) {
-            case BodyComparison::bytes: return content_.digest;
-            case BodyComparison::json: return value_at("");
+            case BodyComparison::bytes: return body_.digest;
+            case BodyComparison::json: return hash_json("");
             case BodyComparison::form: {
-                const auto fields =
-                    http::form_digest(head_.fields.combined("Content-Type").value_or(""), content_.bytes);
-                return fields ? tagged("form", *fields) : tagged("bytes", content_.digest);
+                const auto fields = http::form_digest(head_.fields.combined("Content-Type").value_or(""), body_.bytes);
+                return fields ? tagged("form", *fields) : tagged("bytes", body_.digest);
             }
         }
         std::abort();
     }
 
-    /// A value, none, and a content that has no values are three things; the last is compared as bytes.
-    base::Digest value_at(std::string_view pointer) const {
-        if (!values_) return tagged("bytes", content_.digest);
+    /// Hashes the JSON value at `pointer`, or its absence. A body that is not valid JSON is compared as bytes.
+    base::Digest hash_json(std::string_view pointer) const {
+        if (!values_) return tagged("bytes", body_.digest);
         const auto value = values_->at(pointer);
         return value ? tagged("json", *value) : tagged("absent", {});
     }
 
     const FingerprintRule& rule_;
     const http::RequestHead& head_;
-    const Content& content_;
+    const BodyView& body_;
     http::TargetParts target_;
     std::optional<base::JsonDocument> document_;
-    std::optional<base::JsonDigest> values_;  ///< of the document
+    std::optional<base::JsonDigest> values_;  ///< refers to document_
 };
 
 }  // namespace
 
-bool reads_content(const FingerprintRule& rule) {
+bool reads_body(const FingerprintRule& rule) {
     if (rule.off) return false;
-    const bool whole = has_part(rule, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
-    return whole || reads_json(rule);
+    const bool parses_body = has_part(rule, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
+    return parses_body || reads_json(rule);
 }
 
-Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const Content& content) {
-    Fingerprint made;
-    made.spec = fingerprint_spec(rule);
-    if (rule.off) return made;
-    const PartHasher parts(rule, head, content);
-    base::Sha256 whole;
-    whole.update_prefixed(made.spec);
-    made.parts.reserve(rule.include.size());
+Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body) {
+    Fingerprint result;
+    result.spec = fingerprint_spec(rule);
+    if (rule.off) return result;
+    const PartHasher parts(rule, head, body);
+    base::Sha256 hash;
+    hash.update_prefixed(result.spec);
+    result.parts.reserve(rule.include.size());
     for (const auto& part : rule.include) {
         const base::Digest digest = parts.hash(part);
-        whole.update(digest);
-        made.parts.push_back(boost::endian::load_big_u64(digest.data()));
+        hash.update(digest);
+        result.parts.push_back(boost::endian::load_big_u64(digest.data()));
     }
-    made.digest = whole.finish();
-    return made;
+    result.digest = hash.finish();
+    return result;
 }
 
 }  // namespace oncegate::core

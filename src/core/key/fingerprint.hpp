@@ -1,7 +1,7 @@
 #pragma once
-// What makes a request "the same request". Each part that the policy includes is hashed on its own
-// with SHA-256, and the fingerprint is the hash of those hashes in the policy's order, so that no bytes can slide from
-// one part into another.
+// Request fingerprints, which detect the reuse of a key for a different request. Each part that the policy includes is
+// hashed separately with SHA-256, which keeps the boundaries between parts unambiguous. The fingerprint is the hash of
+// those hashes in policy order.
 
 #include <cstdint>
 #include <optional>
@@ -16,36 +16,36 @@
 namespace oncegate::core {
 
 /// A request body without its transfer coding (RFC 9110, section 6.4).
-struct Content {
+struct BodyView {
     base::Digest digest{};   ///< SHA-256 of the body
-    std::string_view bytes;  ///< the whole body; may be empty unless reads_content() is true
+    std::string_view bytes;  ///< the whole body; may be empty unless reads_body() is true
 };
 
-/// The value kept in a record. `spec` says how it was made ("1 bytes method path query header:content-type body"),
-/// so that a request is compared by the rules of the record's day, not today's.
+/// The fingerprint stored in a record. `spec` describes how it was computed, for example
+/// "1 bytes method path query header:content-type body", so that retries still match after a policy change.
 struct Fingerprint {
     std::string spec;
     base::Digest digest{};
-    std::vector<std::uint64_t>
-        parts;  ///< first 8 bytes of each part's hash, in the spec's order: tells which part differs
+    /// The first 8 bytes of each part's hash, in spec order. They identify the part that caused a mismatch.
+    std::vector<std::uint64_t> parts;
 
     friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };
 
-/// The spec's text for a rule; equal rules have equal text.
+/// Serializes a rule as a fingerprint spec. Equal rules produce equal strings.
 std::string fingerprint_spec(const FingerprintRule& rule);
 
-/// The rule that a spec's text describes; nothing when it was made by a version this program does not know.
+/// Parses a fingerprint spec. Returns nullopt if its version or format is not supported.
 std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec);
 
-/// Whether the rule looks inside the content: `content.bytes` is then needed, else its digest alone.
-bool reads_content(const FingerprintRule& rule);
+/// Returns true if the rule parses the body and therefore needs BodyView::bytes in addition to the digest.
+bool reads_body(const FingerprintRule& rule);
 
-/// The fingerprint of a request.
-Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const Content& content);
+/// Computes the fingerprint of a request.
+Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body);
 
-/// The part in which two fingerprints of one spec differ, by name (method, path, query, header,
-/// body); empty when they are equal or the specs differ.
+/// Returns the first part in which two fingerprints differ: "method", "path", "query", "header" or "body". Returns an
+/// empty string if they are equal or have different specs.
 std::string differing_part(const Fingerprint& a, const Fingerprint& b);
 
 }  // namespace oncegate::core

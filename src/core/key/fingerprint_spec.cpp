@@ -1,5 +1,4 @@
-// Specs: how a rule is written into a record and read from it again, by the same or a later version. How their
-// parts are hashed is in fingerprint.cpp.
+// Serialization of fingerprint specs. Specs are stored in records, so later versions must be able to read this format.
 
 #include <algorithm>
 #include <cstdlib>
@@ -20,7 +19,7 @@ constexpr std::string_view spec_off = "off";
 
 constexpr std::string_view ignore_prefix = "ignore:";
 
-/// Specs are lists of words in visible ASCII: any other byte of a name, and the percent sign, is written as %20.
+/// Appends a space, `prefix` and `name` to a spec. Percent-encodes '%' and any byte that is not visible ASCII.
 void append_word(std::string& out, std::string_view prefix, std::string_view name) {
     static constexpr auto unescaped = boost::urls::grammar::lut_chars(boost::urls::grammar::vchars) - '%';
     out.append(" ").append(prefix).append(boost::urls::encode(name, unescaped));
@@ -30,7 +29,7 @@ std::string unescape(std::string_view word) {
     return http::decode_urlencoded(word, word.size(), http::UrlencodedBytes::Plus::is_plus);
 }
 
-std::string_view word_of(BodyComparison comparison) {
+std::string_view comparison_name(BodyComparison comparison) {
     switch (comparison) {
         case BodyComparison::bytes: return "bytes";
         case BodyComparison::json: return "json";
@@ -39,9 +38,9 @@ std::string_view word_of(BodyComparison comparison) {
     std::abort();
 }
 
-std::optional<BodyComparison> comparison_of(std::string_view word) {
+std::optional<BodyComparison> parse_comparison(std::string_view word) {
     for (const auto comparison : {BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
-        if (word == word_of(comparison)) return comparison;
+        if (word == comparison_name(comparison)) return comparison;
     }
     return std::nullopt;
 }
@@ -58,7 +57,7 @@ void append_part(std::string& out, const FingerprintPart& part) {
     std::abort();
 }
 
-std::optional<FingerprintPart> part_of(std::string_view word) {
+std::optional<FingerprintPart> parse_spec_part(std::string_view word) {
     using Kind = FingerprintPart::Kind;
     if (word == "method") return FingerprintPart{Kind::method, {}, false};
     if (word == "path") return FingerprintPart{Kind::path, {}, false};
@@ -69,7 +68,7 @@ std::optional<FingerprintPart> part_of(std::string_view word) {
     return std::nullopt;
 }
 
-std::vector<std::string_view> words(std::string_view text) {
+std::vector<std::string_view> split_words(std::string_view text) {
     std::vector<std::string_view> out;
     while (!text.empty()) {
         if (const auto word = base::take_until(text, ' '); !word.empty()) out.push_back(word);
@@ -83,7 +82,7 @@ std::string fingerprint_spec(const FingerprintRule& rule) {
     if (rule.off) return std::string(spec_off);
     std::string out(spec_version);
     out.reserve(63);  // enough for the default rule
-    out.append(" ").append(word_of(rule.body));
+    out.append(" ").append(comparison_name(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
     for (const auto& pointer : rule.ignore) append_word(out, ignore_prefix, pointer);
     return out;
@@ -95,32 +94,32 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
         rule.off = true;
         return rule;
     }
-    const auto list = words(spec);
-    if (list.size() < 2 || list[0] != spec_version) return std::nullopt;
-    const auto body = comparison_of(list[1]);
+    const auto words = split_words(spec);
+    if (words.size() < 2 || words[0] != spec_version) return std::nullopt;
+    const auto body = parse_comparison(words[1]);
     if (!body) return std::nullopt;
     rule.body = *body;
     rule.include.clear();
-    for (std::size_t i = 2; i < list.size(); ++i) {
-        if (list[i].starts_with(ignore_prefix)) {
-            rule.ignore.push_back(unescape(list[i].substr(ignore_prefix.size())));
-        } else if (auto part = part_of(list[i])) {
+    for (std::size_t i = 2; i < words.size(); ++i) {
+        if (words[i].starts_with(ignore_prefix)) {
+            rule.ignore.push_back(unescape(words[i].substr(ignore_prefix.size())));
+        } else if (auto part = parse_spec_part(words[i])) {
             rule.include.push_back(std::move(*part));
         } else {
             return std::nullopt;
         }
     }
-    // Another spelling was not written by this version, whatever it may have meant.
+    // This version only writes the canonical form, so any other form could have a different meaning.
     if (fingerprint_spec(rule) != spec) return std::nullopt;
     return rule;
 }
 
 std::string differing_part(const Fingerprint& a, const Fingerprint& b) {
     if (a.spec != b.spec) return {};
-    const auto list = words(a.spec);
+    const auto words = split_words(a.spec);
     for (std::size_t i = 0; i < std::min(a.parts.size(), b.parts.size()); ++i) {
-        if (a.parts[i] == b.parts[i] || i + 2 >= list.size()) continue;
-        const auto word = list[i + 2];
+        if (a.parts[i] == b.parts[i] || i + 2 >= words.size()) continue;
+        const auto word = words[i + 2];
         return std::string(word.starts_with("header:") ? "header" : word.starts_with("json:") ? "body" : word);
     }
     return {};

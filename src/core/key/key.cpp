@@ -1,4 +1,4 @@
-// One key out of what the places of a request hold: compounds, alternatives, and what to say when there is none.
+// Assembles the key from the locations in key.from, including compound keys and alternatives.
 
 #include "core/key/key.hpp"
 
@@ -15,11 +15,11 @@ namespace {
 using KeyParts = std::vector<KeyLocation>;
 using KeyResult = Result<std::string, KeyError>;
 
-/// A control character opens each part, so that a compound key can never equal a plain one.
-constexpr char part_mark = '\x1F';
+/// Each part of a compound key starts with this control character, which cannot occur in a simple key.
+constexpr char part_marker = '\x1F';
 
 void append_key_part(std::string& compound, std::string_view part) {
-    compound.append(1, part_mark).append(std::to_string(part.size())).append(":").append(part);
+    compound.append(1, part_marker).append(std::to_string(part.size())).append(":").append(part);
 }
 
 bool is_in_body(const KeyLocation& location) {
@@ -30,14 +30,14 @@ bool is_in_body(const KeyParts& parts) {
     return std::any_of(parts.begin(), parts.end(), [](const KeyLocation& part) { return is_in_body(part); });
 }
 
-/// "ce-source with ce-id".
+/// Lists the parts of a compound key, for example "ce-source and ce-id".
 std::string describe_all(const KeyParts& parts) {
     std::string text;
-    for (const auto& part : parts) text.append(text.empty() ? "" : " with ").append(describe(part));
+    for (const auto& part : parts) text.append(text.empty() ? "" : " and ").append(describe(part));
     return text;
 }
 
-/// Parses and joins the values of an alternative whose parts are all present.
+/// Parses and joins the values of a key.from alternative whose parts are all present.
 KeyResult parse_parts(const KeyRule& rule, const KeyParts& parts, const std::vector<ExtractedKey>& values) {
     std::string compound;
     for (std::size_t i = 0; i < parts.size(); ++i) {
@@ -51,38 +51,39 @@ KeyResult parse_parts(const KeyRule& rule, const KeyParts& parts, const std::vec
     return compound;
 }
 
-/// What of a compound is there, and what the body is not; empty when nothing helps to say.
-std::string explain(const KeyParts& parts, const std::vector<ExtractedKey>& values) {
-    std::string there;
+/// Explains why a key.from alternative yields no key, such as a missing part or invalid JSON. The result may be empty.
+std::string explain_absence(const KeyParts& parts, const std::vector<ExtractedKey>& values) {
+    std::string present;
     std::string missing;
     std::string notes;
     for (std::size_t i = 0; i < parts.size(); ++i) {
         const auto name = describe(parts[i]);
-        auto& list = values[i].is_absent() ? missing : there;
+        auto& list = values[i].is_absent() ? missing : present;
         list.append(list.empty() ? "" : " and ").append(name);
         if (values[i].kind == ExtractedKey::Kind::not_string) {
-            notes += fmt::format("In it {} is not a string. ", name);
+            notes += fmt::format("The value of {} is not a string. ", name);
         }
         if (values[i].kind == ExtractedKey::Kind::not_json && notes.empty()) {
-            notes = "Its content is not JSON that can be read here. ";
+            notes = "The request body could not be parsed as JSON. ";
         }
     }
-    if (there.empty()) return notes;
-    return fmt::format("It has {} but lacks {}. {}", there, missing, notes);
+    if (present.empty()) return notes;
+    return fmt::format("The request contains {} but not {}. {}", present, missing, notes);
 }
 
-KeyError missing(const KeyRule& rule, std::string_view notes) {
+KeyError missing_key_error(const KeyRule& rule, std::string_view notes) {
     std::string locations;
     for (const auto& parts : rule.from) locations.append(locations.empty() ? "" : ", or ").append(describe_all(parts));
-    const bool plain = rule.from.size() == 1 && rule.from.front().size() == 1;
-    const auto hint = plain ? advice(rule, rule.from.front().front()) : "See key.from of this route.";
+    const bool single_location = rule.from.size() == 1 && rule.from.front().size() == 1;
+    const auto hint =
+        single_location ? usage_hint(rule, rule.from.front().front()) : "See the route's key.from setting.";
     return {KeyError::Kind::missing,
-            fmt::format("This request needs an idempotency key in {}. {}{}", locations, notes, hint)};
+            fmt::format("This request requires an idempotency key in {}. {}{}", locations, notes, hint)};
 }
 
-/// An event in binary mode: what lies in its content is data, and may well have an `id` of its own.
+/// Detects a CloudEvent in binary mode. Its body is application data and may contain an unrelated `id` member.
 bool is_binary_event(const KeyRule& rule, const http::RequestHead& head) {
-    if (!content_is_event_data(head)) return false;
+    if (!body_is_event_data(head)) return false;
     return std::any_of(rule.from.begin(), rule.from.end(), [&](const KeyParts& parts) {
         return !parts.empty() && std::all_of(parts.begin(), parts.end(), [&](const KeyLocation& part) {
             return is_event_attribute(part) && head.fields.contains(part.name);
@@ -92,21 +93,22 @@ bool is_binary_event(const KeyRule& rule, const http::RequestHead& head) {
 
 }  // namespace
 
-bool reads_content(const KeyRule& rule) {
+bool reads_body(const KeyRule& rule) {
     return std::any_of(rule.from.begin(), rule.from.end(), [](const KeyParts& parts) { return is_in_body(parts); });
 }
 
-Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now) {
+MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now) {
     switch (rule.required) {
-        case KeyRule::Required::yes: return Keyless::refused;
-        case KeyRule::Required::no: return Keyless::forwarded;
-        case KeyRule::Required::from_date: return now < rule.required_from ? Keyless::deprecated : Keyless::refused;
+        case KeyRule::Required::yes: return MissingKeyAction::rejected;
+        case KeyRule::Required::no: return MissingKeyAction::forwarded;
+        case KeyRule::Required::from_date:
+            return now < rule.required_from ? MissingKeyAction::deprecated : MissingKeyAction::rejected;
     }
     std::abort();
 }
 
-KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view content) {
-    const bool head_only = reads_content(rule) && is_binary_event(rule, head);
+KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body) {
+    const bool head_only = reads_body(rule) && is_binary_event(rule, head);
     std::string notes;
     for (const auto& parts : rule.from) {
         if (parts.empty() || (head_only && is_in_body(parts))) continue;
@@ -116,16 +118,17 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
             return parse_key_text(rule, first, head.fields.find(first.name).value_or(""));
         }
         std::vector<ExtractedKey> values;
-        for (const auto& part : parts) values.push_back(extract(part, head, content));
+        for (const auto& part : parts) values.push_back(extract(part, head, body));
         if (std::ranges::none_of(values, &ExtractedKey::is_absent)) return parse_parts(rule, parts, values);
-        notes += explain(parts, values);
+        notes += explain_absence(parts, values);
     }
-    return missing(rule, notes);
+    return missing_key_error(rule, notes);
 }
 
 KeyResult parse_key(const KeyRule& rule, std::string_view field_value) {
-    const bool named = !rule.from.empty() && !rule.from.front().empty();
-    return parse_key_text(rule, named ? rule.from.front().front() : KeyLocation{KeyLocation::Kind::header, "The key"},
+    const bool has_location = !rule.from.empty() && !rule.from.front().empty();
+    return parse_key_text(rule,
+                          has_location ? rule.from.front().front() : KeyLocation{KeyLocation::Kind::header, "The key"},
                           field_value);
 }
 
@@ -137,9 +140,9 @@ std::string join_key(const std::vector<std::string>& parts) {
 }
 
 std::vector<std::string_view> key_parts(std::string_view key) {
-    if (!key.starts_with(part_mark)) return {key};
+    if (!key.starts_with(part_marker)) return {key};
     std::vector<std::string_view> parts;
-    while (key.starts_with(part_mark)) {
+    while (key.starts_with(part_marker)) {
         const auto colon = key.find(':');
         if (colon == std::string_view::npos) break;
         std::size_t length = 0;

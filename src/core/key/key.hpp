@@ -1,6 +1,5 @@
 #pragma once
-// The key of a request: found in the places that the policy names and read by its syntax.
-// Checked before any store or upstream work.
+// Reads and validates the idempotency key of a request. This happens before any store or upstream access.
 
 #include <chrono>
 #include <string>
@@ -15,33 +14,34 @@
 
 namespace oncegate::core {
 
-/// Whether a key can lie in the content: read_key() needs it then.
-bool reads_content(const KeyRule& rule);
+/// Returns true if the key may be in the request body, in which case read_key() needs the body.
+bool reads_body(const KeyRule& rule);
 
-/// What a request without a key gets.
-enum class Keyless : std::uint8_t {
-    refused,
+/// How a request without a key is handled.
+enum class MissingKeyAction : std::uint8_t {
+    rejected,
     forwarded,
     deprecated,  ///< forwarded, but only until the date from which the key is required
 };
-Keyless when_missing(const KeyRule& rule, std::chrono::sys_seconds now);
 
-/// The key of a request under `rule`; `content` is the whole body when reads_content(rule). A compound key joins its
-/// parts, each length-prefixed; syntax, limits and pattern hold for each part. The first alternative whose places all
-/// hold something gives the key, or the fault when that is malformed or repeated; those behind it are not looked at. Of
-/// an event in the binary mode of CloudEvents, only the head is read. Read it from the head as received, before
-/// hop-by-hop fields are removed.
-Result<std::string, KeyError> read_key(const KeyRule& rule, const http::RequestHead& head,
-                                       std::string_view content = {});
+/// Evaluates key.required at the time `now`.
+MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now);
 
-/// The parts of a compound key, in their order; a plain key alone. Views into `key`.
+/// Returns the key of a request. `head` must still include the hop-by-hop fields. `body` must be the complete body if
+/// reads_body(rule) is true.
+///
+/// The first alternative in key.from whose locations are all present determines the result, even if its value is
+/// malformed or repeated. The syntax, length limits and pattern apply to each part of a compound key. For a CloudEvent
+/// in binary mode, locations in the body are skipped.
+Result<std::string, KeyError> read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body = {});
+
+/// Splits a compound key into its parts. A simple key has one part. The views refer to `key`.
 std::vector<std::string_view> key_parts(std::string_view key);
 
-/// The key that these parts make: one alone is a plain key.
+/// Joins length-prefixed parts into a compound key. A single part is returned unchanged.
 std::string join_key(const std::vector<std::string>& parts);
 
-/// One raw field value, without the white space around it, by one syntax, limits of `rule` applied. Exposed for the
-/// explain command and for tests.
+/// Parses and validates one field value, which must already be trimmed, according to `rule`.
 Result<std::string, KeyError> parse_key(const KeyRule& rule, std::string_view field_value);
 
 }  // namespace oncegate::core

@@ -11,17 +11,17 @@ namespace oncegate::core {
 
 namespace {
 
-bool is_word(char c) { return base::is_alpha(c) || base::is_digit(c) || static_cast<unsigned char>(c) >= 0x80; }
+bool is_word_char(char c) { return base::is_alpha(c) || base::is_digit(c) || static_cast<unsigned char>(c) >= 0x80; }
 
-int number(std::string_view digits) { return base::parse_integer<int>(digits).value_or(0); }
+int digits_to_int(std::string_view digits) { return base::parse_integer<int>(digits).value_or(0); }
 
-// An e-mail address is something, an at sign, and a host name whose last label is letters.
+// An email address is a local part, '@', and a host name with an alphabetic top-level domain.
 
 bool is_local_part_char(char c) {
-    return is_word(c) || std::string_view("!#$%&'*+/=?^_`{|}~.-\"").find(c) != std::string_view::npos;
+    return is_word_char(c) || std::string_view("!#$%&'*+/=?^_`{|}~.-\"").find(c) != std::string_view::npos;
 }
 
-/// The host name at the start of `text`: labels, of which the last is two letters or more ("example.com", not "1.2").
+/// Returns true if `text` starts with a host name whose last label is two or more letters, such as "example.com".
 bool begins_with_host(std::string_view text) {
     std::size_t labels = 0;
     std::size_t length = 0;
@@ -29,7 +29,7 @@ bool begins_with_host(std::string_view text) {
     const auto ends_in_letters = [&] { return labels > 0 && length >= 2 && letters; };
     for (const char c : text) {
         if (c == '-' && ends_in_letters()) return true;
-        if (is_word(c) || c == '-') {
+        if (is_word_char(c) || c == '-') {
             ++length;
             letters = letters && !base::is_digit(c) && c != '-';
         } else if (c == '.' && length > 0) {
@@ -45,10 +45,10 @@ bool begins_with_host(std::string_view text) {
 }
 
 bool contains_email(std::string_view text) {
-    for (auto at = text.find('@'); at != std::string_view::npos; at = text.find('@', at + 1)) {
-        if (at == 0 || !is_local_part_char(text[at - 1])) continue;
-        const auto next = std::min(text.find('@', at + 1), text.size());
-        if (begins_with_host(text.substr(at + 1, next - at - 1))) return true;
+    for (auto pos = text.find('@'); pos != std::string_view::npos; pos = text.find('@', pos + 1)) {
+        if (pos == 0 || !is_local_part_char(text[pos - 1])) continue;
+        const auto next = std::min(text.find('@', pos + 1), text.size());
+        if (begins_with_host(text.substr(pos + 1, next - pos - 1))) return true;
     }
     return false;
 }
@@ -57,35 +57,36 @@ bool contains_email(std::string_view text) {
 
 using Groups = std::vector<std::string_view>;
 
-/// The groups from `at` on as far as each is joined to the next; `at` is moved behind them. A group that a letter
-/// touches ends the run and is no part of it.
-Groups take_run(std::string_view text, std::size_t& at) {
+/// Reads consecutive digit groups from `pos` and advances `pos` past them. A group that is adjacent to a letter ends
+/// the sequence and is excluded.
+Groups read_digit_groups(std::string_view text, std::size_t& pos) {
     Groups groups;
-    while (at < text.size()) {
-        const auto begin = at;
-        while (at < text.size() && base::is_digit(text[at])) ++at;
-        const bool touched = (begin > 0 && is_word(text[begin - 1])) || (at < text.size() && is_word(text[at]));
-        if (at == begin || touched) {
-            while (at < text.size() && is_word(text[at])) ++at;
-            if (at == begin) ++at;
+    while (pos < text.size()) {
+        const auto begin = pos;
+        while (pos < text.size() && base::is_digit(text[pos])) ++pos;
+        const bool inside_word =
+            (begin > 0 && is_word_char(text[begin - 1])) || (pos < text.size() && is_word_char(text[pos]));
+        if (pos == begin || inside_word) {
+            while (pos < text.size() && is_word_char(text[pos])) ++pos;
+            if (pos == begin) ++pos;
             break;
         }
-        groups.push_back(text.substr(begin, at - begin));
+        groups.push_back(text.substr(begin, pos - begin));
         const bool joined =
-            at + 1 < text.size() && (text[at] == '-' || text[at] == ' ') && base::is_digit(text[at + 1]);
+            pos + 1 < text.size() && (text[pos] == '-' || text[pos] == ' ') && base::is_digit(text[pos + 1]);
         if (!joined) break;
-        ++at;
+        ++pos;
     }
     return groups;
 }
 
-/// Only of a group that another one follows.
+/// Returns the character that separates `group` from the next digit group, which must exist in the same string.
 char separator_after(std::string_view group) { return group.data()[group.size()]; }
 
-constexpr std::size_t shortest_card = 13;
-constexpr std::size_t longest_card = 19;
+constexpr std::size_t min_card_digits = 13;
+constexpr std::size_t max_card_digits = 19;
 
-bool has_luhn_digit(const std::string& digits) {
+bool passes_luhn_check(const std::string& digits) {
     int sum = 0;
     bool doubled = false;
     for (auto digit = digits.rbegin(); digit != digits.rend(); ++digit, doubled = !doubled) {
@@ -95,24 +96,28 @@ bool has_luhn_digit(const std::string& digits) {
     return sum % 10 == 0;
 }
 
-/// A card number is written in one group, or in groups of three to six digits (4-4-4-4, 4-6-5) with one joint
-/// throughout; the last may be shorter. The groups of a UUID are never written so.
+/// Matches a card number written as one group, or as groups of three to six digits (4-4-4-4, 4-6-5) with the same
+/// separator throughout. The last group may be shorter. A UUID never matches this layout.
 bool card_begins_at(const Groups& groups, std::size_t first) {
-    constexpr std::size_t longest_group = 6;
-    constexpr std::size_t shortest_group = 3;
+    constexpr std::size_t max_group_digits = 6;
+    constexpr std::size_t min_group_digits = 3;
     std::string digits(groups[first]);
-    if (digits.size() >= shortest_card && digits.size() <= longest_card && has_luhn_digit(digits)) return true;
-    for (std::size_t next = first + 1; next < groups.size() && digits.size() <= longest_card; ++next) {
-        const auto before = groups[next - 1].size();
-        if (before < shortest_group || before > longest_group || groups[next].size() > longest_group) return false;
+    if (digits.size() >= min_card_digits && digits.size() <= max_card_digits && passes_luhn_check(digits)) return true;
+    for (std::size_t next = first + 1; next < groups.size() && digits.size() <= max_card_digits; ++next) {
+        const auto previous_size = groups[next - 1].size();
+        if (previous_size < min_group_digits || previous_size > max_group_digits ||
+            groups[next].size() > max_group_digits)
+            return false;
         if (separator_after(groups[next - 1]) != separator_after(groups[first])) return false;
         digits.append(groups[next]);
-        if (digits.size() >= shortest_card && digits.size() <= longest_card && has_luhn_digit(digits)) return true;
+        if (digits.size() >= min_card_digits && digits.size() <= max_card_digits && passes_luhn_check(digits))
+            return true;
     }
     return false;
 }
 
-/// 3-2-4 digits with dashes, in the ranges that were ever issued (SSA, "Social Security Number Randomization").
+/// Matches a US Social Security number: 3-2-4 digits with dashes, within the valid ranges (SSA, "Social Security Number
+/// Randomization").
 bool social_security_at(const Groups& groups, std::size_t first) {
     if (first + 2 >= groups.size()) return false;
     const auto area = groups[first];
@@ -120,19 +125,22 @@ bool social_security_at(const Groups& groups, std::size_t first) {
     const auto serial = groups[first + 2];
     if (area.size() != 3 || group.size() != 2 || serial.size() != 4) return false;
     if (separator_after(area) != '-' || separator_after(group) != '-') return false;
-    const int issued = number(area);
-    return issued != 0 && issued != 666 && issued < 900 && number(group) != 0 && number(serial) != 0;
+    const int area_number = digits_to_int(area);
+    return area_number != 0 && area_number != 666 && area_number < 900 && digits_to_int(group) != 0 &&
+           digits_to_int(serial) != 0;
 }
 
 bool is_date(int year, int month, int day) { return (std::chrono::year(year) / month / day).ok(); }
 
-/// YYMMDD and a digit for century and sex (0, 9: 1800s; 1, 2, 5, 6: 1900s; 3, 4, 7, 8: 2000s; 5 to 8 are foreigners,
-/// whose check digit is two further), weights 2 to 9 and 2 to 5, modulo 11.
+/// Validates the birth date (YYMMDD) and check digit of a 13-digit number. The seventh digit encodes sex and century
+/// (0, 9: 1800s; 1, 2, 5, 6: 1900s; 3, 4, 7, 8: 2000s). The checksum uses the weights 2-9 and 2-5, modulo 11. For
+/// foreign residents (seventh digit 5-8), the check digit is offset by two.
 bool is_korean_registration(const std::string& digits) {
     const int kind = digits[6] - '0';
     const int century = kind == 0 || kind == 9 ? 1800 : kind == 3 || kind == 4 || kind == 7 || kind == 8 ? 2000 : 1900;
     const std::string_view text(digits);
-    if (!is_date(century + number(text.substr(0, 2)), number(text.substr(2, 2)), number(text.substr(4, 2))))
+    if (!is_date(century + digits_to_int(text.substr(0, 2)), digits_to_int(text.substr(2, 2)),
+                 digits_to_int(text.substr(4, 2))))
         return false;
     int sum = 0;
     for (std::size_t i = 0; i < 12; ++i) sum += (digits[i] - '0') * static_cast<int>(i % 8 + 2);
@@ -149,7 +157,7 @@ bool korean_registration_at(const Groups& groups, std::size_t first) {
     return digits.size() == 13 && is_korean_registration(digits);
 }
 
-PersonalData in_groups(const Groups& groups) {
+PersonalData find_in_groups(const Groups& groups) {
     for (std::size_t first = 0; first < groups.size(); ++first) {
         if (korean_registration_at(groups, first)) return PersonalData::korean_registration;
         if (social_security_at(groups, first)) return PersonalData::us_social_security;
@@ -162,8 +170,8 @@ PersonalData in_groups(const Groups& groups) {
 
 PersonalData find_personal_data(std::string_view text) {
     if (contains_email(text)) return PersonalData::email_address;
-    for (std::size_t at = 0; at < text.size();) {
-        const auto kind = in_groups(take_run(text, at));
+    for (std::size_t pos = 0; pos < text.size();) {
+        const auto kind = find_in_groups(read_digit_groups(text, pos));
         if (kind != PersonalData::none) return kind;
     }
     return PersonalData::none;

@@ -1,6 +1,6 @@
 #pragma once
-// Whether a key holds what should not lie in logs and stores (`key.reject_personal_data`). Looks for the spelling only:
-// what is found may be a coincidence, and what is spelled otherwise is not found.
+// Detects personal data in keys (`key.reject_personal_data`) to keep it out of logs and stores. Detection is based on
+// patterns, so false positives and false negatives are possible.
 
 #include <cstdint>
 #include <string_view>
@@ -11,15 +11,15 @@ enum class PersonalData : std::uint8_t {
     none,
     email_address,
     card_number,          ///< 13 to 19 digits with the Luhn check digit (ISO/IEC 7812-1)
-    us_social_security,   ///< with its dashes, of a number that can have been issued
-    korean_registration,  ///< 13 digits with a date and the check digit, of residents and of foreigners
+    us_social_security,   ///< written with dashes and within the valid ranges
+    korean_registration,  ///< 13 digits with a valid date and check digit, for citizens or foreign residents
 };
 
-/// The first kind that is found anywhere in `text`. Numbers count only where no letter or digit touches them, so that
-/// digits inside hexadecimal text are none. Linear time.
+/// Returns the first kind of personal data found in `text`, in linear time. Numbers adjacent to a letter or another
+/// digit are ignored, so hexadecimal strings do not match.
 PersonalData find_personal_data(std::string_view text);
 
-/// "an e-mail address"; empty for none.
+/// Returns a phrase for error messages, such as "an e-mail address", or an empty string for PersonalData::none.
 std::string_view describe(PersonalData kind);
 
 }  // namespace oncegate::core

@@ -11,20 +11,20 @@ namespace oncegate::core {
 
 namespace {
 
-ExtractedKey of_field(const http::Fields& fields, std::string_view name) {
+ExtractedKey extract_field(const http::Fields& fields, std::string_view name) {
     const auto lines = fields.count(name);
     if (lines != 1) return {lines == 0 ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
     return {ExtractedKey::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
 }
 
-ExtractedKey of_parameter(std::vector<std::string> values) {
+ExtractedKey extract_parameter(std::vector<std::string> values) {
     if (values.size() != 1) return {values.empty() ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
     return {ExtractedKey::Kind::found, std::move(values.front())};
 }
 
-ExtractedKey of_json(std::string_view content, std::string_view pointer) {
-    if (content.empty()) return {ExtractedKey::Kind::absent, {}};
-    auto found = base::json_text_at(content, pointer);
+ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
+    if (body.empty()) return {ExtractedKey::Kind::absent, {}};
+    auto found = base::json_text_at(body, pointer);
     switch (found.kind) {
         case base::JsonText::Kind::not_json: return {ExtractedKey::Kind::not_json, {}};
         case base::JsonText::Kind::absent: return {ExtractedKey::Kind::absent, {}};
@@ -34,7 +34,7 @@ ExtractedKey of_json(std::string_view content, std::string_view pointer) {
     std::abort();
 }
 
-/// Of two nobody knows which one the upstream goes by.
+/// Returns the Content-Type. A repeated header counts as absent, because the upstream could use either value.
 std::string_view content_type(const http::RequestHead& head) {
     if (head.fields.count("Content-Type") != 1) return {};
     return head.fields.find("Content-Type").value_or(std::string_view());
@@ -42,22 +42,22 @@ std::string_view content_type(const http::RequestHead& head) {
 
 }  // namespace
 
-ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view content) {
+ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view body) {
     switch (location.kind) {
-        case KeyLocation::Kind::header: return of_field(head.fields, location.name);
+        case KeyLocation::Kind::header: return extract_field(head.fields, location.name);
         case KeyLocation::Kind::query: {
             auto query = http::split_target(head.target).query;
             if (!query.empty()) query.remove_prefix(1);
-            return of_parameter(http::query_values(query, location.name));
+            return extract_parameter(http::query_values(query, location.name));
         }
-        case KeyLocation::Kind::json: return of_json(content, location.name);
+        case KeyLocation::Kind::json: return extract_json(body, location.name);
         case KeyLocation::Kind::form:
-            return of_parameter(http::form_values(content_type(head), content, location.name));
+            return extract_parameter(http::form_values(content_type(head), body, location.name));
     }
     std::abort();
 }
 
-bool content_is_event_data(const http::RequestHead& head) {
+bool body_is_event_data(const http::RequestHead& head) {
     constexpr std::string_view event_type = "application/cloudevents";
     return !base::iequals(content_type(head).substr(0, event_type.size()), event_type);
 }

@@ -1,5 +1,5 @@
 #pragma once
-// The places of a request where a key can lie: header fields, query parameters, members of a JSON body, form fields.
+// Extracts a key from a header field, query parameter, JSON member or form field.
 
 #include <string>
 #include <string_view>
@@ -9,27 +9,27 @@
 
 namespace oncegate::core {
 
-/// What is found at one place.
+/// The result of reading one key location.
 struct ExtractedKey {
     enum class Kind : std::uint8_t {
         absent,
-        not_json,    ///< absent: the content is no JSON that could be read
-        not_string,  ///< absent: there is something else
-        repeated,    ///< twice or more, which is a fault even when all are alike
+        not_json,    ///< counts as absent: the body could not be parsed as JSON
+        not_string,  ///< counts as absent: the JSON value is not a string
+        repeated,    ///< an error, even if all occurrences have the same value
         found,
     };
     Kind kind = Kind::absent;
-    std::string text;  ///< decoded as its place has it; of a header field, the bytes of its line
+    std::string text;  ///< the raw value of a header field, or the decoded value from any other location
 
     bool is_absent() const { return kind != Kind::repeated && kind != Kind::found; }
 };
 
-/// `content`: the whole body, whose Content-Type says whether it is a form. JSON is what parses as JSON, whatever its
-/// Content-Type: senders of webhooks are careless with it. Trailers are no place: `head` has none of them.
-ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view content);
+/// Reads the value at `location`. `body` must be complete. Forms are recognized by Content-Type, but JSON is parsed
+/// regardless of it, because webhook senders often set the wrong type. Trailers are not searched.
+ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view body);
 
-/// Whether the body of a request with CloudEvents attributes in its head is the event's data (binary mode) and not the
-/// event itself (HTTP binding 1.0.2 §3).
-bool content_is_event_data(const http::RequestHead& head);
+/// Returns true if the body of a CloudEvents request is the event data (binary mode) rather than the whole event
+/// (CloudEvents HTTP binding 1.0.2 §3).
+bool body_is_event_data(const http::RequestHead& head);
 
 }  // namespace oncegate::core

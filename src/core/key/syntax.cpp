@@ -1,5 +1,5 @@
-// The faults' texts are for the developer of the client: they say what to send and which setting asks for it, and hold
-// nothing of what was sent, because keys do not belong in logs.
+// The error messages are for client developers: they state what to send and which setting requires it. They never
+// quote the received value, because keys must not appear in logs.
 
 #include "core/key/syntax.hpp"
 
@@ -21,26 +21,29 @@ using KeyResult = Result<std::string, KeyError>;
 
 constexpr std::string_view example_key = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 
-KeyError invalid(const KeyLocation& location, std::string_view what) {
+KeyError invalid(const KeyLocation& location, std::string_view reason) {
     auto detail = describe(location);
     if (location.kind != KeyLocation::Kind::header) detail.front() = 'T';
-    return {KeyError::Kind::invalid, fmt::format("{} {}", detail, what)};
+    return {KeyError::Kind::invalid, fmt::format("{} {}", detail, reason)};
 }
 
-std::string field_advice(KeySyntax syntax, std::string_view name) {
+std::string header_usage_hint(KeySyntax syntax, std::string_view name) {
     if (syntax == KeySyntax::string) {
         return fmt::format(
-            "Send {}: \"{}\", with the double quotes (key.syntax is string here: a Structured Field String of "
-            "RFC 9651; with key.syntax: any the quotes may be left out).",
+            "Send a header such as {}: \"{}\", including the double quotes. This route uses key.syntax: string (an RFC "
+            "9651 String); "
+            "with key.syntax: any, the quotes are optional.",
             name, example_key);
     }
     if (syntax == KeySyntax::bare) {
-        return fmt::format("Send {}: {}, without quotes (key.syntax is bare here).", name, example_key);
+        return fmt::format("Send a header such as {}: {}, without quotes. This route uses key.syntax: bare.", name,
+                           example_key);
     }
-    return fmt::format("Send {}: \"{}\" or the same without the quotes (key.syntax is any here).", name, example_key);
+    return fmt::format("Send a header such as {}: \"{}\", with or without the quotes. This route uses key.syntax: any.",
+                       name, example_key);
 }
 
-/// Parameters are parsed, and ignored.
+/// Parses a Structured Field String (RFC 9651). Parameters are validated and then ignored.
 KeyResult parse_string(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
     auto item = http::sf::parse_item(value);
     if (!item) {
@@ -50,7 +53,7 @@ KeyResult parse_string(const KeyRule& rule, const KeyLocation& location, std::st
             fmt::format("is not a valid Structured Field (byte {}: {}).", failure.position, failure.reason));
     }
     auto* text = std::get_if<std::string>(&item->value);
-    if (text == nullptr) return malformed(rule, location, "is not a String: its value is not in double quotes.");
+    if (text == nullptr) return malformed(rule, location, "is not a quoted string.");
     return std::move(*text);
 }
 
@@ -60,24 +63,24 @@ std::string_view trim_spaces(std::string_view text) {
     return text;
 }
 
-/// Printable ASCII with inner spaces, as SDKs send it. What clients encode in different ways, and what a doubled
-/// header leaves behind when it has been joined, is refused.
+/// Parses an unquoted key as most SDKs send it: printable ASCII, possibly with inner spaces. Rejects characters that
+/// clients encode inconsistently, and commas, which appear when an intermediary joins repeated fields.
 KeyResult parse_bare(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
     value = trim_spaces(value);
     for (const char c : value) {
         if (c == ',') {
-            return malformed(rule, location, "holds a comma, which also is what a field sent twice looks like.");
+            return malformed(rule, location, "contains a comma or was sent more than once.");
         }
-        if (c == '"') return malformed(rule, location, "holds a double quote.");
-        if (c == '\\') return malformed(rule, location, "holds a backslash.");
+        if (c == '"') return malformed(rule, location, "contains a double quote.");
+        if (c == '\\') return malformed(rule, location, "contains a backslash.");
         if (c < 0x20 || c > 0x7E) {
-            return malformed(rule, location, "holds a character that is not printable ASCII.");
+            return malformed(rule, location, "contains a character that is not printable ASCII.");
         }
     }
     return std::string(value);
 }
 
-/// C0, DEL and C1 of a text that is UTF-8.
+/// Returns true if `text`, which must be valid UTF-8, contains a C0 or C1 control character or DEL.
 bool has_control_character(std::string_view text) {
     for (std::size_t i = 0; i < text.size(); ++i) {
         const auto byte = static_cast<unsigned char>(text[i]);
@@ -87,29 +90,29 @@ bool has_control_character(std::string_view text) {
     return false;
 }
 
-/// The text that other places of the request hold as it is: JSON, parameters, CloudEvents attributes.
+/// Validates an already decoded key from a JSON member, a parameter or a CloudEvents attribute.
 KeyResult check_text(const KeyRule& rule, const KeyLocation& location, std::string text) {
-    if (!base::is_utf8(text)) return malformed(rule, location, "holds bytes that are not UTF-8.");
-    if (has_control_character(text)) return malformed(rule, location, "holds a control character.");
+    if (!base::is_utf8(text)) return malformed(rule, location, "is not valid UTF-8.");
+    if (has_control_character(text)) return malformed(rule, location, "contains a control character.");
     if (trim_spaces(text).empty()) return malformed(rule, location, "is empty.");
     return text;
 }
 
-/// CloudEvents HTTP binding 1.0.2 §3.1.3.2: a quoted-string is unquoted, then one round of percent-decoding. So an
-/// event has the same key in binary and in structured mode. A comma with a space is what a field sent twice looks like
-/// after a hop has joined it; senders write that space as %20.
+/// Unquotes the value and percent-decodes it once (CloudEvents HTTP binding 1.0.2 §3.1.3.2), so that an event has the
+/// same key in binary and structured mode. Senders must encode spaces as %20, so ", " indicates that an intermediary
+/// joined repeated fields.
 KeyResult parse_event_attribute(const KeyRule& rule, const KeyLocation& location, std::string_view value) {
     value = trim_spaces(value);
     const bool printable = std::all_of(value.begin(), value.end(), [](char c) { return c >= 0x20 && c <= 0x7E; });
-    if (!printable) return malformed(rule, location, "holds a character that is not printable ASCII.");
+    if (!printable) return malformed(rule, location, "contains a character that is not printable ASCII.");
     std::string text(value);
     if (value.starts_with('"')) {
-        auto inside = http::take_quoted_string(value);
-        if (!inside || !value.empty())
-            return malformed(rule, location, "begins with a double quote and is not one quoted string.");
-        text = std::move(*inside);
+        auto unquoted = http::take_quoted_string(value);
+        if (!unquoted || !value.empty())
+            return malformed(rule, location, "starts with a double quote but is not a valid quoted string.");
+        text = std::move(*unquoted);
     } else if (value.find(", ") != std::string_view::npos) {
-        return malformed(rule, location, "holds a comma and a space, which is what a field sent twice looks like.");
+        return malformed(rule, location, "contains a comma followed by a space, or was sent more than once.");
     }
     return check_text(rule, location, http::decode_urlencoded(text, text.size(), http::UrlencodedBytes::Plus::is_plus));
 }
@@ -123,7 +126,7 @@ KeyResult parse_by_location(const KeyRule& rule, const KeyLocation& location, st
     return quoted ? parse_string(rule, location, text) : parse_bare(rule, location, text);
 }
 
-/// Of a text that is UTF-8.
+/// Counts the code points in valid UTF-8.
 std::size_t count_characters(std::string_view text) {
     return static_cast<std::size_t>(std::count_if(
         text.begin(), text.end(), [](char c) { return (static_cast<unsigned char>(c) & 0xC0U) != 0x80; }));
@@ -132,33 +135,30 @@ std::size_t count_characters(std::string_view text) {
 Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& location, std::string_view key) {
     const auto characters = count_characters(key);
     if (characters < rule.min_length) {
-        return invalid(location,
-                       fmt::format("is too short: this route takes keys of at least {} characters (key.min_length).",
-                                   rule.min_length));
-    }
-    if (characters > rule.max_length) {
-        return invalid(location,
-                       fmt::format("is too long: this route takes keys of at most {} characters (key.max_length).",
-                                   rule.max_length));
-    }
-    if (rule.pattern && !rule.pattern->matches(key)) {
         return invalid(
             location,
-            fmt::format("does not have the form that this route asks for (key.pattern): the whole key must match {} .",
-                        rule.pattern_text));
+            fmt::format("is too short. This route requires at least {} characters (key.min_length).", rule.min_length));
+    }
+    if (characters > rule.max_length) {
+        return invalid(location, fmt::format("is too long. This route allows at most {} characters (key.max_length).",
+                                             rule.max_length));
+    }
+    if (rule.pattern && !rule.pattern->matches(key)) {
+        return invalid(location, fmt::format("has the wrong format. The whole key must match {} (key.pattern).",
+                                             rule.pattern_text));
     }
     const auto personal = rule.reject_personal_data ? find_personal_data(key) : PersonalData::none;
     if (personal == PersonalData::none) return {};
-    return invalid(location, fmt::format("holds what looks like {}; this route refuses keys with personal data "
+    return invalid(location, fmt::format("appears to contain {}. This route rejects keys with personal data "
                                          "(key.reject_personal_data). Send a random value, such as a UUID.",
                                          describe(personal)));
 }
 
-/// RFC 9562 §4: 8-4-4-4-12 hexadecimal digits, of any version.
+/// Matches a UUID of any version: 8-4-4-4-12 hexadecimal digits (RFC 9562 §4).
 bool is_uuid(std::string_view text) {
     constexpr std::string_view form = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
-    const auto fits = [](char c, char expected) { return expected == '-' ? c == '-' : base::hex_value(c) >= 0; };
-    return text.size() == form.size() && std::equal(text.begin(), text.end(), form.begin(), fits);
+    const auto matches = [](char c, char expected) { return expected == '-' ? c == '-' : base::hex_value(c) >= 0; };
+    return text.size() == form.size() && std::equal(text.begin(), text.end(), form.begin(), matches);
 }
 
 }  // namespace
@@ -173,16 +173,16 @@ std::string describe(const KeyLocation& location) {
     return location.name;
 }
 
-std::string advice(const KeyRule& rule, const KeyLocation& location) {
+std::string usage_hint(const KeyRule& rule, const KeyLocation& location) {
     if (is_event_attribute(location) && rule.syntax != KeySyntax::string) {
-        return fmt::format("Send {} as the HTTP binding of CloudEvents writes it.", location.name);
+        return fmt::format("Send {} encoded as specified by the CloudEvents HTTP binding.", location.name);
     }
-    if (location.kind == KeyLocation::Kind::header) return field_advice(rule.syntax, location.name);
+    if (location.kind == KeyLocation::Kind::header) return header_usage_hint(rule.syntax, location.name);
     if (location.kind == KeyLocation::Kind::json) {
-        return fmt::format("Send the key as a string at {} of a JSON body.", location.name);
+        return fmt::format("Send the key as a string at {} in a JSON body.", location.name);
     }
     const auto* container = location.kind == KeyLocation::Kind::query ? "query" : "form";
-    return fmt::format("Send {}={} in the {}.", location.name, example_key, container);
+    return fmt::format("Send a parameter such as {}={} in the {}.", location.name, example_key, container);
 }
 
 bool is_event_attribute(const KeyLocation& location) {
@@ -191,14 +191,14 @@ bool is_event_attribute(const KeyLocation& location) {
            base::iequals(std::string_view(location.name).substr(0, prefix.size()), prefix);
 }
 
-KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string_view what) {
-    return invalid(location, fmt::format("{} {}", what, advice(rule, location)));
+KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string_view reason) {
+    return invalid(location, fmt::format("{} {}", reason, usage_hint(rule, location)));
 }
 
 KeyResult parse_key_text(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
     auto key = parse_by_location(rule, location, text);
     if (!key) return key;
-    if (key->empty()) return malformed(rule, location, "holds an empty key.");
+    if (key->empty()) return malformed(rule, location, "contains an empty key.");
     if (const auto valid = check_limits(rule, location, *key); !valid) return valid.error();
     if (rule.ignore_uuid_case && is_uuid(*key)) return base::to_lower(*key);
     return key;

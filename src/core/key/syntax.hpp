@@ -1,6 +1,5 @@
 #pragma once
-// What the text of a key may look like: key.syntax, lengths, pattern, personal data. Where it was
-// found is decided in source.hpp.
+// Validates a key against key.syntax, the length limits, the pattern and the personal data check.
 
 #include <string>
 #include <string_view>
@@ -13,24 +12,24 @@ namespace oncegate::core {
 struct KeyError {
     enum class Kind : std::uint8_t { missing, invalid };
     Kind kind = Kind::invalid;
-    std::string detail;  ///< what is wrong and what to send; never holds the key
+    std::string detail;  ///< the message for the client; never contains the key
 };
 
-/// "Idempotency-Key", "the query parameter ClientToken".
+/// Returns the name of a location for messages, such as "Idempotency-Key" or "the query parameter ClientToken".
 std::string describe(const KeyLocation& location);
 
-/// How to send a key there, as a sentence.
-std::string advice(const KeyRule& rule, const KeyLocation& location);
+/// Returns a sentence that explains how to send a key at `location`.
+std::string usage_hint(const KeyRule& rule, const KeyLocation& location);
 
-/// A fault of what stands at `location`: `what` is wrong with it, as the end of a sentence, and how to send it.
-KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string_view what);
+/// Builds an error from the name of `location`, `reason` (such as "is empty.") and the usage hint.
+KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string_view reason);
 
-/// The text found at `location` as a key. A header field's value is read by `rule.syntax`; CloudEvents attributes
-/// (`ce-*`) also by the encoding that their HTTP binding has for them; any other text has been decoded already and is
-/// taken as it is. What comes out is UTF-8 without control characters.
+/// Parses and validates the text extracted from `location`. Header values follow `rule.syntax`, and CloudEvents
+/// attributes (`ce-*`) are also decoded according to their HTTP binding. Text from other locations is already decoded.
+/// The resulting key is valid UTF-8 without control characters.
 Result<std::string, KeyError> parse_key_text(const KeyRule& rule, const KeyLocation& location, std::string_view text);
 
-/// Whether the location is a CloudEvents attribute of the binary mode.
+/// Returns true if the location is a CloudEvents attribute header (`ce-*`).
 bool is_event_attribute(const KeyLocation& location);
 
 }  // namespace oncegate::core

@@ -15,93 +15,94 @@ namespace oncegate::core {
 
 namespace {
 
-enum class Form : std::uint8_t { json, markup, plain };
+enum class Escaping : std::uint8_t { json, markup, plain };
 
-Form form_of(std::string_view content_type) {
+Escaping escaping_for(std::string_view content_type) {
     const auto type = base::to_lower(base::trim_ows(content_type.substr(0, content_type.find(';'))));
     const std::string_view subtype = std::string_view(type).substr(std::min(type.find('/'), type.size()));
-    if (subtype == "/json" || subtype.ends_with("+json")) return Form::json;
-    if (subtype == "/xml" || subtype.ends_with("+xml") || type == "text/html") return Form::markup;
-    return Form::plain;
+    if (subtype == "/json" || subtype.ends_with("+json")) return Escaping::json;
+    if (subtype == "/xml" || subtype.ends_with("+xml") || type == "text/html") return Escaping::markup;
+    return Escaping::plain;
 }
 
-/// As the inside of a JSON string.
+/// Escapes `text` for use in a JSON string, without adding quotes.
 std::string json_escape(std::string_view text) {
     const auto quoted = boost::json::serialize(boost::json::string(text));
     return quoted.substr(1, quoted.size() - 2);
 }
 
-std::string escaped(Form form, std::string_view text) {
-    switch (form) {
-        case Form::json: return json_escape(text);
-        case Form::markup: return base::html_escape(text);
-        case Form::plain: break;
+std::string escape_value(Escaping escaping, std::string_view text) {
+    switch (escaping) {
+        case Escaping::json: return json_escape(text);
+        case Escaping::markup: return base::html_escape(text);
+        case Escaping::plain: break;
     }
     return std::string(text);
 }
 
 bool is_placeholder_char(char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; }
 
-/// The name of the placeholder that begins at `at`; nothing when a brace there is just a brace.
-std::optional<std::string_view> placeholder_at(std::string_view body, std::size_t at) {
-    if (body[at] != '{') return std::nullopt;
-    auto end = at + 1;
+/// Returns the name of the placeholder that starts at `pos`, or nullopt if there is none.
+std::optional<std::string_view> placeholder_at(std::string_view body, std::size_t pos) {
+    if (body[pos] != '{') return std::nullopt;
+    auto end = pos + 1;
     while (end < body.size() && is_placeholder_char(body[end])) ++end;
-    if (end == at + 1 || end == body.size() || body[end] != '}' || base::is_digit(body[at + 1])) return std::nullopt;
-    return body.substr(at + 1, end - at - 1);
+    if (end == pos + 1 || end == body.size() || body[end] != '}' || base::is_digit(body[pos + 1])) return std::nullopt;
+    return body.substr(pos + 1, end - pos - 1);
 }
 
-struct Values {
+struct PlaceholderValues {
     std::string_view code;
     std::string_view detail;
     int status = 0;
 };
 
-std::optional<std::string> placeholder_value(std::string_view name, const Values& values, Form form) {
-    if (name == "code") return escaped(form, values.code);
-    if (name == "detail") return escaped(form, values.detail);
+std::optional<std::string> placeholder_value(std::string_view name, const PlaceholderValues& values,
+                                             Escaping escaping) {
+    if (name == "code") return escape_value(escaping, values.code);
+    if (name == "detail") return escape_value(escaping, values.detail);
     if (name == "status") return std::to_string(values.status);
     return std::nullopt;
 }
 
-std::string filled(const ErrorTemplate& written, const Values& values) {
-    const Form form = form_of(written.content_type);
-    const std::string_view body = written.body;
+std::string expand_template(const ErrorTemplate& error_template, const PlaceholderValues& values) {
+    const Escaping escaping = escaping_for(error_template.content_type);
+    const std::string_view body = error_template.body;
     std::string out;
-    for (std::size_t at = 0; at < body.size();) {
-        const auto name = placeholder_at(body, at);
-        const auto value = name ? placeholder_value(*name, values, form) : std::nullopt;
+    for (std::size_t pos = 0; pos < body.size();) {
+        const auto name = placeholder_at(body, pos);
+        const auto value = name ? placeholder_value(*name, values, escaping) : std::nullopt;
         if (value) {
             out.append(*value);
-            at += name->size() + 2;
+            pos += name->size() + 2;
         } else {
-            out.push_back(body[at++]);
+            out.push_back(body[pos++]);
         }
     }
     return out;
 }
 
-/// Everything that escaping is for.
-constexpr Values sample{"key-missing", "\"quoted\" \\ <b>&amp;\n", 400};
+/// Values for validating a template. The detail contains characters that need escaping.
+constexpr PlaceholderValues sample{"key-missing", "\"quoted\" \\ <b>&amp;\n", 400};
 
 }  // namespace
 
-Result<void, Error> validate_template(const ErrorTemplate& written) {
-    if (written.body.empty())
-        return Error{"must not be empty: clients take an error without a body for something else"};
-    for (std::size_t at = 0; at < written.body.size(); ++at) {
-        const auto name = placeholder_at(written.body, at);
-        if (name && !placeholder_value(*name, sample, Form::plain)) {
-            return Error{fmt::format("{{{}}} stands for nothing; there are {{code}}, {{detail}}, {{status}}", *name)};
+Result<void, Error> validate_template(const ErrorTemplate& error_template) {
+    if (error_template.body.empty())
+        return Error{"must not be empty, because some clients mishandle an error response without a body"};
+    for (std::size_t pos = 0; pos < error_template.body.size(); ++pos) {
+        const auto name = placeholder_at(error_template.body, pos);
+        if (name && !placeholder_value(*name, sample, Escaping::plain)) {
+            return Error{fmt::format("unknown placeholder {{{}}}; expected {{code}}, {{detail}} or {{status}}", *name)};
         }
     }
-    if (form_of(written.content_type) != Form::json) return {};
+    if (escaping_for(error_template.content_type) != Escaping::json) return {};
     boost::system::error_code error;
-    boost::json::parse(filled(written, sample), error);
+    boost::json::parse(expand_template(error_template, sample), error);
     if (!error) return {};
     return Error{
-        "is not JSON when its values are in ({code} and {detail} are the inside of a string), and content_type says "
-        "that it is"};
+        "must expand to valid JSON because content_type is a JSON type; put {code} and {detail} "
+        "in double quotes"};
 }
 
 Result<void, Error> validate_media_type(std::string_view text) {
@@ -121,10 +122,10 @@ ProblemResponse render(const Problem& problem, std::string_view policy_page, con
     const auto found = templates.find(problem.kind);
     if (found == templates.end()) return response;
     const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
-    response.body = filled(found->second, Values{fragment(problem.kind), detail, response.status});
+    response.body = expand_template(found->second, PlaceholderValues{fragment(problem.kind), detail, response.status});
     for (auto fields = std::exchange(response.fields, http::Fields()); const auto field : fields) {
-        const bool type = base::iequals(field.name, "Content-Type");
-        response.fields.add(field.name, type ? std::string_view(found->second.content_type) : field.value);
+        const bool is_content_type = base::iequals(field.name, "Content-Type");
+        response.fields.add(field.name, is_content_type ? std::string_view(found->second.content_type) : field.value);
     }
     return response;
 }

@@ -1,6 +1,6 @@
 #pragma once
-// The proxy's own errors in the format of the API they stand in (policy key `errors`): a body per kind of problem with
-// places for what differs. Status and the other fields stay as core/problem makes them.
+// Templates that render proxy errors in the error format of the upstream API (the `errors` policy option). A template
+// replaces only the body and Content-Type of the problem document.
 
 #include <map>
 #include <string>
@@ -13,25 +13,25 @@ namespace oncegate::core {
 
 struct ErrorTemplate {
     std::string content_type = "application/json";
-    std::string body;  ///< with {code}, {detail} and {status}
+    std::string body;  ///< may contain the placeholders {code}, {detail} and {status}
 
     friend bool operator==(const ErrorTemplate&, const ErrorTemplate&) = default;
 };
 
-/// Kinds that have none are problem documents.
+/// A problem kind without an entry is rendered as a problem document.
 using ErrorTemplates = std::map<ProblemKind, ErrorTemplate>;
 
 /// Checks that the body is not empty, has only known placeholders, and renders as JSON if its content type is JSON.
-Result<void, Error> validate_template(const ErrorTemplate& written);
+Result<void, Error> validate_template(const ErrorTemplate& error_template);
 
-/// Checks the syntax of a media type (RFC 9110, section 8.3.1). The error continues a sentence about `text`.
+/// Checks the syntax of a media type (RFC 9110, section 8.3.1). The caller prefixes the error message with `text`.
 Result<void, Error> validate_media_type(std::string_view text);
 
-/// Whether a request whose route is known can meet such a problem.
+/// Returns true if the problem can occur after routing, which is when a route's templates apply.
 bool has_route(ProblemKind kind);
 
-/// The problem as `templates` say, else as a problem document. Values are escaped as the content type asks: as in a
-/// JSON string, as XML and HTML character references, else not at all.
+/// Renders a problem with its template, or as a problem document if it has none. Placeholder values are escaped for
+/// JSON, XML and HTML content types, and inserted unchanged for all others.
 ProblemResponse render(const Problem& problem, std::string_view policy_page, const ErrorTemplates& templates);
 
 }  // namespace oncegate::core

@@ -1,7 +1,6 @@
 #pragma once
-// The idempotency policy of one route, complete: every choice the configuration offers, as plain values with the
-// documented defaults. `config/load` fills it once; after that no text is parsed again. Meaning of each key:
-// config/README.md.
+// The fully resolved idempotency policy of a route, with the default of every option. The configuration loader fills
+// it in. deploy/docs/reference/policy.md describes the options.
 
 #include <bitset>
 #include <chrono>
@@ -17,14 +16,14 @@ namespace oncegate::core {
 
 using std::chrono::milliseconds;
 
-/// A set of HTTP statuses, as `record.free_statuses` and its like write it.
+/// A set of HTTP status codes, for options such as `record.free_statuses`.
 class StatusSet {
  public:
     StatusSet() = default;
     StatusSet(std::initializer_list<int> statuses) {
         for (const int status : statuses) add(status, status);
     }
-    /// Adds first..last; both within 100..599.
+    /// Adds an inclusive range. Both ends must be between 100 and 599.
     StatusSet& add(int first, int last) {
         for (int status = first; status <= last; ++status) bits_.set(static_cast<std::size_t>(status));
         return *this;
@@ -34,7 +33,7 @@ class StatusSet {
     }
     bool empty() const { return bits_.none(); }
     bool overlaps(const StatusSet& other) const { return (bits_ & other.bits_).any(); }
-    /// "307, 308, 500-599": the shortest list of numbers and ranges.
+    /// Formats the set as a compact list of codes and ranges, such as "307, 308, 500-599".
     std::string describe() const;
 
     friend bool operator==(const StatusSet&, const StatusSet&) = default;
@@ -60,25 +59,25 @@ class KeyPattern;
 struct KeyRule {
     enum class Required : std::uint8_t { yes, no, from_date };
 
-    /// Alternatives in order of preference, each a compound of one or more locations that must all be there.
+    /// Alternatives in order of preference. Each lists one or more locations that must all be present.
     /// `header:N` is {{N}}, `{all: [a, b]}` is {{a, b}}, `{any: [a, b]}` is {{a}, {b}}.
     std::vector<std::vector<KeyLocation>> from{{KeyLocation{KeyLocation::Kind::header, "Idempotency-Key"}}};
     Required required = Required::yes;
-    std::chrono::sys_seconds required_from{};  ///< with Required::from_date
+    std::chrono::sys_seconds required_from{};  ///< used only with Required::from_date
     KeySyntax syntax = KeySyntax::string;
-    std::size_t min_length = 1;    ///< characters of the parsed key
-    std::size_t max_length = 255;  ///< likewise
-    std::string pattern_text;      ///< as written; empty: none
+    std::size_t min_length = 1;    ///< in characters of the parsed key
+    std::size_t max_length = 255;  ///< in characters of the parsed key
+    std::string pattern_text;      ///< the source of `pattern`; empty if not set
     std::shared_ptr<const KeyPattern> pattern;
     bool reject_personal_data = false;
-    bool ignore_uuid_case = false;  ///< a key that has the form of a UUID counts as written in lower case
+    bool ignore_uuid_case = false;  ///< convert UUID keys to lower case
 };
 
 struct ScopePart {
     enum class Kind : std::uint8_t { route, method, host, path, header, jwt, client_cert, client_ip, auth };
     Kind kind = Kind::route;
-    std::string name;       ///< header, claim or authorisation header
-    bool optional = false;  ///< written with `?`: may be absent, which is a scope of its own
+    std::string name;       ///< the name of the request header, JWT claim or authorization response header
+    bool optional = false;  ///< set by the `?` suffix; requests without the part share a separate scope
 
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
 };
@@ -87,7 +86,7 @@ struct FingerprintPart {
     enum class Kind : std::uint8_t { method, path, query, header, body, json };
     Kind kind = Kind::body;
     std::string name;       ///< header name or JSON pointer
-    bool optional = false;  ///< written with `?`; absence is a value of its own either way
+    bool optional = false;  ///< set by the `?` suffix; an absent part is hashed as a distinct value regardless
 
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
@@ -95,7 +94,7 @@ struct FingerprintPart {
 enum class BodyComparison : std::uint8_t { bytes, json, form };
 
 struct FingerprintRule {
-    bool off = false;  ///< `fingerprint: off`: the key alone decides
+    bool off = false;  ///< `fingerprint: off`: all requests with the same key match
     std::vector<FingerprintPart> include{{FingerprintPart::Kind::method, {}, false},
                                          {FingerprintPart::Kind::path, {}, false},
                                          {FingerprintPart::Kind::query, {}, false},
@@ -109,18 +108,19 @@ struct FingerprintRule {
 struct InFlightRule {
     enum class Action : std::uint8_t { reject, wait };
     Action action = Action::reject;
-    milliseconds wait{0};       ///< with Action::wait
-    std::size_t waiters = 100;  ///< with Action::wait: requests of one process that may wait for one key
+    milliseconds wait{0};       ///< with Action::wait: maximum time that a duplicate waits
+    std::size_t waiters = 100;  ///< with Action::wait: maximum waiting requests per key and process
     milliseconds retry_after{1000};
 };
 
 enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
 
+/// Settings of the outcome probe (`unknown_outcome: ask`).
 struct AskRule {
     std::string get;  ///< path template with `{key}`
     StatusSet done{200};
     StatusSet not_done{404};
-    /// Until so long after the first acceptance of the key "not done" may mean "not yet".
+    /// A `not_done` status is trusted only once the record is this old. Until then, the request may still be running.
     milliseconds not_done_after{60'000};
 };
 
@@ -140,7 +140,7 @@ struct ReplayRule {
     enum class Content : std::uint8_t { stored, refresh };
     enum class Date : std::uint8_t { original, now };
     Content mode = Content::stored;
-    std::string marker = "Idempotent-Replayed";  ///< empty: none
+    std::string marker = "Idempotent-Replayed";  ///< the header that marks a replay; empty disables it
     Date date = Date::original;
     std::vector<std::string> exclude_headers;
 };
@@ -148,28 +148,28 @@ struct ReplayRule {
 enum class AfterTtl : std::uint8_t { execute, reject };
 enum class StoreDown : std::uint8_t { reject, pass };
 
-/// With `unknown_outcome: retry`: the proxy itself sends again what no client came back for. With `delivery: async`
-/// also what the upstream did not take.
+/// The schedule for background retries. With `unknown_outcome: retry`, the proxy resends requests that the client does
+/// not retry. With `delivery: async`, it also resends requests that the upstream did not accept.
 struct CompleterRule {
-    milliseconds after{60'000};             ///< from the claim on, without an outcome
-    std::uint32_t attempts = 5;             ///< by the proxy itself; then the request is given up, and stays listed
-    milliseconds backoff_first{5'000};      ///< before the second of them; then twice as long each time
-    milliseconds backoff_longest{300'000};  ///< at most
+    milliseconds after{60'000};         ///< time from the claim to the first background attempt
+    std::uint32_t attempts = 5;         ///< background attempts before the request becomes a dead letter
+    milliseconds backoff_min{5'000};    ///< delay before the second attempt; doubles after each attempt
+    milliseconds backoff_max{300'000};  ///< upper limit of the delay
 
     friend bool operator==(const CompleterRule&, const CompleterRule&) = default;
 };
 
-/// Whether the client waits for the upstream, or is answered as soon as its request is stored durably.
+/// Whether the client waits for the upstream response or is acknowledged once its request is durably stored.
 enum class Delivery : std::uint8_t { sync, async };
 
-/// The answer to a request that was taken in (`accepted`), the same each time.
+/// The fixed response that acknowledges a request queued for asynchronous delivery.
 struct AcceptedResponse {
     int status = 202;
     std::string content_type;
-    std::string body;  ///< empty: none
+    std::string body;
 };
 
-/// JSON pointers into the message: what it is about, and its place among the messages about that.
+/// JSON pointers to the entity ID and the sequence value in a message body.
 struct OrderRule {
     std::string entity;
     std::string sequence;
@@ -191,18 +191,18 @@ struct Policy {
     AfterTtl after_ttl = AfterTtl::execute;
     milliseconds tombstone{0};
     StoreDown store_down = StoreDown::reject;
-    ErrorTemplates errors;      ///< empty: problem documents
-    std::string documentation;  ///< URL; empty: the built-in policy page
+    ErrorTemplates errors;      ///< if empty, errors are RFC 9457 problem documents
+    std::string documentation;  ///< the URL that errors link to; defaults to the built-in policy page
     milliseconds suspect_window{0};
     bool expose_token = false;
     bool status_endpoint = false;
-    std::optional<CompleterRule> completer;  ///< always there with Delivery::async
+    std::optional<CompleterRule> completer;  ///< always set with Delivery::async
     Delivery delivery = Delivery::sync;
-    AcceptedResponse accepted;       ///< with Delivery::async
-    std::optional<OrderRule> order;  ///< with Delivery::async
+    AcceptedResponse accepted;       ///< used only with Delivery::async
+    std::optional<OrderRule> order;  ///< used only with Delivery::async
 
-    /// Whether requests are kept beside their records, to be sent again without their clients. Not while a policy is
-    /// only tried out: clients are then to notice nothing.
+    /// Returns true if requests are stored for background delivery. Shadow mode stores none, because it must have no
+    /// effect that clients can observe.
     bool stores_requests() const { return completer.has_value() && mode == Mode::enforce; }
 };
 

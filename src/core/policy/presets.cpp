@@ -12,7 +12,7 @@ constexpr std::chrono::hours day{24};
 KeyLocation in_header(std::string name) { return {KeyLocation::Kind::header, std::move(name)}; }
 KeyLocation in_json(std::string pointer) { return {KeyLocation::Kind::json, std::move(pointer)}; }
 
-/// Success is recorded; everything else says that nothing was done, an upstream gateway's 502 and 504 included.
+/// Records only 2xx responses. Every other status releases the key, including 502 and 504 from an upstream gateway.
 void record_success_only(Policy& policy) {
     policy.record.free_statuses = StatusSet().add(300, 599);
     policy.record.unknown_statuses = StatusSet();
@@ -97,11 +97,11 @@ const std::vector<Preset>& presets() {
 }  // namespace
 
 std::optional<Policy> preset(std::string_view name) {
-    for (const auto& known : presets()) {
-        if (known.name != name) continue;
+    for (const auto& candidate : presets()) {
+        if (candidate.name != name) continue;
         Policy policy;
-        policy.preset = known.name;
-        known.apply(policy);
+        policy.preset = candidate.name;
+        candidate.apply(policy);
         return policy;
     }
     return std::nullopt;
@@ -110,7 +110,7 @@ std::optional<Policy> preset(std::string_view name) {
 const std::vector<std::string>& preset_names() {
     static const std::vector<std::string> names = [] {
         std::vector<std::string> all;
-        for (const auto& known : presets()) all.push_back(known.name);
+        for (const auto& candidate : presets()) all.push_back(candidate.name);
         return all;
     }();
     return names;

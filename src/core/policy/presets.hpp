@@ -1,6 +1,6 @@
 #pragma once
-// The named sets of policy values ("Presets"): each complete, so that what is written beside one only ever
-// overrides it. No preset says whose key it is: the scope stays empty and must be written.
+// Built-in policy presets. A preset defines every option except the scope, which must be configured explicitly.
+// Options in the configuration file override the preset.
 
 #include <optional>
 #include <string>
@@ -11,7 +11,7 @@
 
 namespace oncegate::core {
 
-/// Nothing when there is no preset of that name.
+/// Returns the preset called `name`, or nullopt if there is none.
 std::optional<Policy> preset(std::string_view name);
 
 /// Returns the preset names. The first one is the default.

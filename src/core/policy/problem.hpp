@@ -1,6 +1,6 @@
 #pragma once
-// The proxy's own errors as RFC 9457 problem documents. A body also carries `code`, `message`
-// and `error{}`: widely used SDKs look for those, and some take an error body without `error` for success.
+// Renders proxy errors as RFC 9457 problem documents. Each also has the members `code`, `message` and `error`, because
+// popular SDKs expect them and some treat a body without `error` as a success.
 
 #include <chrono>
 #include <cstdint>
@@ -35,26 +35,26 @@ enum class ProblemKind : std::uint8_t {
     bad_request,
 };
 
-/// Fragment of the problem type and its code with dashes: "key-missing".
+/// Returns the fragment of the problem type URI, such as "key-missing". It is also the value of `code`.
 std::string_view fragment(ProblemKind kind);
-/// Every kind, in declaration order, for the policy page.
+/// Returns all problem kinds in declaration order.
 const std::vector<ProblemKind>& all_problem_kinds();
 /// Returns the status that is used unless the problem overrides it.
 int default_status(ProblemKind kind);
-/// Short, the same for every occurrence (RFC 9457 §3.1.3).
+/// Returns a short summary that is the same for every occurrence (RFC 9457 §3.1.3).
 std::string_view title(ProblemKind kind);
-/// One or two sentences for people: what happened and what to do. Used when the occurrence has no `detail` of its own.
+/// Returns the default `detail`, which explains what happened and what the client should do.
 std::string_view explanation(ProblemKind kind);
 
 struct Problem {
     ProblemKind kind{};
-    std::string detail;                                    ///< about this occurrence; empty: the kind's explanation
-    std::optional<int> status;                             ///< overrides the table (mismatch_status, 501, 414, 417 ...)
+    std::string detail;                                    ///< if empty, explanation(kind) is used
+    std::optional<int> status;                             ///< overrides default_status(kind)
     std::optional<std::chrono::milliseconds> retry_after;  ///< rounded up to whole seconds
-    std::string www_authenticate;                          ///< with 401 (RFC 9110 §11.6.1); empty: no such field
+    std::string www_authenticate;                          ///< the 401 challenge (RFC 9110 §11.6.1), if any
 };
 
-Problem problem_of(ProblemKind kind, std::string detail = {}, std::optional<int> status = std::nullopt);
+Problem make_problem(ProblemKind kind, std::string detail = {}, std::optional<int> status = std::nullopt);
 
 struct ProblemResponse {
     int status = 0;
@@ -63,7 +63,7 @@ struct ProblemResponse {
     std::string body;
 };
 
-/// `policy_page`: absolute URL without fragment.
+/// Renders a problem document. `policy_page` must be an absolute URL without a fragment.
 ProblemResponse render(const Problem& problem, std::string_view policy_page);
 
 }  // namespace oncegate::core

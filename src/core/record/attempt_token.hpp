@@ -1,6 +1,6 @@
 #pragma once
-// The name of one attempt, as the upstream gets it in Idempotency-Token (`expose_token`): unguessable, and
-// bound to the record and the attempt, so that it fences off an attempt that was taken over.
+// The fencing token that the upstream receives in Idempotency-Token (`expose_token`). It is unguessable and bound to
+// one attempt on one record, so a takeover invalidates it.
 
 #include <cstdint>
 #include <optional>
@@ -11,17 +11,17 @@
 
 namespace oncegate::core {
 
-/// Opaque text of base64url characters (RFC 4648 §5, no padding). `owner` makes it unguessable.
+/// Encodes a token as unpadded base64url (RFC 4648 §5). The random bytes in `owner` make it unguessable.
 std::string attempt_token(const RecordId& id, const OwnerToken& owner, std::uint32_t attempt);
 
-/// What a token says. Whether the attempt has a say is the store's to tell; compare `owner` in constant time.
+/// A decoded token. The caller must check it against the stored record and compare `owner` in constant time.
 struct AttemptId {
     RecordId id{};
     OwnerToken owner{};
     std::uint32_t attempt = 0;
 };
 
-/// Reads what attempt_token() wrote, and nothing else: an attempt has one name.
+/// Decodes a token. Returns nullopt for anything but the canonical encoding, so each attempt has exactly one token.
 std::optional<AttemptId> read_attempt_token(std::string_view token);
 
 }  // namespace oncegate::core

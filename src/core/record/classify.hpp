@@ -1,5 +1,5 @@
 #pragma once
-// What an attempt's end means for the record, judged by bytes on the wire and the status table. Pure.
+// Pure functions that map the result of an upstream attempt or outcome probe to an action on the record.
 
 #include <cstdint>
 #include <optional>
@@ -15,9 +15,9 @@ namespace oncegate::core {
 /// The attempt ended without a complete, well-framed response.
 struct Failure {
     enum class Cause : std::uint8_t {
-        unreachable,  ///< no connection: name, connect, pool exhausted
-        broken,       ///< connection closed or reset, or the response was malformed or cut off
-        timeout,      ///< a deadline passed
+        unreachable,  ///< name resolution or connect failed, or the pool is exhausted
+        broken,       ///< the connection was closed or reset, or the response was malformed or truncated
+        timeout,
     };
     Cause cause = Cause::broken;
     http::SendState state = http::SendState::maybe_processed;
@@ -29,7 +29,7 @@ enum class Storability : std::uint8_t { replayable, too_large, no_store };
 struct UpstreamResponse {
     int status = 0;
     Storability storability = Storability::replayable;
-    /// `Idempotency-Outcome` of the upstream, when the policy lets it decide; empty: it said nothing.
+    /// The Idempotency-Outcome response header, or empty if absent. Used only with `record.upstream_decides`.
     std::string_view outcome_field;
     std::chrono::seconds retry_after{0};
 };
@@ -38,42 +38,43 @@ using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
 
 enum class Disposition : std::uint8_t {
     complete,               ///< record the response
-    complete_unreplayable,  ///< record that it was executed, without the response
-    complete_failure,   ///< `unknown_outcome: fail`: record the proxy's own 502/504 (or the upstream's) as the result
-    release,            ///< nothing was done: the key is free
-    unknown,            ///< it may have been done
-    retryable,          ///< with Delivery::async: nothing was done, and the message is sent again
-    permanent_failure,  ///< with Delivery::async: the upstream will not have it, however often it is sent
+    complete_unreplayable,  ///< record that the request was executed, but do not store the response
+    complete_failure,       ///< `unknown_outcome: fail`: record a 502 or 504 error as the result
+    release,                ///< the request was not executed, so release the key
+    unknown,                ///< the request may have been executed
+    retryable,              ///< with Delivery::async: the request was not executed and can be resent
+    permanent_failure,      ///< with Delivery::async: the upstream rejected the request and a retry will not help
 };
 
-/// `attempt`: 1 for the first forward. From the second on a release becomes unknown: an earlier attempt may have acted.
+/// Returns the action to take on the record after an attempt. `attempt` starts at 1. Later attempts yield `unknown`
+/// instead of `release`, because an earlier attempt may have been executed.
 ///
-/// With Delivery::async the message was acknowledged, so nothing frees its key, and only success completes it: a 5xx
-/// that no list names leaves the outcome unknown, any other status turns the message down.
+/// With Delivery::async the request has already been acknowledged, so its key is never released. Among the statuses
+/// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt);
 
-/// Whether the attempt's checkpoint has to be looked for before `verdict` holds: an upstream that has its attempt's
-/// name can have noted what it did and then answered that nothing was done. With a checkpoint the key is not free but
-/// unknown: the next attempt goes on from there, under the same derived keys.
-bool may_have_begun(const Policy& policy, const UpstreamOutcome& outcome, Disposition verdict);
+/// Returns true if the caller must check for a checkpoint before releasing the key. An upstream that has the attempt
+/// token can save partial progress and still return a status that releases the key. If a checkpoint exists, the record
+/// must become unknown instead, so that the next attempt resumes from it with the same derived keys.
+bool may_have_checkpoint(const Policy& policy, const UpstreamOutcome& outcome, Disposition disposition);
 
-/// What an upstream's answer to the question "was it done?" means (`unknown_outcome: ask`).
+/// The result of an outcome probe (`unknown_outcome: ask`).
 enum class ProbeResult : std::uint8_t {
     done,
     not_done,
-    not_yet,  ///< "not done", from an upstream that may still be at it
-    unclear,
+    not_yet,  ///< a `not_done` status, but the original request may still be running
+    inconclusive,
 };
 
-/// `status`: of the answer; nothing when there was none. `age`: since the key was accepted.
+/// Interprets the status of a probe, which is nullopt if there was no response. `age` is the age of the record.
 ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age);
 
-/// The target of the question about `key`, percent-encoded in its place (RFC 3986 §2.1). Nothing when that could be
-/// read as another path: where the key makes a dot segment of its place, however it is written (§5.2.4), and where a
-/// key in the path holds a slash, a backslash, a percent sign or NUL. In the query it may hold anything.
+/// Returns the probe's request target with `{key}` replaced by the percent-encoded key (RFC 3986 §2.1). Returns nullopt
+/// if that could allow path traversal: the path has a dot segment (§5.2.4), or a key in the path contains a slash,
+/// backslash, percent sign or NUL. A key in the query has no restrictions.
 std::optional<std::string> probe_target(const AskRule& rule, std::string_view key);
 
-/// The reason kept in a record whose outcome is not known, for people.
+/// Returns the human-readable reason to store in a record with an unknown outcome.
 std::string reason_text(const UpstreamOutcome& outcome);
 
 }  // namespace oncegate::core

@@ -4,7 +4,7 @@ namespace oncegate::core {
 
 namespace {
 
-Action while_running(const InFlightRule& rule, bool may_wait) {
+Action decide_in_flight(const InFlightRule& rule, bool may_wait) {
     switch (rule.action) {
         case InFlightRule::Action::reject: return Reject{ProblemKind::in_flight};
         case InFlightRule::Action::wait:
@@ -14,7 +14,7 @@ Action while_running(const InFlightRule& rule, bool may_wait) {
     std::abort();
 }
 
-Action when_unknown(UnknownOutcome rule) {
+Action decide_unknown(UnknownOutcome rule) {
     switch (rule) {
         case UnknownOutcome::hold: return Reject{ProblemKind::outcome_unknown};
         case UnknownOutcome::ask: return Probe{};
@@ -29,15 +29,15 @@ Action when_unknown(UnknownOutcome rule) {
 Action decide(const Policy& policy, const Record* existing, const DecisionInput& input) {
     if (existing == nullptr) return Forward{};
     if (existing->state == State::tombstone) {
-        // A record can expire between the claim that met it and the look at it: the key is free, where it may be.
+        // The record can expire between the failed claim and the read, in which case the key can be claimed again.
         if (policy.after_ttl == AfterTtl::execute) return Forward{};
         return Reject{ProblemKind::key_expired};
     }
     if (!input.fingerprint_matches && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
-    if (policy.delivery == Delivery::async) return Accept{};  // whatever became of it: the sender is done
+    if (policy.delivery == Delivery::async) return Accept{};  // duplicates are acknowledged in every state
     switch (existing->state) {
-        case State::in_flight: return while_running(policy.in_flight, input.may_wait);
-        case State::unknown: return when_unknown(policy.unknown_outcome);
+        case State::in_flight: return decide_in_flight(policy.in_flight, input.may_wait);
+        case State::unknown: return decide_unknown(policy.unknown_outcome);
         case State::completed: return Replay{};
         case State::not_replayable: return Reject{ProblemKind::not_replayable};
         case State::tombstone: break;

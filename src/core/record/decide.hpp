@@ -1,7 +1,6 @@
 #pragma once
-// The decision: what a keyed request gets, given its policy, the record that stood when it
-// tried to claim, and what is known of the request. No I/O, no clock. The exchange carries out the action and nothing
-// else.
+// Decides how to handle a keyed request from its policy and any existing record. The decision uses no I/O and no
+// clock; idempotency::Handler performs the resulting action.
 
 #include <optional>
 #include <variant>
@@ -14,16 +13,16 @@ namespace oncegate::core {
 
 struct DecisionInput {
     bool fingerprint_matches = true;
-    bool may_wait = true;  ///< The request has time left to wait for one that is in flight.
+    bool may_wait = true;  ///< True if the request still has time to wait for the original request to finish.
 };
 
-struct Forward {};        ///< nothing stands in the way: with a claim of ours reach the upstream, else claim anew
-struct Replay {};         ///< give the recorded response
-struct Wait {};           ///< a request with this key runs: wait for it, then look again
-struct Probe {};          ///< ask the upstream whether the unknown attempt was done
-struct TakeOver {};       ///< claim the next attempt of an unknown record, then forward
-struct Accept {};         ///< give the answer to a message that was taken in; nothing else is done
-struct RecordFailure {};  ///< claim the unknown record and record the failure as its result; nothing is forwarded
+struct Forward {};        ///< forward the request if it holds the claim; otherwise try to claim again
+struct Replay {};         ///< send the recorded response
+struct Wait {};           ///< wait for the in-flight request with this key, then check the record again
+struct Probe {};          ///< query the upstream for the outcome of the earlier attempt
+struct TakeOver {};       ///< claim the next attempt of an `unknown` record, then forward
+struct Accept {};         ///< acknowledge a request that was already queued for asynchronous delivery
+struct RecordFailure {};  ///< claim the `unknown` record and record the failure as its result; nothing is forwarded
 struct Reject {
     ProblemKind kind;
     friend bool operator==(const Reject&, const Reject&) = default;
@@ -31,7 +30,7 @@ struct Reject {
 
 using Action = std::variant<Forward, Replay, Wait, Probe, TakeOver, Accept, RecordFailure, Reject>;
 
-/// `existing`: the record that kept us from claiming; null when the claim succeeded.
+/// Returns the action for a request. `existing` is the record that prevented the claim, or null if the claim succeeded.
 Action decide(const Policy& policy, const Record* existing, const DecisionInput& input);
 
 }  // namespace oncegate::core

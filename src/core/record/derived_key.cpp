@@ -15,7 +15,7 @@ std::string derived_key(const RecordId& id, std::int64_t created_ms, std::string
     digest[8] = static_cast<std::uint8_t>((digest[8] & 0x3FU) | 0x80U);
     constexpr std::size_t uuid_digits = 32;
     auto text = base::to_hex(digest, uuid_digits);
-    for (const std::size_t at : {20U, 16U, 12U, 8U}) text.insert(at, 1, '-');
+    for (const std::size_t pos : {20U, 16U, 12U, 8U}) text.insert(pos, 1, '-');
     return text;
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// Keys for calls further down that belong to a key's own request: the same for every attempt at it, so that a foreign
-// system with idempotency keys of its own is called once too.
+// Idempotency keys that an upstream can use when it calls other services. They are the same for every attempt of a
+// request, so those services can deduplicate the calls too.
 
 #include <cstdint>
 #include <string>
@@ -10,8 +10,8 @@
 
 namespace oncegate::core {
 
-/// A UUID of version 8 (RFC 9562 §5.8) made of one life of a key (its record's `created_ms`) and a name that the caller
-/// gives to the call. `derived_key` in the store's schema makes the same.
+/// Derives a version 8 UUID (RFC 9562 §5.8) from the record's ID, its creation time and a caller-chosen name for the
+/// call. The SQL function `derived_key` must return the same value.
 std::string derived_key(const RecordId& id, std::int64_t created_ms, std::string_view name);
 
 }  // namespace oncegate::core

@@ -24,7 +24,7 @@ LogIdCodec::IdPrefix aes_block(const base::Digest& key, const std::uint8_t* bloc
     LogIdCodec::IdPrefix out{};
     if (!context || EVP_CipherInit_ex2(context.get(), cipher, key.data(), nullptr, encrypt ? 1 : 0, nullptr) != 1 ||
         EVP_Cipher(context.get(), out.data(), block, sizeof out) <= 0) {
-        throw std::runtime_error("OpenSSL could not run AES-256");
+        throw std::runtime_error("AES-256 operation failed in OpenSSL");
     }
     return out;
 }
@@ -39,22 +39,22 @@ void LogIdCodec::set_shared_secret(std::string_view secret) {
     current_.store(&keys_.back(), std::memory_order_release);
 }
 
-std::string LogIdCodec::of_record(const RecordId& id) const {
+std::string LogIdCodec::encode_record(const RecordId& id) const {
     return base::to_hex(aes_block(*current_.load(std::memory_order_acquire), id.data(), /*encrypt=*/true));
 }
 
-std::optional<LogIdCodec::IdPrefix> LogIdCodec::decode(std::string_view name) const {
+std::optional<LogIdCodec::IdPrefix> LogIdCodec::decode(std::string_view log_id) const {
     IdPrefix block{};
-    if (name.size() != 2 * block.size()) return std::nullopt;
+    if (log_id.size() != 2 * block.size()) return std::nullopt;
     for (std::size_t i = 0; i < block.size(); ++i) {
-        const int byte = base::hex_byte(name.substr(2 * i));
+        const int byte = base::hex_byte(log_id.substr(2 * i));
         if (byte < 0) return std::nullopt;
         block[i] = static_cast<std::uint8_t>(byte);
     }
     return aes_block(*current_.load(std::memory_order_acquire), block.data(), /*encrypt=*/false);
 }
 
-std::string LogIdCodec::of_fingerprint(const base::Digest& fingerprint) const {
+std::string LogIdCodec::hash_fingerprint(const base::Digest& fingerprint) const {
     base::Sha256 sha;
     sha.update(*current_.load(std::memory_order_acquire));
     sha.update(fingerprint);

@@ -1,6 +1,6 @@
 #pragma once
-// What logs call a record and a fingerprint. One key has one name, and without the secret nobody finds the key by
-// trying. With it a record's name leads back to the record, though never to the key.
+// Stable pseudonyms for records and fingerprints in logs. A secret prevents log readers from recovering keys by brute
+// force. With the secret, a log ID can be mapped back to its record, but not to the key.
 
 #include <array>
 #include <atomic>
@@ -15,26 +15,26 @@
 
 namespace oncegate::core {
 
-/// Any thread.
+/// Converts record IDs to log IDs (`key_hash`) and back. Thread-safe.
 class LogIdCodec {
  public:
-    /// What a record's id begins with: enough to find it by.
+    /// The leading bytes of a record ID, which are enough to find the record.
     using IdPrefix = std::array<std::uint8_t, 16>;
 
     explicit LogIdCodec(std::string_view secret);
 
-    /// From now on names are made with this secret, which others have too. Once; any further call does nothing.
+    /// Switches to the secret that all instances share. Only the first call has an effect.
     void set_shared_secret(std::string_view secret);
 
-    /// The beginning of the id as one block of AES-256, in 32 hexadecimal digits.
-    std::string of_record(const RecordId& id) const;
+    /// Encrypts the ID prefix as one AES-256 block and returns it as 32 hexadecimal digits.
+    std::string encode_record(const RecordId& id) const;
 
-    /// The record that of_record() calls so; nothing when this is no such name.
-    std::optional<IdPrefix> decode(std::string_view name) const;
+    /// Reverses encode_record(). Returns nullopt unless `log_id` consists of 32 hexadecimal digits.
+    std::optional<IdPrefix> decode(std::string_view log_id) const;
 
-    /// 16 hexadecimal digits of SHA-256 over the secret's hash and the fingerprint's. Both have one length, so that no
-    /// extension of one input is another.
-    std::string of_fingerprint(const base::Digest& fingerprint) const;
+    /// Returns the first 16 hexadecimal digits of SHA-256 over the hashed secret and the fingerprint. Both inputs have
+    /// a fixed size, which rules out length extension.
+    std::string hash_fingerprint(const base::Digest& fingerprint) const;
 
  private:
     std::array<base::Digest, 2> keys_;  ///< hashes of the initial secret and the shared secret

@@ -1,6 +1,5 @@
 #pragma once
-// The place of a message among those about the same thing (policy key `order`), read from its content. Places compare
-// byte by byte as the values that they stand for do.
+// Reads the entity and sequence value of a message for ordered delivery (the `order` policy option).
 
 #include <string>
 #include <string_view>
@@ -13,16 +12,16 @@
 
 namespace oncegate::core {
 
-/// A longer value is no place: it would be kept for every entity.
+/// The maximum size of a sequence value. It is limited because the store retains one for every entity.
 inline constexpr std::size_t sequence_bytes_max = 1024;
 
 struct SequenceKey {
-    RecordId entity{};     ///< of one route, one scope, one kind of sequence
-    std::string sequence;  ///< numbers as numbers, RFC 3339 times as moments, any other text as it is
+    RecordId entity{};     ///< specific to the route, the scope and the type of the sequence value
+    std::string sequence;  ///< a bytewise sort key for a number, an RFC 3339 timestamp or any other string
 };
 
-/// Where `body` stands, or why it has no place: a sentence for the operator. Sequences of different kinds do not
-/// compare: they make different entities, so that neither overtakes the other.
+/// Returns the sequence key of `body`, or an error message for the operator. Sequence values of different types cannot
+/// be compared, so they are assigned to different entities and never supersede each other.
 Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_view route,
                                              const std::vector<ScopeValue>& scope, std::string_view body);
 

@@ -18,7 +18,7 @@ OwnerToken new_owner_token(std::chrono::system_clock::time_point now) {
     thread_local std::array<std::uint8_t, 32 * random_bytes> pool{};
     thread_local std::size_t available = 0;
     if (available == 0) {
-        if (RAND_bytes(pool.data(), sizeof pool) != 1) throw std::runtime_error("no randomness");
+        if (RAND_bytes(pool.data(), sizeof pool) != 1) throw std::runtime_error("cannot generate random bytes");
         available = pool.size();
     }
     available -= random_bytes;

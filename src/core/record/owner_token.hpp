@@ -1,5 +1,5 @@
 #pragma once
-// The name of one claim (store/operation.hpp, Hold).
+// Generates the token that identifies the owner of a claim (see store::FencingToken).
 
 #include <chrono>
 
@@ -7,8 +7,8 @@
 
 namespace oncegate::core {
 
-/// Four bytes of time (seconds since 1970, big-endian), so that an index over owners grows at its end, and twelve
-/// random ones that nobody can guess. Any thread. Throws std::runtime_error when the system gives no randomness.
+/// Returns four bytes of big-endian Unix time followed by twelve random bytes. The time prefix keeps inserts at the end
+/// of a database index. Thread-safe. Throws std::runtime_error if the random number generator fails.
 core::OwnerToken new_owner_token(std::chrono::system_clock::time_point now);
 
 }  // namespace oncegate::core

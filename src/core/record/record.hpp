@@ -1,7 +1,6 @@
 #pragma once
 // The stored state of one key. ARCHITECTURE.md describes the states under "Record states".
-// Times are in milliseconds since 1970 on the clock of the store; no other clock is ever compared
-// with them.
+// Times are Unix milliseconds on the store's clock and must not be compared with any other clock.
 
 #include <array>
 #include <cstddef>
@@ -18,10 +17,10 @@
 
 namespace oncegate::core {
 
-/// SHA-256 over the length-prefixed scope parts and the key (identify()): the only thing a record is found by.
+/// The primary key of a record: a hash of the scope and the idempotency key. See make_record_id().
 using RecordId = std::array<std::uint8_t, 32>;
 
-/// For tables of ids. They begin alike within a scope (prefix_of), so bytes from behind that are taken.
+/// A hash function for unordered containers. It skips the leading bytes, which all IDs in a scope share.
 struct RecordIdHash {
     std::size_t operator()(const RecordId& id) const noexcept {
         std::size_t hash = 0;
@@ -30,47 +29,47 @@ struct RecordIdHash {
     }
 };
 
-/// Unguessable name of one claim, made by the claimant. Every change of a record carries it.
+/// An unguessable token that the owner of a claim generates and includes in every write to the record.
 using OwnerToken = std::array<std::uint8_t, 16>;
 
 enum class State : std::uint8_t {
-    in_flight,       ///< an owner holds it and its lease has not passed
-    unknown,         ///< marked so, or in flight with the lease passed: the request may have been executed
+    in_flight,       ///< claimed, and the lease has not expired
+    unknown,         ///< the attempt failed or its lease expired; the request may have been executed
     completed,       ///< the response is recorded
-    not_replayable,  ///< executed, but the response is not kept (too large, or no-store)
-    tombstone,       ///< past its ttl, and only remembered
+    not_replayable,  ///< executed, but the response was not stored (too large, or no-store)
+    tombstone,       ///< expired, and retained only to detect reuse of the key
 };
 
-/// A recorded final response. Immutable once stored, hence shared freely between threads.
+/// A recorded final response. It is immutable once stored, so threads can share it.
 struct StoredResponse {
     int status = 0;
     std::string reason;
-    http::Fields fields;       ///< end-to-end fields only, framing fields left out
-    std::string body;          ///< the whole body, when it was small enough to lie in the record itself
-    std::uint32_t chunks = 0;  ///< else how many chunks hold it, read one by one
+    http::Fields fields;       ///< end-to-end fields, excluding framing fields
+    std::string body;          ///< the whole body, if it is small enough to be stored inline
+    std::uint32_t chunks = 0;  ///< the number of separately stored chunks of a larger body
     std::uint64_t body_bytes = 0;
-    /// Of the request that brought it, where that was traced: for links between traces alone, never for a client.
+    /// The span of the original request, if it was traced. It is used for span links and never sent to a client.
     http::SpanContext span;
-    /// Status, reason and fields when they are sealed: they are then not set, and `body` is sealed too. Nobody above
-    /// the store that seals and opens records sees any.
+    /// The encrypted status, reason and fields. If set, those members are empty and `body` is encrypted too. Callers of
+    /// the encrypted store only see decrypted responses.
     std::string sealed_head;
 };
 
 struct Record {
     RecordId id{};
     std::string route;
-    State state = State::in_flight;  ///< as judged by the store's clock when it was read
+    State state = State::in_flight;  ///< the effective state at the time of the read
     std::uint32_t attempt = 1;
-    OwnerToken owner{};  ///< of the last attempt; a secret: whoever knows it can settle the record
+    OwnerToken owner{};  ///< owner of the latest attempt; secret, because it authorizes writes to the record
     Fingerprint fingerprint;
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
     std::int64_t expires_ms = 0;
     std::optional<std::int64_t> completed_ms;
-    std::int64_t now_ms = 0;                         ///< the store's time when it was read; 0: not known
-    std::string reason;                              ///< why it is unknown or not replayable, or who completed it
-    http::SpanContext trace;                         ///< of the request that was forwarded last, without its span
-    std::shared_ptr<const StoredResponse> response;  ///< present exactly when completed
+    std::int64_t now_ms = 0;                         ///< the store's time at the read, or 0 if unavailable
+    std::string reason;                              ///< explains the state to operators; may be empty
+    http::SpanContext trace;                         ///< the trace of the latest attempt, without a span ID
+    std::shared_ptr<const StoredResponse> response;  ///< set if and only if the state is completed
     bool upstream_committed = false;                 ///< the upstream, not the proxy, stored the response
 };
 

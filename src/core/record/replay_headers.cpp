@@ -10,28 +10,28 @@ std::string_view recorded_reason(const Record& record) {
 }
 
 http::Fields for_replay(const http::Fields& stored, const ReplayRule& rule, std::string_view http_date) {
-    const auto excluded = [&rule](std::string_view name) {
+    const auto is_excluded = [&rule](std::string_view name) {
         return std::any_of(rule.exclude_headers.begin(), rule.exclude_headers.end(),
-                           [name](const std::string& one) { return base::iequals(name, one); });
+                           [name](const std::string& excluded_name) { return base::iequals(name, excluded_name); });
     };
-    const auto asks_for_retry = [](const http::FieldView& field) {
+    const auto is_retry_hint = [](const http::FieldView& field) {
         return base::iequals(field.value, "true") &&
                (base::iequals(field.name, "x-should-retry") || base::iequals(field.name, "Stripe-Should-Retry"));
     };
-    bool date_due = rule.date == ReplayRule::Date::now;
-    const bool keep_dates = !date_due;
+    bool needs_date = rule.date == ReplayRule::Date::now;
+    const bool keep_dates = !needs_date;
     http::Fields fields;
     fields.reserve(stored.size() + 2, stored.memory_bytes() + rule.marker.size() + http_date.size() + 16);
     for (const auto field : stored) {
-        if (excluded(field.name) || (!rule.marker.empty() && base::iequals(field.name, rule.marker))) continue;
+        if (is_excluded(field.name) || (!rule.marker.empty() && base::iequals(field.name, rule.marker))) continue;
         if (keep_dates || !base::iequals(field.name, "Date")) {
-            fields.add(field.name, asks_for_retry(field) ? std::string_view("false") : field.value);
-        } else if (date_due) {
+            fields.add(field.name, is_retry_hint(field) ? std::string_view("false") : field.value);
+        } else if (needs_date) {
             fields.add(field.name, http_date);
-            date_due = false;
+            needs_date = false;
         }
     }
-    if (date_due) fields.add("Date", http_date);
+    if (needs_date) fields.add("Date", http_date);
     if (!rule.marker.empty()) fields.add(rule.marker, "true");
     return fields;
 }

@@ -7,30 +7,30 @@ namespace oncegate::core {
 
 namespace {
 
-/// A record in flight is looked at again when its lease would have passed, and in between: it may have become unknown.
-constexpr milliseconds longest_look{60'000};
+/// An in-flight record is polled at least this often, because it can become unknown before its lease expires.
+constexpr milliseconds max_poll_interval{60'000};
 
-/// Twice as long each time, or what the upstream asks for, up to the longest.
-milliseconds pause_after(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
-    auto pause = rule.backoff_first;
-    for (std::uint32_t n = 1; n < attempts && pause < rule.backoff_longest; ++n) pause *= 2;
-    return std::min(std::max(pause, asked), rule.backoff_longest);
+/// Returns the larger of the exponential backoff and Retry-After, capped at the maximum backoff.
+milliseconds backoff_delay(const CompleterRule& rule, std::uint32_t attempts, milliseconds retry_after) {
+    auto delay = rule.backoff_min;
+    for (std::uint32_t n = 1; n < attempts && delay < rule.backoff_max; ++n) delay *= 2;
+    return std::min(std::max(delay, retry_after), rule.backoff_max);
 }
 
-RetryDecision another_try(const CompleterRule& rule, std::uint32_t attempts, milliseconds asked) {
-    if (attempts >= rule.attempts) return {RetryDecision::Kind::give_up, {}};
-    return {RetryDecision::Kind::again, pause_after(rule, attempts, asked)};
+RetryDecision schedule_retry(const CompleterRule& rule, std::uint32_t attempts, milliseconds retry_after) {
+    if (attempts >= rule.attempts) return {RetryDecision::Kind::dead_letter, {}};
+    return {RetryDecision::Kind::retry, backoff_delay(rule, attempts, retry_after)};
 }
 
 }  // namespace
 
-DueAction when_due(const Record* standing, std::int64_t created_ms) {
-    if (standing == nullptr || standing->created_ms != created_ms) return {DueAction::Kind::drop, {}};
-    switch (standing->state) {
+DueAction due_action(const Record* record, std::int64_t created_ms) {
+    if (record == nullptr || record->created_ms != created_ms) return {DueAction::Kind::drop, {}};
+    switch (record->state) {
         case State::unknown: return {DueAction::Kind::send, {}};
         case State::in_flight: {
-            const milliseconds left(standing->lease_until_ms - standing->now_ms);
-            return {DueAction::Kind::wait, std::clamp(left, milliseconds(1), longest_look)};
+            const milliseconds remaining(record->lease_until_ms - record->now_ms);
+            return {DueAction::Kind::wait, std::clamp(remaining, milliseconds(1), max_poll_interval)};
         }
         case State::completed:
         case State::not_replayable:
@@ -39,23 +39,24 @@ DueAction when_due(const Record* standing, std::int64_t created_ms) {
     std::abort();
 }
 
-std::uint32_t own_attempts(const Policy& policy, std::uint32_t taken, std::uint32_t attempt) {
-    // A message's first attempt is the proxy's, made when it came; any other request's is its client's.
-    if (policy.delivery == Delivery::async) return std::min(taken + 1, attempt);
-    return std::min(taken, attempt - 1);
+std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt) {
+    // With asynchronous delivery, the proxy makes the first attempt without a dequeue. Otherwise the client makes it.
+    if (policy.delivery == Delivery::async) return std::min(dequeue_count + 1, attempt);
+    return std::min(dequeue_count, attempt - 1);
 }
 
-RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint32_t attempts, milliseconds asked) {
-    switch (verdict) {
+RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::uint32_t attempts,
+                           milliseconds retry_after) {
+    switch (disposition) {
         case Disposition::complete:
         case Disposition::complete_unreplayable:
         case Disposition::complete_failure:
         case Disposition::release: return {RetryDecision::Kind::done, {}};
-        case Disposition::permanent_failure: return {RetryDecision::Kind::give_up, {}};
-        case Disposition::retryable: return another_try(*policy.completer, attempts, asked);
+        case Disposition::permanent_failure: return {RetryDecision::Kind::dead_letter, {}};
+        case Disposition::retryable: return schedule_retry(*policy.completer, attempts, retry_after);
         case Disposition::unknown:
-            if (sends_once(policy)) return {RetryDecision::Kind::give_up, {}};
-            return another_try(*policy.completer, attempts, asked);
+            if (sends_once(policy)) return {RetryDecision::Kind::dead_letter, {}};
+            return schedule_retry(*policy.completer, attempts, retry_after);
     }
     std::abort();
 }

@@ -1,6 +1,6 @@
 #pragma once
-// What becomes of a kept request that the proxy sends by itself (`completer`, `delivery: async`). Pure: the clock and
-// the store are the caller's.
+// Scheduling rules for the background delivery of stored requests (`completer`, `delivery: async`). The functions are
+// pure: they access neither the clock nor the store.
 
 #include <chrono>
 #include <cstdint>
@@ -11,43 +11,44 @@
 
 namespace oncegate::core {
 
-/// What is to be done with a kept request whose time has come.
+/// The action for a stored request that is due.
 struct DueAction {
     enum class Kind : std::uint8_t {
-        send,  ///< its outcome is not known: take the record over and send it
-        wait,  ///< somebody is at it: look again after `pause`
-        drop,  ///< it was settled, or belongs to an earlier life of the key
+        send,  ///< the outcome is unknown: take over the record and send the request
+        wait,  ///< another attempt is in progress: check again after `pause`
+        drop,  ///< the record was finalized, deleted or replaced by a newer one with the same key
     };
     Kind kind = Kind::send;
     milliseconds pause{0};
 };
 
-/// `standing`: the record of its key as it is now; null: there is none. `created_ms`: the life of the key that the
-/// request belongs to.
-DueAction when_due(const Record* standing, std::int64_t created_ms);
+/// Returns the action for a due request. `record` is the current record for its key, or null. `created_ms` is the
+/// creation time of the record with which the request was stored.
+DueAction due_action(const Record* record, std::int64_t created_ms);
 
-/// Attempts of the proxy itself in the life of a key, with the one that begins now. `taken`: how often the request was
-/// taken up, to be sent or only to find somebody else at it. `attempt`: the number that the record gives this one,
-/// whoever made those before. Neither count is exact, and both are never too low: the lower one holds.
-std::uint32_t own_attempts(const Policy& policy, std::uint32_t taken, std::uint32_t attempt);
+/// Estimates how many attempts the proxy has initiated, including the one about to start. `dequeue_count` includes
+/// dequeues that sent nothing, and the record's `attempt` number includes client retries. Each yields an upper bound,
+/// so the result is the smaller of the two.
+std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt);
 
-/// What follows an attempt of the proxy's own.
+/// The next step after a background delivery attempt.
 struct RetryDecision {
     enum class Kind : std::uint8_t {
-        done,     ///< the request is not needed any more
-        again,    ///< after `pause`
-        give_up,  ///< it stays listed for an operator
+        done,         ///< the stored request can be deleted
+        retry,        ///< send the request again after `pause`
+        dead_letter,  ///< stop retrying and retain the request for an operator
     };
     Kind kind = Kind::done;
     milliseconds pause{0};
 };
 
-/// `attempts`: of the proxy itself, this one included. `asked`: how long the upstream wants to be left alone, which
-/// lengthens the pause up to the policy's longest. The policy keeps requests.
-RetryDecision after_attempt(const Policy& policy, Disposition verdict, std::uint32_t attempts, milliseconds asked);
+/// Decides whether and when to retry. `attempts` counts the proxy's attempts, including this one. The upstream's
+/// `retry_after` can extend the delay up to the maximum backoff. `policy.completer` must be set.
+RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::uint32_t attempts,
+                           milliseconds retry_after);
 
-/// Whether a request that may have been executed must not be sent again, not even after a crash: it is then given up
-/// before it is sent, and taken up again when it turns out that nothing was done.
+/// Returns true if a request that may have been executed must never be resent, even after a crash. Such a request is
+/// marked as a dead letter before it is sent, and requeued only if the attempt is known to have had no effect.
 inline bool sends_once(const Policy& policy) { return policy.unknown_outcome == UnknownOutcome::hold; }
 
 }  // namespace oncegate::core

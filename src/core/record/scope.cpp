@@ -12,7 +12,7 @@ namespace oncegate::core {
 
 namespace {
 
-/// Names the layout of what is hashed; a change of layout must change it, or old records would be found by new rules.
+/// Identifies the layout of the hash input. Change it with the layout, so that new IDs cannot match old records.
 constexpr std::string_view identity_version = "oncegate record id 2";
 
 std::optional<std::string> non_empty(std::string value) {
@@ -20,35 +20,36 @@ std::optional<std::string> non_empty(std::string value) {
     return value;
 }
 
-/// An empty field counts as absent: it would be one scope for all careless clients.
-std::optional<std::string> field(const http::Fields& fields, std::string_view name) {
+/// Returns a header value. An empty value counts as absent, or all clients that send one would share a scope.
+std::optional<std::string> field_value(const http::Fields& fields, std::string_view name) {
     return non_empty(fields.combined(name).value_or(""));
 }
 
-/// A text as it is, a number or truth value as JSON writes it. Lists, objects and null name nobody, and neither does an
-/// empty text.
-std::optional<std::string> claim(const boost::json::object& claims, std::string_view name) {
+/// Returns a string claim unchanged, and a number or Boolean as JSON text. Arrays, objects, null and empty strings
+/// cannot identify a client and count as absent.
+std::optional<std::string> claim_value(const boost::json::object& claims, std::string_view name) {
     const auto* value = claims.if_contains(boost::json::string_view(name.data(), name.size()));
     if (value == nullptr || value->is_null() || value->is_structured()) return std::nullopt;
     if (!value->is_string()) return boost::json::serialize(*value);
     return non_empty(std::string(value->get_string()));
 }
 
-/// Nothing when the request lacks the part.
-std::optional<std::string> value_of(const ScopePart& part, const ScopeSource& source) {
+/// Returns nullopt if the request has no value for the part.
+std::optional<std::string> read_scope_part(const ScopePart& part, const ScopeSource& source) {
     switch (part.kind) {
         case ScopePart::Kind::route: return std::string(source.route);
         case ScopePart::Kind::method: return source.head.method;
         case ScopePart::Kind::host:
-            // As routes are matched: what is one host for them is one scope.
-            return non_empty(base::to_lower(http::host_of(http::effective_host(source.head))));
+            // Normalize as the router does, so that equivalent host names share a scope.
+            return non_empty(base::to_lower(http::extract_host(http::effective_host(source.head))));
         case ScopePart::Kind::path: return http::normalise_path(http::split_target(source.head.target).path);
-        case ScopePart::Kind::header: return field(source.head.fields, part.name);
+        case ScopePart::Kind::header: return field_value(source.head.fields, part.name);
         case ScopePart::Kind::client_cert: return non_empty(std::string(source.client_cert.value_or("")));
         case ScopePart::Kind::client_ip: return non_empty(std::string(source.client_address));
-        case ScopePart::Kind::jwt: return source.claims == nullptr ? std::nullopt : claim(*source.claims, part.name);
+        case ScopePart::Kind::jwt:
+            return source.claims == nullptr ? std::nullopt : claim_value(*source.claims, part.name);
         case ScopePart::Kind::auth:
-            return source.authorization == nullptr ? std::nullopt : field(*source.authorization, part.name);
+            return source.authorization == nullptr ? std::nullopt : field_value(*source.authorization, part.name);
     }
     std::abort();
 }
@@ -67,7 +68,7 @@ base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
 
 }  // namespace
 
-std::string name_of(const ScopePart& part) {
+std::string scope_part_name(const ScopePart& part) {
     switch (part.kind) {
         case ScopePart::Kind::route: return "route";
         case ScopePart::Kind::method: return "method";
@@ -86,22 +87,22 @@ Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& 
     std::vector<ScopeValue> values;
     values.reserve(parts.size());
     for (const auto& part : parts) {
-        auto value = value_of(part, source);
-        if (!value && !part.optional) return Error{name_of(part)};
-        values.push_back({name_of(part), std::move(value)});
+        auto value = read_scope_part(part, source);
+        if (!value && !part.optional) return Error{scope_part_name(part)};
+        values.push_back({scope_part_name(part), std::move(value)});
     }
     return values;
 }
 
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
                         const http::Fields& authorization) {
-    return std::equal(parts.begin(), parts.end(), scope.begin(), scope.end(),
-                      [&](const ScopePart& part, const ScopeValue& read) {
-                          return part.kind != ScopePart::Kind::auth || field(authorization, part.name) == read.value;
-                      });
+    return std::equal(
+        parts.begin(), parts.end(), scope.begin(), scope.end(), [&](const ScopePart& part, const ScopeValue& previous) {
+            return part.kind != ScopePart::Kind::auth || field_value(authorization, part.name) == previous.value;
+        });
 }
 
-ScopePrefix prefix_of(const std::vector<ScopeValue>& scope) {
+ScopePrefix scope_prefix(const std::vector<ScopeValue>& scope) {
     ScopePrefix prefix{};
     std::copy_n(hash_scope(scope).finish().begin(), prefix.size(), prefix.begin());
     return prefix;

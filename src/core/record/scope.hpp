@@ -1,5 +1,5 @@
 #pragma once
-// Whose key it is: the parts the policy names, and the record's identity made of them and the key.
+// Reads the scope, which separates the keys of different clients, and derives the record ID from the scope and key.
 
 #include <array>
 #include <boost/json/object.hpp>
@@ -16,38 +16,38 @@
 
 namespace oncegate::core {
 
-/// What a scope part can be read from, beside the head. The texts must outlive it.
+/// The request data from which scope parts are read. The referenced data must outlive this object.
 struct ScopeSource {
     std::string_view route;
     const http::RequestHead& head;
-    std::string_view client_address = {};                        ///< by client_address(); empty: not known
-    std::optional<std::string_view> client_cert = std::nullopt;  ///< by certificate_identity(); nothing: none was shown
-    const boost::json::object* claims = nullptr;                 ///< of a verified token; null: none was sent
-    const http::Fields* authorization = nullptr;  ///< what the authorisation service answered; null: not asked
+    std::string_view client_address = {};                        ///< empty if unknown
+    std::optional<std::string_view> client_cert = std::nullopt;  ///< the result of http::certificate_identity(), if any
+    const boost::json::object* claims = nullptr;                 ///< verified JWT claims; null without a token
+    const http::Fields* authorization = nullptr;  ///< response headers of the authorization service, or null
 };
 
-/// One part's name ("header:Authorization") and value; an optional part that is absent has none.
+/// The name and value of a scope part, such as "header:Authorization". An absent optional part has no value.
 struct ScopeValue {
     std::string part;
     std::optional<std::string> value;
 };
 
-/// The values in the policy's order, or the name of the first part that the request lacks.
+/// Returns the scope values in policy order. The error message is the name of the first missing required part.
 Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
 
-/// Whether `scope`, as read by `parts`, is what it would be by a later answer of the authorisation service.
+/// Returns true if the `auth:` values in `scope` are unchanged in a later response from the authorization service.
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
                         const http::Fields& authorization);
 
-/// "header:Authorization", "route", "jwt:sub".
-std::string name_of(const ScopePart& part);
+/// Returns the name used in the configuration, such as "route", "header:Authorization" or "jwt:sub".
+std::string scope_part_name(const ScopePart& part);
 
-/// What the ids of all records of one scope begin with, so that a store finds them together (to erase them, say).
+/// The prefix shared by all record IDs in a scope. It lets the store find those records, for example to erase them.
 using ScopePrefix = std::array<std::uint8_t, 8>;
-ScopePrefix prefix_of(const std::vector<ScopeValue>& scope);
+ScopePrefix scope_prefix(const std::vector<ScopeValue>& scope);
 
-/// SHA-256 over the parts (name, presence, value) and the key, each length-prefixed, behind prefix_of(scope). The
-/// last 24 bytes alone tell any two of them apart.
+/// Returns scope_prefix(scope) followed by 24 bytes of SHA-256 over the length-prefixed scope parts and key. Those 24
+/// bytes are unique even without the prefix.
 RecordId make_record_id(const std::vector<ScopeValue>& scope, std::string_view key);
 
 }  // namespace oncegate::core

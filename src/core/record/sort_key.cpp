@@ -15,12 +15,12 @@ void append_big_endian(std::string& out, std::uint64_t value, unsigned bytes) {
     while (bytes-- > 0) out.push_back(static_cast<char>(value >> (8 * bytes) & 0xFFU));
 }
 
-/// What was smaller becomes larger.
+/// Inverts the bytes from the offset `from`, which reverses their sort order.
 void invert_bytes(std::string& bytes, std::size_t from) {
     for (auto i = from; i < bytes.size(); ++i) bytes[i] = static_cast<char>(~static_cast<unsigned char>(bytes[i]));
 }
 
-/// An integer in its shortest decimal text: a longer one is further from zero.
+/// Appends the sort key of a decimal integer without leading zeros. The digit count comes first to order by magnitude.
 void append_integer(std::string& out, std::string_view digits) {
     const bool negative = digits.starts_with('-');
     if (negative) digits.remove_prefix(1);
@@ -31,7 +31,7 @@ void append_integer(std::string& out, std::string_view digits) {
     if (negative) invert_bytes(out, begin);
 }
 
-/// Reads fields of fixed width and the marks between them.
+/// Reads the fixed-width fields and separators of a timestamp.
 class TimestampReader {
  public:
     explicit TimestampReader(std::string_view text) : rest_(text) {}
@@ -39,24 +39,24 @@ class TimestampReader {
     int number(std::size_t digits, int max) {
         int value = 0;
         for (; digits > 0; --digits) {
-            const char c = take();
+            const char c = next_char();
             valid_ = valid_ && base::is_digit(c);
             value = value * 10 + (c - '0');
         }
         valid_ = valid_ && value <= max;
         return valid_ ? value : 0;
     }
-    void mark(std::string_view any_of) { valid_ = any_of.find(take()) != std::string_view::npos && valid_; }
+    void expect(std::string_view allowed) { valid_ = allowed.find(next_char()) != std::string_view::npos && valid_; }
     bool next_is(char c) const { return rest_.starts_with(c); }
     std::string_view digits() {
         const auto found = base::take_while(rest_, base::is_digit);
         valid_ = valid_ && !found.empty();
         return found;
     }
-    bool ended() const { return valid_ && rest_.empty(); }
+    bool is_complete() const { return valid_ && rest_.empty(); }
 
  private:
-    char take() {
+    char next_char() {
         if (rest_.empty()) {
             valid_ = false;
             return '\0';
@@ -70,23 +70,23 @@ class TimestampReader {
     bool valid_ = true;
 };
 
-/// Minutes east of Greenwich, at the end of the text.
+/// Reads the UTC offset at the end of a timestamp.
 std::chrono::minutes read_offset(TimestampReader& reader) {
     if (reader.next_is('Z') || reader.next_is('z')) {
-        reader.mark("Zz");
+        reader.expect("Zz");
         return std::chrono::minutes(0);
     }
     const int sign = reader.next_is('-') ? -1 : 1;
-    reader.mark("+-");
+    reader.expect("+-");
     const int hours = reader.number(2, 23);
-    reader.mark(":");
+    reader.expect(":");
     const int minutes = reader.number(2, 59);
     return std::chrono::minutes(sign * (hours * 60 + minutes));
 }
 
 }  // namespace
 
-std::string ordered_number(std::string_view number) {
+std::string number_sort_key(std::string_view number) {
     const auto decimal = base::exact_decimal(number);
     if (decimal.sign == base::Decimal::Sign::zero) return "0";
     std::string out;
@@ -95,35 +95,35 @@ std::string ordered_number(std::string_view number) {
     out.append(decimal.first_digits).append(decimal.second_digits);
     if (decimal.sign == base::Decimal::Sign::positive) return out;
     invert_bytes(out, 1);
-    out.push_back('\xFF');  // behind every digit: of two that begin alike the longer is further from zero
+    out.push_back('\xFF');  // sorts after every inverted digit, so that -1.2 follows -1.23
     return out;
 }
 
-std::optional<std::string> ordered_time(std::string_view text) {
+std::optional<std::string> timestamp_sort_key(std::string_view text) {
     TimestampReader reader(text);
     const std::chrono::year year(reader.number(4, 9999));
-    reader.mark("-");
+    reader.expect("-");
     const std::chrono::month month(static_cast<unsigned>(reader.number(2, 12)));
-    reader.mark("-");
+    reader.expect("-");
     const std::chrono::day day(static_cast<unsigned>(reader.number(2, 31)));
-    reader.mark("Tt ");
+    reader.expect("Tt ");
     const std::chrono::hours hour(reader.number(2, 23));
-    reader.mark(":");
+    reader.expect(":");
     const std::chrono::minutes minute(reader.number(2, 59));
-    reader.mark(":");
-    const std::chrono::seconds second(reader.number(2, 60));  // a leap second is the last
+    reader.expect(":");
+    const std::chrono::seconds second(reader.number(2, 60));  // 60 is a leap second
     std::string_view fraction;
     if (reader.next_is('.')) {
-        reader.mark(".");
+        reader.expect(".");
         fraction = reader.digits();
     }
     const auto offset = read_offset(reader);
     const std::chrono::year_month_day date(year, month, day);
-    if (!reader.ended() || !date.ok()) return std::nullopt;
-    const std::chrono::sys_seconds moment = std::chrono::sys_days(date) + hour + minute + second - offset;
-    constexpr std::uint64_t middle = 1ULL << 63;  // moments before 1970 come first
+    if (!reader.is_complete() || !date.ok()) return std::nullopt;
+    const std::chrono::sys_seconds time = std::chrono::sys_days(date) + hour + minute + second - offset;
+    constexpr std::uint64_t bias = 1ULL << 63;  // makes times before 1970 sort first
     std::string out;
-    append_big_endian(out, middle + static_cast<std::uint64_t>(moment.time_since_epoch().count()), sizeof middle);
+    append_big_endian(out, bias + static_cast<std::uint64_t>(time.time_since_epoch().count()), sizeof bias);
     while (fraction.ends_with('0')) fraction.remove_suffix(1);
     return out.append(fraction);
 }

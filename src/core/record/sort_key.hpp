@@ -1,6 +1,6 @@
 #pragma once
-// Values as bytes that compare, byte by byte and the shorter first, as the values do: for stores that know nothing but
-// bytes. No digit is lost, whatever the length.
+// Order-preserving encodings, which let the store compare numbers and timestamps as byte strings without losing
+// precision.
 
 #include <optional>
 #include <string>
@@ -8,10 +8,10 @@
 
 namespace oncegate::core {
 
-/// `number` matches the grammar of RFC 8259 §6. Equal numbers have equal bytes, however they are spelled.
-std::string ordered_number(std::string_view number);
+/// Returns the sort key of a valid JSON number (RFC 8259 §6). Equal numbers have equal keys in any notation.
+std::string number_sort_key(std::string_view number);
 
-/// A moment as RFC 3339 writes it, whatever its offset and its fraction of a second; nothing for any other text.
-std::optional<std::string> ordered_time(std::string_view text);
+/// Returns the sort key of an RFC 3339 timestamp with any offset and precision, or nullopt if `text` is not one.
+std::optional<std::string> timestamp_sort_key(std::string_view text);
 
 }  // namespace oncegate::core

@@ -13,7 +13,7 @@ namespace {
 constexpr std::string_view urlencoded_type = "application/x-www-form-urlencoded";
 constexpr std::string_view multipart_type = "multipart/form-data";
 
-/// Adds the decoded text with a length prefix. Decoding twice avoids a copy.
+/// Hashes the decoded text with a length prefix. A separate pass computes the length, which avoids a copy.
 void hash_decoded(base::Sha256& hash, std::string_view encoded) {
     std::uint64_t length = 0;
     for (UrlencodedBytes bytes(encoded); !bytes.at_end(); bytes.next()) ++length;
@@ -40,9 +40,9 @@ std::optional<base::Digest> multipart_digest(std::string_view boundary, std::str
     MultipartReader reader(boundary, body);
     MultipartPart part;
     for (;;) {
-        const auto step = reader.next(part);
-        if (step == MultipartReader::PartStatus::malformed) return std::nullopt;
-        if (step == MultipartReader::PartStatus::end) return hash.finish();
+        const auto status = reader.next(part);
+        if (status == MultipartReader::PartStatus::malformed) return std::nullopt;
+        if (status == MultipartReader::PartStatus::end) return hash.finish();
         hash.update_uint64(part.disposition.size());
         for (const auto& parameter : part.disposition) {
             hash.update_prefixed(parameter.name);
@@ -68,13 +68,13 @@ std::vector<std::string> urlencoded_values(std::string_view text, std::string_vi
     return values;
 }
 
-/// A body that turns out to be malformed further on is no form, and its fields are none.
+/// Returns the values of the field `name`. Reads the whole body, because a later syntax error invalidates every field.
 std::vector<std::string> multipart_values(std::string_view boundary, std::string_view body, std::string_view name) {
     std::vector<std::string> values;
     MultipartReader reader(boundary, body);
     MultipartPart part;
-    for (auto step = reader.next(part); step != MultipartReader::PartStatus::end; step = reader.next(part)) {
-        if (step == MultipartReader::PartStatus::malformed) return {};
+    for (auto status = reader.next(part); status != MultipartReader::PartStatus::end; status = reader.next(part)) {
+        if (status == MultipartReader::PartStatus::malformed) return {};
         if (part.name() != name || values.size() == form_values_max) continue;
         values.emplace_back(part.content.substr(0, form_value_bytes_max));
     }

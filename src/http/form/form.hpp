@@ -1,6 +1,6 @@
 #pragma once
-// Bodies of HTML forms: application/x-www-form-urlencoded (WHATWG URL §5) and multipart/form-data (RFC 7578), compared
-// by their fields, whatever the escaping or the boundary, and looked into for a key.
+// Digests and field lookup for HTML form bodies: application/x-www-form-urlencoded (WHATWG URL, section 5) and
+// multipart/form-data (RFC 7578). Escaping and the multipart boundary do not affect the results.
 
 #include <optional>
 #include <string>
@@ -11,27 +11,27 @@
 
 namespace oncegate::http {
 
-/// A longer urlencoded body, one of more than 10,000 pairs, or a multipart one of more than 1,000 parts is no form
-/// here.
+/// The maximum size of a URL-encoded form. Forms are also limited to 10,000 pairs or 1,000 parts. A body that exceeds a
+/// limit is treated as malformed.
 inline constexpr std::size_t urlencoded_bytes_max = 1U << 20;
 
-/// Over names and values in their order (and, of multipart, each part's file name and content type). Nothing when the
-/// content type is no form's or the body is malformed: it is compared as bytes then. Linear time; contents are not
-/// copied.
+/// Hashes the names and values of a form in order, including each multipart part's file name and headers. Returns
+/// nullopt if the body is not a well-formed form; the caller then compares the raw bytes. Runs in linear time and does
+/// not copy the values.
 std::optional<base::Digest> form_digest(std::string_view content_type, std::string_view body);
 
-/// Of one name no more values are told: a second one is a fault already.
+/// The maximum number of values returned for one name. Two are enough to detect a duplicate key.
 inline constexpr std::size_t form_values_max = 2;
-/// A longer value is cut off: no key may be as long.
+/// Values are truncated to this size, which is larger than any valid idempotency key.
 inline constexpr std::size_t form_value_bytes_max = 64U << 10;
 
-/// The values of the field `name` in their order, decoded; empty when the body is no form or has no such field.
+/// Returns the decoded values of the field `name` in order, or an empty list if the body is not a valid form.
 std::vector<std::string> form_values(std::string_view content_type, std::string_view body, std::string_view name);
 
-/// The values of the query parameter `name`, decoded as urlencoded pairs are; `query` without the question mark.
+/// Returns the decoded values of the query parameter `name`. `query` must not include the leading '?'.
 std::vector<std::string> query_values(std::string_view query, std::string_view name);
 
-/// `content_type` without its boundary parameter, for comparison: two spellings of one form differ in it alone.
+/// Returns `content_type` without its multipart boundary, which a client may change when it retries a request.
 std::string without_boundary(std::string_view content_type);
 
 }  // namespace oncegate::http

@@ -14,34 +14,34 @@ constexpr std::size_t header_lines_max = 32;
 constexpr std::size_t header_bytes_max = 16U << 10;
 constexpr std::size_t parts_max = 1'000;
 
-/// As std::string_view::find(), in linear time whatever the bytes are.
-std::size_t find_in(std::string_view text, std::string_view wanted) {
-    const auto* at = static_cast<const char*>(::memmem(text.data(), text.size(), wanted.data(), wanted.size()));
-    return at == nullptr ? std::string_view::npos : static_cast<std::size_t>(at - text.data());
+/// Works like std::string_view::find(), but runs in linear time even on adversarial input.
+std::size_t find_substring(std::string_view text, std::string_view needle) {
+    const auto* match = static_cast<const char*>(::memmem(text.data(), text.size(), needle.data(), needle.size()));
+    return match == nullptr ? std::string_view::npos : static_cast<std::size_t>(match - text.data());
 }
 
-/// RFC 2046 §5.1.1: 1 to 70 characters, the last of which is no space.
+/// Returns true for 1 to 70 permitted characters without a trailing space (RFC 2046, section 5.1.1).
 bool is_boundary(std::string_view text) {
-    constexpr std::size_t longest = 70;
+    constexpr std::size_t max_length = 70;
     const auto allowed = [](char c) {
         return base::is_alpha(c) || base::is_digit(c) ||
                std::string_view("'()+_,-./:=? ").find(c) != std::string_view::npos;
     };
-    return !text.empty() && text.size() <= longest && text.back() != ' ' &&
+    return !text.empty() && text.size() <= max_length && text.back() != ' ' &&
            std::all_of(text.begin(), text.end(), allowed);
 }
 
-/// The three escapes that the HTML standard has for names in quotes ("multipart/form-data encoding algorithm").
+/// Decodes %22, %0D and %0A in a quoted name (HTML standard, "multipart/form-data encoding algorithm").
 std::string decode_name(std::string_view text) {
     std::string decoded;
     for (std::size_t i = 0; i < text.size(); ++i) {
         const auto escape = text.substr(i, 3);
-        const char meant = base::iequals(escape, "%22")   ? '"'
-                           : base::iequals(escape, "%0d") ? '\r'
-                           : base::iequals(escape, "%0a") ? '\n'
-                                                          : '\0';
-        decoded.push_back(meant == '\0' ? text[i] : meant);
-        if (meant != '\0') i += 2;
+        const char unescaped = base::iequals(escape, "%22")   ? '"'
+                               : base::iequals(escape, "%0d") ? '\r'
+                               : base::iequals(escape, "%0a") ? '\n'
+                                                              : '\0';
+        decoded.push_back(unescaped == '\0' ? text[i] : unescaped);
+        if (unescaped != '\0') i += 2;
     }
     return decoded;
 }
@@ -71,21 +71,21 @@ MultipartReader::MultipartReader(std::string_view boundary, std::string_view bod
         valid_ = true;
         return;
     }
-    const auto after_preamble = find_in(body, delimiter_);
-    if (after_preamble == std::string_view::npos) return;
-    rest_ = body.substr(after_preamble + delimiter_.size());
+    const auto preamble_end = find_substring(body, delimiter_);
+    if (preamble_end == std::string_view::npos) return;
+    rest_ = body.substr(preamble_end + delimiter_.size());
     valid_ = true;
 }
 
-/// White space may stand between a boundary and its line's end (transport padding); anything else there may not: some
-/// servers take such a line for a delimiter and others for content.
+/// Consumes the rest of a delimiter line. Only white space (transport padding) may follow the delimiter, because
+/// servers disagree on whether a line with other trailing text is a delimiter or data.
 MultipartReader::Line MultipartReader::take_delimiter_rest() {
-    const bool closes = rest_.starts_with("--");
-    if (closes) rest_.remove_prefix(2);
+    const bool is_closing = rest_.starts_with("--");
+    if (is_closing) rest_.remove_prefix(2);
     while (rest_.starts_with(' ') || rest_.starts_with('\t')) rest_.remove_prefix(1);
-    const bool line_ends = rest_.starts_with(line_end);
-    if (closes) return rest_.empty() || line_ends ? Line::close : Line::malformed;
-    if (!line_ends) return Line::malformed;
+    const bool at_line_end = rest_.starts_with(line_end);
+    if (is_closing) return rest_.empty() || at_line_end ? Line::close : Line::malformed;
+    if (!at_line_end) return Line::malformed;
     rest_.remove_prefix(line_end.size());
     return Line::another_part;
 }
@@ -99,9 +99,9 @@ MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
         case Line::another_part: break;
     }
     if (++parts_ > parts_max || !take_headers(part)) return PartStatus::malformed;
-    // Not after a line end of its own: a delimiter for some, the content's first line for others.
+    // A boundary directly after the headers is ambiguous: some parsers treat it as a delimiter and others as data.
     if (rest_.starts_with(std::string_view(delimiter_).substr(line_end.size()))) return PartStatus::malformed;
-    const auto end = find_in(rest_, delimiter_);
+    const auto end = find_substring(rest_, delimiter_);
     if (end == std::string_view::npos) return PartStatus::malformed;
     part.content = rest_.substr(0, end);
     rest_.remove_prefix(end + delimiter_.size());
@@ -113,12 +113,12 @@ bool MultipartReader::take_headers(MultipartPart& part) {
     part.disposition.clear();
     part.headers.clear();
     const auto head = rest_.substr(0, header_bytes_max);
-    for (std::size_t at = 0; !rest_.starts_with(line_end);) {
-        const auto end = head.find(line_end, at);
+    for (std::size_t offset = 0; !rest_.starts_with(line_end);) {
+        const auto end = head.find(line_end, offset);
         if (end == std::string_view::npos || part.headers.size() == header_lines_max) return false;
-        if (!take_header(head.substr(at, end - at), part)) return false;
-        rest_.remove_prefix(end - at + line_end.size());
-        at = end + line_end.size();
+        if (!take_header(head.substr(offset, end - offset), part)) return false;
+        rest_.remove_prefix(end - offset + line_end.size());
+        offset = end + line_end.size();
     }
     rest_.remove_prefix(line_end.size());
     return !part.disposition.empty();

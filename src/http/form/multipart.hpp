@@ -1,7 +1,6 @@
 #pragma once
-// multipart/form-data (RFC 7578, framed as RFC 2046 §5.1.1 says), read strictly: what two servers might cut into parts
-// differently is malformed here, and so are headers of a part that are longer than anybody's. One pass over the bytes;
-// contents are not copied.
+// A strict, single-pass parser for multipart/form-data (RFC 7578; RFC 2046, section 5.1.1). It rejects oversized part
+// headers and any body that two servers could split differently. Part bodies are not copied.
 
 #include <string>
 #include <string_view>
@@ -13,25 +12,25 @@
 namespace oncegate::http {
 
 struct MultipartPart {
-    /// Of Content-Disposition, in their order; `name` is among them. %22, %0D and %0A in `name` and `filename`, by
-    /// which browsers write what may not stand in quotes, are decoded.
+    /// The Content-Disposition parameters in order; `name` is always present. The escape sequences that browsers use
+    /// (%22, %0D and %0A) are decoded in `name` and `filename`.
     std::vector<FieldParameter> disposition;
-    /// The other header fields in their order, names in lower case.
+    /// The remaining header fields in order, with lower-case names.
     std::vector<std::pair<std::string, std::string_view>> headers;
     std::string_view content;
 
     std::string_view name() const;
 };
 
-/// Goes through the parts of a body. Views live as long as the body.
+/// Iterates over the parts of a body. The body must outlive the reader and the parts.
 class MultipartReader {
  public:
-    /// `boundary`: the value of that parameter.
+    /// `boundary` is the unquoted boundary parameter of the Content-Type header.
     MultipartReader(std::string_view boundary, std::string_view body);
 
     enum class PartStatus : std::uint8_t { part, end, malformed };
 
-    /// `part` is filled for PartStatus::part. After anything else there is nothing more to ask for.
+    /// Reads the next part into `part`. The caller must stop after PartStatus::end or PartStatus::malformed.
     PartStatus next(MultipartPart& part);
 
  private:
@@ -41,7 +40,7 @@ class MultipartReader {
     bool take_header(std::string_view line, MultipartPart& part) const;
 
     std::string delimiter_;  ///< CRLF, two dashes, the boundary
-    std::string_view rest_;  ///< behind the boundary of a delimiter, once the first has been found
+    std::string_view rest_;  ///< unread input after the most recent delimiter
     bool valid_ = false;
     std::size_t parts_ = 0;
 };

@@ -16,7 +16,7 @@ bool UrlencodedReader::next(UrlencodedPair& pair) {
 }
 
 bool urlencoded_equals(std::string_view encoded, std::string_view text) {
-    if (encoded.size() < text.size()) return false;  // decoding never makes a text longer
+    if (encoded.size() < text.size()) return false;  // Decoding never increases the length.
     UrlencodedBytes bytes(encoded);
     for (const char c : text) {
         if (bytes.at_end() || bytes.next() != c) return false;

@@ -1,6 +1,6 @@
 #pragma once
-// application/x-www-form-urlencoded, as the WHATWG URL standard (§5.1) parses it: nothing is malformed, an escape that
-// is none stands for itself. Text is read where it lies and decoded byte by byte; bytes need not be UTF-8.
+// Parses application/x-www-form-urlencoded data without copying it (WHATWG URL, section 5.1). There are no syntax
+// errors: an invalid percent escape is treated literally, and the decoded bytes need not be UTF-8.
 
 #include <string>
 #include <string_view>
@@ -8,7 +8,7 @@
 
 namespace oncegate::http {
 
-/// The bytes that an encoded name or value stands for, one by one.
+/// Decodes a name or value one byte at a time.
 class UrlencodedBytes {
  public:
     enum class Plus : bool { is_plus, is_space };
@@ -17,7 +17,7 @@ class UrlencodedBytes {
 
     bool at_end() const { return rest_.empty(); }
 
-    /// The next one; not at the end.
+    /// Returns the next decoded byte. Requires `!at_end()`.
     char next() {
         const char c = rest_.front();
         if (const int byte = c == '%' ? base::hex_byte(rest_.substr(1)) : -1; byte >= 0) {
@@ -33,21 +33,21 @@ class UrlencodedBytes {
     Plus plus_;
 };
 
-/// One pair, as it is written.
+/// A name and its value, both still encoded.
 struct UrlencodedPair {
     std::string_view name;
     std::string_view value;
 };
 
-/// Goes through the pairs of a text in their order; empty ones are skipped, and counted.
+/// Iterates over name-value pairs. Empty pairs are skipped but count towards `pairs_max`.
 class UrlencodedReader {
  public:
-    /// More pairs than any form has cost more time than a request may take from others.
+    /// Bounds the parsing time, so that one request cannot stall the others on its thread.
     static constexpr std::size_t pairs_max = 10'000;
 
     explicit UrlencodedReader(std::string_view text) : rest_(text) {}
 
-    /// False when there is no further pair, or there are too many.
+    /// Reads the next pair. Returns false at the end of the input or if `pairs_max` is exceeded.
     bool next(UrlencodedPair& pair);
 
     bool too_many() const { return pairs_ > pairs_max; }
@@ -57,10 +57,10 @@ class UrlencodedReader {
     std::size_t pairs_ = 0;
 };
 
-/// Whether `encoded` stands for `text`.
+/// Returns true if `encoded` decodes to `text`.
 bool urlencoded_equals(std::string_view encoded, std::string_view text);
 
-/// What `encoded` stands for, no more than `max_bytes` bytes of it.
+/// Decodes `encoded` and truncates the result to `max_bytes`.
 std::string decode_urlencoded(std::string_view encoded, std::size_t max_bytes,
                               UrlencodedBytes::Plus plus = UrlencodedBytes::Plus::is_space);
 

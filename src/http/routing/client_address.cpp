@@ -15,9 +15,9 @@ bool is_port(std::string_view text) {
     return !text.empty() && text.size() <= 5 && std::all_of(text.begin(), text.end(), base::is_digit);
 }
 
-/// The canonical address in `192.0.2.7`, `192.0.2.7:80`, `2001:db8::1`, `[2001:db8::1]` or `[2001:db8::1]:80`; nothing
-/// for a name, `unknown` or `_hidden`.
-std::optional<std::string> address_of(std::string_view node) {
+/// Returns the canonical address of a node such as `192.0.2.7`, `192.0.2.7:80`, `2001:db8::1` or `[2001:db8::1]:80`.
+/// Returns nullopt for a host name, `unknown` or an obfuscated identifier such as `_hidden`.
+std::optional<std::string> parse_node_address(std::string_view node) {
     if (node.starts_with('[')) {
         const auto end = node.find(']');
         if (end == std::string_view::npos) return std::nullopt;
@@ -35,7 +35,7 @@ std::optional<std::string> address_of(std::string_view node) {
 
 /// Sets `client` to the address in `node`, if it has one. Returns true if that address is a trusted proxy.
 bool follow_hop(std::string_view node, const std::vector<base::Cidr>& trusted, std::string& client) {
-    auto address = address_of(node);
+    auto address = parse_node_address(node);
     if (!address) return false;
     client = std::move(*address);
     return base::contains_address(client, trusted);
@@ -88,13 +88,13 @@ std::string_view client_scheme(const Peer& peer, const Fields& fields, const std
 
 std::string certificate_identity(std::string_view subject, const std::vector<std::string>& names,
                                  std::string_view fingerprint) {
-    std::vector<std::string_view> chosen(names.begin(), names.end());
-    std::erase_if(chosen, [](std::string_view name) { return !name.starts_with("uri:"); });
-    if (chosen.empty() && !subject.empty()) return fmt::format("subject:{}", subject);
+    std::vector<std::string_view> selected(names.begin(), names.end());
+    std::erase_if(selected, [](std::string_view name) { return !name.starts_with("uri:"); });
+    if (selected.empty() && !subject.empty()) return fmt::format("subject:{}", subject);
     if (names.empty()) return fmt::format("sha256:{}", fingerprint);
-    if (chosen.empty()) chosen.assign(names.begin(), names.end());
-    std::ranges::sort(chosen);
-    return fmt::format("{}", fmt::join(chosen, ", "));
+    if (selected.empty()) selected.assign(names.begin(), names.end());
+    std::ranges::sort(selected);
+    return fmt::format("{}", fmt::join(selected, ", "));
 }
 
 }  // namespace oncegate::http

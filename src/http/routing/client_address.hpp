@@ -1,6 +1,6 @@
 #pragma once
-// Who the client is when proxies stand in between: their word counts only as far as they are trusted
-// (`trusted_proxies`). Also who the client proved to be by its certificate.
+// Determines the client's address, scheme and certificate identity. Forwarding headers are used only if they were
+// sent by a proxy in `trusted_proxies`.
 
 #include <cstdint>
 #include <optional>
@@ -13,34 +13,38 @@
 
 namespace oncegate::http {
 
-/// Who sent the request and how it arrived. The texts must outlive it.
+/// The remote end of a client connection. The referenced strings must outlive this object.
 struct Peer {
-    std::string_view address;  ///< of the socket's other end, no port; IPv6 without brackets; empty: a unix socket
-    std::string_view scheme = "http";  ///< of our own listener: http or https
+    std::string_view address;          ///< IP address without port or brackets; empty for a unix socket
+    std::string_view scheme = "http";  ///< the listener's scheme, "http" or "https"
     enum class Trust : std::uint8_t { none, trusted };
-    Trust trust = Trust::none;  ///< whether it is a proxy whose word on the client is believed
+    Trust trust = Trust::none;  ///< whether the peer is a trusted proxy
 };
 
-/// The client's address for the access log and `scope: client_ip`, in its canonical spelling.
+/// Returns the client's canonical IP address, for the access log and `scope: client_ip`.
 ///
-/// The peer's own address, unless the peer is trusted. Then X-Forwarded-For is read from its right end: each address
-/// was added by the one to its right, so it is believed as long as that one is trusted; the first that is not itself
-/// trusted is the client. What is no address (`unknown`, `_hidden`, garbage) ends the walk at the last address that was
-/// one. Without an X-Forwarded-For line the same is done with `for` of Forwarded (RFC 7239), which counts for nothing
-/// when any of it is malformed. Where both are there X-Forwarded-For is taken: a trusted proxy that writes only
-/// Forwarded must take the other away.
+/// An untrusted peer is itself the client. For a trusted peer, X-Forwarded-For is read from right to left, and the
+/// first untrusted address is the client. If an element is not an address (such as `unknown` or `_hidden`), the search
+/// stops and returns the last valid address.
+///
+/// Without X-Forwarded-For, the `for` parameters of Forwarded (RFC 7239) are used instead, unless any part of that
+/// header is malformed. Because X-Forwarded-For takes precedence, a trusted proxy that sets only Forwarded must strip
+/// X-Forwarded-For from incoming requests.
 std::string client_address(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted);
 
-/// "https" when our own listener is TLS, or a trusted peer says that the client came by https: by the first element of
-/// X-Forwarded-Proto, without such a line by `proto` of the Forwarded element that names the client. Else "http".
+/// Returns "https" if the listener uses TLS or a trusted peer reports an HTTPS client, and "http" otherwise. Uses the
+/// first element of X-Forwarded-Proto or, if that header is absent, `proto` from the client's Forwarded element.
 std::string_view client_scheme(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted);
 
-/// What `scope: client_cert` takes for the owner of a verified certificate. It stays the same when the certificate is
-/// renewed: the URI names ("uri:spiffe://example/pay"); without one the subject ("subject:CN=pay,O=Example"); with an
-/// empty subject the other names ("dns:pay.example"); in the end the certificate itself ("sha256:" and the
-/// fingerprint). Several names are sorted and joined by ", ".
-/// `subject`: RFC 2253. `names`: subject alternative names as "dns:...", "uri:...", "email:...". `fingerprint`: SHA-256
-/// in hex.
+/// Returns the identity of a verified certificate for `scope: client_cert`. To keep the identity stable across
+/// certificate renewals, the first available of these values is used:
+/// 1. The URI names, as in "uri:spiffe://example/pay".
+/// 2. The subject, as in "subject:CN=pay,O=Example".
+/// 3. The other names, as in "dns:pay.example".
+/// 4. "sha256:" followed by the fingerprint.
+///
+/// Multiple names are sorted and joined by ", ". `subject` is in RFC 2253 format, `names` are the subject alternative
+/// names prefixed with "dns:", "uri:" or "email:", and `fingerprint` is a hexadecimal SHA-256 hash.
 std::string certificate_identity(std::string_view subject, const std::vector<std::string>& names,
                                  std::string_view fingerprint);
 

@@ -9,7 +9,7 @@ namespace oncegate::http {
 
 namespace {
 
-bool precedes(std::string_view a, std::string_view b) {
+bool less_ignoring_case(std::string_view a, std::string_view b) {
     return std::lexicographical_compare(a.begin(), a.end(), b.begin(), b.end(),
                                         [](char x, char y) { return base::lower(x) < base::lower(y); });
 }
@@ -22,17 +22,17 @@ ConnectionOptions::ConnectionOptions(const Fields& fields) {
         for_each_element(field.value, [this](std::string_view option) {
             const auto known = known_field(option);
             if (known.id == FieldId::upgrade) upgrade_ = true;
-            // What is hop-by-hop anyway needs no naming, and what is for everyone cannot be named.
-            const bool settled = known.is(FieldTrait::hop_by_hop | FieldTrait::for_everyone);
-            if (!option.empty() && !settled) nominated_.push_back(option);
+            // Listing these fields has no effect: hop-by-hop fields are always removed, end-to-end fields never.
+            const bool ignored = known.is(FieldTrait::hop_by_hop | FieldTrait::end_to_end);
+            if (!option.empty() && !ignored) nominated_.push_back(option);
         });
     }
-    std::sort(nominated_.begin(), nominated_.end(), precedes);
+    std::sort(nominated_.begin(), nominated_.end(), less_ignoring_case);
 }
 
 bool ConnectionOptions::is_listed(std::string_view name) const {
-    const auto at = std::lower_bound(nominated_.begin(), nominated_.end(), name, precedes);
-    return at != nominated_.end() && base::iequals(*at, name);
+    const auto it = std::lower_bound(nominated_.begin(), nominated_.end(), name, less_ignoring_case);
+    return it != nominated_.end() && base::iequals(*it, name);
 }
 
 }  // namespace oncegate::http

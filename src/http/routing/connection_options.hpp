@@ -1,6 +1,5 @@
 #pragma once
-// What the Connection lines of one message say (RFC 9110 §7.6.1): the fields they make hop-by-hop, and whether they ask
-// for an upgrade.
+// Parses the Connection header (RFC 9110, section 7.6.1), which lists hop-by-hop fields and can request an upgrade.
 
 #include <string_view>
 #include <vector>
@@ -9,13 +8,13 @@
 
 namespace oncegate::http {
 
-/// Refers to the fields it was made of, which must outlive it unchanged. Costs no allocation for the options that are
-/// common: close, keep-alive, upgrade, te.
+/// The connection options of one message. `fields` must outlive this object and must not be modified. The common
+/// options (close, keep-alive, upgrade and te) need no allocation.
 class ConnectionOptions {
  public:
     explicit ConnectionOptions(const Fields& fields);
 
-    /// Whether an option names this field, which is not hop-by-hop of itself. Case does not count.
+    /// Returns true if the field is hop-by-hop only because Connection lists it. The comparison is case-insensitive.
     bool nominates(std::string_view name) const { return !nominated_.empty() && is_listed(name); }
 
     bool upgrade() const { return upgrade_; }
@@ -23,8 +22,8 @@ class ConnectionOptions {
  private:
     bool is_listed(std::string_view name) const;
 
-    std::vector<std::string_view>
-        nominated_;  ///< sorted without case: many options must not cost many times many fields
+    /// Sorted case-insensitively for binary search, to avoid quadratic time with many options and many fields.
+    std::vector<std::string_view> nominated_;
     bool upgrade_ = false;
 };
 

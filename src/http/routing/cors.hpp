@@ -1,6 +1,5 @@
 #pragma once
-// Cross-origin requests of browsers as the Fetch standard (CORS protocol) has them: what asks, who is allowed, and the
-// fields that say so. Which route allows what is the configuration's.
+// The CORS protocol of the Fetch standard: preflight detection, origin checks and response headers.
 
 #include <cstdint>
 #include <optional>
@@ -13,37 +12,38 @@
 
 namespace oncegate::http {
 
-/// Checks that a browser could send `text` as Origin. The error continues a sentence about `text`. An origin is
-/// `scheme://host[:port]` in lower case, without a path and without the port that the scheme has anyway.
+/// Checks that a browser could send `text` as Origin: lower-case `scheme://host[:port]` with no path or default port.
+/// The error message starts with a verb, so the caller should prefix it with the value.
 Result<void, Error> validate_origin(std::string_view text);
 
-/// The origin that the request comes from; nothing when it says none, or several.
-std::optional<std::string_view> origin_of(const RequestHead& head);
+/// Returns the Origin header, or nullopt if it is missing, empty or repeated.
+std::optional<std::string_view> request_origin(const RequestHead& head);
 
-/// The method that a preflight asks for: OPTIONS with an Origin and an Access-Control-Request-Method that is one.
+/// Returns the method requested by a preflight, or nullopt for other requests. A preflight is an OPTIONS request with
+/// one Origin and one valid Access-Control-Request-Method.
 std::optional<std::string_view> preflight_method(const RequestHead& head);
 
 enum class Credentials : std::uint8_t { omitted, included };
 
-/// What Access-Control-Allow-Origin answers to `origin`: the origin, which is compared byte by byte, or `*` when that
-/// is allowed and no credentials come along; nothing when it is not allowed.
+/// Returns the Access-Control-Allow-Origin value for `origin`, or nullopt if it is not allowed. Origins must match
+/// exactly. A `*` entry matches every origin, but only if credentials are omitted.
 std::optional<std::string> allowed_origin(const std::vector<std::string>& allowed, Credentials credentials,
                                           std::string_view origin);
 
-/// What a route's final answers say to the script that reads them. Made for one request.
+/// The CORS headers for the final response to one request.
 struct CorsHeaders {
-    std::string allow_origin;  ///< empty: the request comes from no origin that is allowed
+    std::string allow_origin;  ///< empty if the origin is missing or not allowed
     Credentials credentials = Credentials::omitted;
     std::string expose;  ///< list of field names that scripts may read
 
-    /// Puts it into an answer's head. Fields of the same names that are there give way: who answers for the route's
-    /// origins is one place alone. `Vary` is added to.
+    /// Adds the CORS headers to a response and appends Origin to Vary. Existing headers of the same names are removed,
+    /// because the route's configuration takes precedence over the upstream.
     void apply(Fields& fields) const;
 };
 
-/// The answer to a preflight, without its status: an origin that is not allowed gets no Allow fields.
+/// The headers of a preflight response. The Access-Control-* headers are omitted if the origin is not allowed.
 struct PreflightResponse {
-    CorsHeaders about;
+    CorsHeaders cors;
     std::string methods;
     std::string headers;
     std::int64_t max_age_s = 0;
@@ -51,7 +51,7 @@ struct PreflightResponse {
     Fields fields() const;
 };
 
-/// Appends `name` to a list of field names unless it is there, in whatever case.
+/// Appends `name` to a comma-separated list unless it is already present. The comparison is case-insensitive.
 void add_field_name(std::string& list, std::string_view name);
 
 }  // namespace oncegate::http

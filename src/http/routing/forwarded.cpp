@@ -26,7 +26,7 @@ bool take_element(std::string_view& rest, ForwardedElement& element) {
     return true;
 }
 
-/// A node or host as Forwarded writes it: a token bare, anything else quoted (RFC 7239 §4, §6).
+/// Appends a parameter value, quoting it unless it is a token (RFC 7239, sections 4 and 6).
 void append_value(std::string& text, std::string_view value) {
     if (base::is_token(value)) {
         text += value;
@@ -47,7 +47,7 @@ std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& field
     for (const auto field : fields) {
         if (!base::iequals(field.name, "Forwarded")) continue;
         for (auto rest = base::trim_ows(field.value); !rest.empty(); base::skip_ows(rest)) {
-            if (base::consume(rest, ',')) continue;  // an empty element of the list (RFC 9110 §5.6.1)
+            if (base::consume(rest, ',')) continue;  // Empty elements are allowed (RFC 9110, section 5.6.1).
             if (!take_element(rest, elements.emplace_back())) return std::nullopt;
             if (!rest.empty() && !base::consume(rest, ',')) return std::nullopt;
         }

@@ -1,5 +1,5 @@
 #pragma once
-// The Forwarded field (RFC 7239): reading its elements, and writing one of our own.
+// Parses and generates the Forwarded header (RFC 7239).
 
 #include <optional>
 #include <string>
@@ -10,18 +10,18 @@
 
 namespace oncegate::http {
 
-/// One hop's report. A parameter that is absent is empty.
+/// The element added by one proxy. Missing parameters are empty strings.
 struct ForwardedElement {
     std::string node;   ///< value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden"
     std::string proto;  ///< value of `proto`, unquoted
 };
 
-/// The elements of all Forwarded lines in order; nothing when any of it is malformed, for then it cannot be said which
-/// part was written by whom. Empty when there is no such line.
+/// Returns the elements of all Forwarded lines in order, or an empty list if the header is absent. Returns nullopt on
+/// any syntax error, because the elements can then no longer be attributed to individual proxies.
 std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields);
 
-/// Appends `for=...;host=...;proto=...` to `text`. An empty address is `unknown`, an empty host is left out.
-/// `address`: IPv6 without brackets.
+/// Appends `for=...;host=...;proto=...` to `text`. An empty address is written as `unknown`, and an empty host is
+/// omitted. An IPv6 `address` must not have brackets.
 void append_forwarded(std::string& text, std::string_view address, std::string_view host, std::string_view scheme);
 
 }  // namespace oncegate::http

@@ -1,5 +1,5 @@
 #pragma once
-// Edits of header fields that a route asks for (`headers`).
+// Header modifications configured by a route's `headers` setting.
 
 #include <string>
 #include <utility>
@@ -10,13 +10,13 @@
 namespace oncegate::http {
 
 struct HeaderEdits {
-    std::vector<std::pair<std::string, std::string>> set;  ///< replaces every line of that name, or adds one
+    std::vector<std::pair<std::string, std::string>> set;  ///< headers to add or overwrite
     std::vector<std::string> remove;
 
     bool empty() const { return set.empty() && remove.empty(); }
 };
 
-/// `remove` first, then `set` in its order.
+/// Applies the removals first, then the `set` entries in order.
 void apply(const HeaderEdits& edits, Fields& fields);
 
 }  // namespace oncegate::http

@@ -12,46 +12,47 @@ namespace {
 
 namespace urls = boost::urls;
 
-std::string without_port(std::string authority, std::string_view default_port) {
+std::string strip_default_port(std::string authority, std::string_view default_port) {
     if (authority.ends_with(default_port)) authority.resize(authority.size() - default_port.size());
     return base::to_lower(authority);
 }
 
 bool is_local(std::string_view authority, std::string_view scheme, const std::vector<std::string>& authorities) {
     const std::string_view default_port = base::iequals(scheme, "https") ? ":443" : ":80";
-    const auto wanted = without_port(std::string(authority), default_port);
-    return std::any_of(authorities.begin(), authorities.end(),
-                       [&](const std::string& one) { return without_port(one, default_port) == wanted; });
+    const auto normalised = strip_default_port(std::string(authority), default_port);
+    return std::any_of(authorities.begin(), authorities.end(), [&](const std::string& candidate) {
+        return strip_default_port(candidate, default_port) == normalised;
+    });
 }
 
-std::string_view path_of(std::string_view target) { return target.substr(0, target.find('?')); }
+std::string_view strip_query(std::string_view target) { return target.substr(0, target.find('?')); }
 
-/// RFC 3986 §5.2.4, segment by segment; percent-encoded bytes stay as they are, for an encoded separator is none.
-std::string without_dot_segments(std::string_view path) {
-    std::vector<std::string_view> kept;
-    bool open = true;  // a path that ends in a dot segment ends in a slash
+/// Resolves "." and ".." (RFC 3986, section 5.2.4). Percent escapes are not decoded, so %2F is not a separator.
+std::string remove_dot_segments(std::string_view path) {
+    std::vector<std::string_view> segments;
+    bool is_dot_segment = true;  // A final dot segment produces a trailing slash.
     path.remove_prefix(1);
     for (bool more = true; more;) {
         const auto end = path.find('/');
         more = end != std::string_view::npos;
         const auto segment = path.substr(0, end);
-        open = segment == "." || segment == "..";
-        if (segment == ".." && !kept.empty()) kept.pop_back();
-        if (!open) kept.push_back(segment);
+        is_dot_segment = segment == "." || segment == "..";
+        if (segment == ".." && !segments.empty()) segments.pop_back();
+        if (!is_dot_segment) segments.push_back(segment);
         if (more) path.remove_prefix(end + 1);
     }
     std::string out;
-    for (const auto segment : kept) out.append("/").append(segment);
-    return open || out.empty() ? out.append("/") : out;
+    for (const auto segment : segments) out.append("/").append(segment);
+    return is_dot_segment || out.empty() ? out.append("/") : out;
 }
 
-enum class Authority : std::uint8_t { none, given };
+enum class Authority : std::uint8_t { none, present };
 
-/// RFC 3986 §5.2.2, §5.2.3.
-std::string resolved_path(std::string_view path, Authority authority, std::string_view base) {
-    if (path.empty()) return authority == Authority::given ? "/" : std::string(base);
-    if (path.front() == '/') return without_dot_segments(path);
-    return without_dot_segments(std::string(base.substr(0, base.rfind('/') + 1)).append(path));
+/// Resolves the path of a reference against `base` (RFC 3986, sections 5.2.2 and 5.2.3).
+std::string resolve_path(std::string_view path, Authority authority, std::string_view base) {
+    if (path.empty()) return authority == Authority::present ? "/" : std::string(base);
+    if (path.front() == '/') return remove_dot_segments(path);
+    return remove_dot_segments(std::string(base.substr(0, base.rfind('/') + 1)).append(path));
 }
 
 }  // namespace
@@ -71,12 +72,12 @@ std::optional<std::string> local_target(std::string_view location, std::string_v
         return std::nullopt;
     }
     std::string target =
-        resolved_path(std::string_view(reference->encoded_path().data(), reference->encoded_path().size()),
-                      reference->has_authority() ? Authority::given : Authority::none, path_of(base_target));
+        resolve_path(std::string_view(reference->encoded_path().data(), reference->encoded_path().size()),
+                     reference->has_authority() ? Authority::present : Authority::none, strip_query(base_target));
     if (reference->has_query()) {
         target.append("?").append(std::string(reference->encoded_query()));
     } else if (reference->encoded_path().empty() && !reference->has_authority()) {
-        target.append(base_target.substr(path_of(base_target).size()));  // the base's own query
+        target.append(base_target.substr(strip_query(base_target).size()));  // Inherit the query of the base target.
     }
     return target;
 }

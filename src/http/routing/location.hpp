@@ -1,6 +1,6 @@
 #pragma once
-// Where a Location leads, when it leads to the server that sent it (RFC 3986 §5, RFC 9110 §10.2.2): what can be fetched
-// there with the caller's credentials. Those never go anywhere else.
+// Resolves Location headers (RFC 3986, section 5; RFC 9110, section 10.2.2). Only locations on the same server are
+// accepted, because the proxy fetches them with the client's credentials.
 
 #include <optional>
 #include <string>
@@ -9,9 +9,9 @@
 
 namespace oncegate::http {
 
-/// The request target (path and query, no fragment) that `location` means for a request to `base_target`. Nothing when
-/// it is no reference to http or https, or names an authority that is not among `authorities` ("host" or "host:port",
-/// as Host fields say them; a scheme's default port may be written or left out).
+/// Resolves `location` against `base_target` and returns the path and query. Returns nullopt if `location` is invalid,
+/// has a scheme other than http or https, or has an authority that is not in `authorities`. Each authority is "host"
+/// or "host:port", as in a Host header; default ports are optional.
 std::optional<std::string> local_target(std::string_view location, std::string_view base_target,
                                         const std::vector<std::string>& authorities);
 

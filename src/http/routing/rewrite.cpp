@@ -1,4 +1,4 @@
-// The head of a response on its way to the client, trailers, and replays.
+// Builds the request heads, response heads and trailers that the proxy forwards.
 
 #include "http/routing/rewrite.hpp"
 
@@ -14,14 +14,14 @@ namespace oncegate::http {
 
 namespace {
 
-/// Room for a copy of `source` and what is added to it, so that the copy grows no buffer.
+/// Reserves capacity in `copy` for `source` and the additional fields, to avoid reallocation.
 void reserve_for(Fields& copy, const Fields& source, std::size_t added_lines, std::size_t added_bytes) {
     std::size_t bytes = added_bytes;
     for (const auto field : source) bytes += field.name.size() + field.value.size();
     copy.reserve(source.size() + added_lines, bytes);
 }
 
-/// What tells the client which protocols the upstream switches to, or waits for (RFC 9110 §7.8, §15.5.22).
+/// Adds the upstream's upgrade protocols to a 101 or 426 response (RFC 9110, sections 7.8 and 15.5.22).
 void add_upgrade(Fields& fields, const ResponseHead& received) {
     if (received.status != 101 && received.status != 426) return;
     const auto protocols = tunnel_protocols(received.fields);
@@ -41,30 +41,31 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
     head.status = received.status;
     head.reason = received.reason;
     reserve_for(head.fields, received.fields, added_lines, added_bytes);
-    bool date_due = !http_date.empty();
+    bool needs_date = !http_date.empty();
     for (const auto field : received.fields) {
         const auto known = known_field(field.name);
         const bool dropped = known.is(FieldTrait::hop_by_hop) || known.id == FieldId::idempotency_outcome ||
                              options.nominates(field.name);
         if (dropped) continue;
-        if (known.id == FieldId::date) date_due = false;
+        if (known.id == FieldId::date) needs_date = false;
         head.fields.add(field.name, field.value);
     }
-    if (date_due) head.fields.add("Date", http_date);
+    if (needs_date) head.fields.add("Date", http_date);
     if (upgrade == Upgrade::keep) add_upgrade(head.fields, received);
     return head;
 }
 
 Fields forwarded_trailers(const Fields& received, const Fields& head) {
-    constexpr auto unwanted =
+    constexpr auto forbidden =
         FieldTrait::hop_by_hop | FieldTrait::framing | FieldTrait::proxy_only | FieldTrait::head_only;
-    Fields kept;
-    if (received.empty()) return kept;
+    Fields trailers;
+    if (received.empty()) return trailers;
     const ConnectionOptions options(head);
     for (const auto field : received) {
-        if (!known_field(field.name).is(unwanted) && !options.nominates(field.name)) kept.add(field.name, field.value);
+        if (!known_field(field.name).is(forbidden) && !options.nominates(field.name))
+            trailers.add(field.name, field.value);
     }
-    return kept;
+    return trailers;
 }
 
 namespace {
@@ -72,41 +73,41 @@ namespace {
 constexpr std::size_t added_lines = 8;
 constexpr std::size_t added_bytes = 512;
 
-/// The origin-form of the target: an absolute-form is for proxies, and its authority travels in Host (RFC 9112 §3.2).
+/// Converts an absolute-form target to origin-form. Its authority is sent in Host instead (RFC 9112, section 3.2).
 std::string origin_target(const RequestHead& head) {
     if (head.target.starts_with('/') || head.target == "*" || head.method == "CONNECT") return head.target;
     const auto parts = split_target(head.target);
-    // RFC 9112 §3.2.4: an OPTIONS on a URI with neither path nor query asks about the server as a whole.
+    // OPTIONS without a path or query applies to the whole server (RFC 9112, section 3.2.4).
     const bool bare = parts.query.empty() && parts.path == "/" && !head.target.ends_with('/');
     if (bare && head.method == "OPTIONS") return "*";
     return std::string(parts.path).append(parts.query);
 }
 
-/// One hop fewer (RFC 9110 §7.6.2); anything but a positive number is passed on as it is.
-std::string fewer_hops(std::string_view value) {
-    constexpr std::size_t digits_max = 9;  // keeps the number within its type
+/// Decrements Max-Forwards (RFC 9110, section 7.6.2). Zero and non-numeric values are not decremented.
+std::string decrement_max_forwards(std::string_view value) {
+    constexpr std::size_t digits_max = 9;  // prevents 32-bit overflow
     if (value.empty() || !std::all_of(value.begin(), value.end(), base::is_digit)) return std::string(value);
-    if (value.size() > digits_max) return std::string(digits_max, '9');  // the most that is supported here
+    if (value.size() > digits_max) return std::string(digits_max, '9');  // the maximum supported value
     std::uint32_t hops = 0;
     for (const char c : value) hops = hops * 10 + static_cast<std::uint32_t>(c - '0');
     return std::to_string(hops == 0 ? 0 : hops - 1);
 }
 
-bool is_web_scheme(std::string_view text) { return base::iequals(text, "http") || base::iequals(text, "https"); }
+bool is_http_scheme(std::string_view text) { return base::iequals(text, "http") || base::iequals(text, "https"); }
 
 std::string_view first_element(std::string_view list) { return base::trim_ows(list.substr(0, list.find(','))); }
 
-/// A list whose lines are gathered while the others are copied, and written at the end with one element more.
-struct GrowingList {
-    std::size_t first = 0;  ///< index of its first line
+/// Tracks the lines of a list-valued field, so that they can be merged and extended after the other fields are copied.
+struct ListField {
+    std::size_t first = 0;  ///< index of the field's first line
     std::size_t lines = 0;
 
-    void note(std::size_t index) {
+    void add_line(std::size_t index) {
         if (lines++ == 0) first = index;
     }
 
-    /// `text` becomes its elements so far, ready for another one.
-    void start(std::string& text, const Fields& fields, FieldId id) const {
+    /// Sets `text` to the received values, each followed by ", " so that the caller can append an element.
+    void join_into(std::string& text, const Fields& fields, FieldId id) const {
         text.clear();
         std::size_t seen = 0;
         for (std::size_t i = first; seen < lines; ++i) {
@@ -118,9 +119,9 @@ struct GrowingList {
     }
 };
 
-/// Whether servers that make one variable of `X-User` and `X_User` would take the field for one that is the proxy's to
-/// send.
-bool is_lookalike(std::string_view name) {
+/// Returns true for an underscore variant of a field that the proxy sets, such as `X_Forwarded_For`. CGI-style servers
+/// map both names to the same variable, which would let a client spoof the field.
+bool is_proxy_field_alias(std::string_view name) {
     if (name.find('_') == std::string_view::npos) return false;
     std::string dashed(name);
     std::replace(dashed.begin(), dashed.end(), '_', '-');
@@ -135,8 +136,8 @@ class UpstreamFields {
         : received_(received),
           peer_(peer),
           rule_(rule),
-          asked_host_(effective_host(received)),
-          host_(rule.host.value_or(asked_host_)),
+          original_host_(effective_host(received)),
+          host_(rule.host.value_or(original_host_)),
           out_(out) {}
 
     void copy() {
@@ -145,29 +146,29 @@ class UpstreamFields {
         for (std::size_t i = 0; i < received_.fields.size(); ++i) {
             const auto field = received_.fields[i];
             const auto known = known_field(field.name);
-            if (known.id == FieldId::other && is_lookalike(field.name)) continue;
-            const bool stays_behind = known.is(FieldTrait::hop_by_hop | FieldTrait::framing | FieldTrait::proxy_only);
-            if (!stays_behind && !options.nominates(field.name)) copy(known.id, i, field);
+            if (known.id == FieldId::other && is_proxy_field_alias(field.name)) continue;
+            const bool dropped = known.is(FieldTrait::hop_by_hop | FieldTrait::framing | FieldTrait::proxy_only);
+            if (!dropped && !options.nominates(field.name)) copy(known.id, i, field);
         }
     }
 
-    void add_own(std::string_view pseudonym) {
+    void add_proxy_fields(std::string_view pseudonym) {
         if (!host_written_ && !host_.empty()) out_.add("Host", host_);
         std::string text;
         text.reserve(added_bytes / 2);
         text.append(received_.version == HttpVersion::http10 ? "1.0 " : "1.1 ").append(pseudonym);
         out_.add("Via", text);
-        forwarded_for_.start(text, received_.fields, FieldId::x_forwarded_for);
+        forwarded_for_.join_into(text, received_.fields, FieldId::x_forwarded_for);
         text += peer_.address.empty() ? std::string_view("unknown") : peer_.address;
         out_.add("X-Forwarded-For", text);
-        if (!keeps_proto_.value_or(false)) out_.add("X-Forwarded-Proto", peer_.scheme);
-        if (!keeps_host_.value_or(false) && !asked_host_.empty()) out_.add("X-Forwarded-Host", asked_host_);
-        // What is malformed tells nobody anything, and an unclosed quote in it would swallow our own element.
+        if (!preserve_proto_.value_or(false)) out_.add("X-Forwarded-Proto", peer_.scheme);
+        if (!preserve_host_.value_or(false) && !original_host_.empty()) out_.add("X-Forwarded-Host", original_host_);
+        // Drop a malformed Forwarded header, because an unclosed quote would corrupt the element appended below.
         text.clear();
         if (forwarded_.lines > 0 && parse_forwarded(received_.fields)) {
-            forwarded_.start(text, received_.fields, FieldId::forwarded);
+            forwarded_.join_into(text, received_.fields, FieldId::forwarded);
         }
-        append_forwarded(text, peer_.address, asked_host_, peer_.scheme);
+        append_forwarded(text, peer_.address, original_host_, peer_.scheme);
         out_.add("Forwarded", text);
         add_upgrade();
     }
@@ -183,20 +184,20 @@ class UpstreamFields {
 
     void copy(FieldId id, std::size_t index, const FieldView& field) {
         if (id == FieldId::host) return copy_host(field);
-        if (id == FieldId::expect) return;  // met by the proxy, which has the body or asks for it itself
-        if (id == FieldId::x_forwarded_for) return forwarded_for_.note(index);
-        if (id == FieldId::forwarded) return forwarded_.note(index);
+        if (id == FieldId::expect) return;  // The proxy handles 100-continue itself.
+        if (id == FieldId::x_forwarded_for) return forwarded_for_.add_line(index);
+        if (id == FieldId::forwarded) return forwarded_.add_line(index);
         if (id == FieldId::max_forwards && (received_.method == "OPTIONS" || received_.method == "TRACE")) {
-            return out_.add(field.name, fewer_hops(field.value));
+            return out_.add(field.name, decrement_max_forwards(field.value));
         }
         if (id == FieldId::x_forwarded_proto) {
-            if (!keeps_proto_) keeps_proto_ = trusted() && is_web_scheme(first_element(field.value));
-            if (!*keeps_proto_) return;
+            if (!preserve_proto_) preserve_proto_ = trusted() && is_http_scheme(first_element(field.value));
+            if (!*preserve_proto_) return;
         }
         if (id == FieldId::x_forwarded_host) {
-            if (!keeps_host_)
-                keeps_host_ = trusted() && is_host_and_port(first_element(field.value), PortRule::optional);
-            if (!*keeps_host_) return;
+            if (!preserve_host_)
+                preserve_host_ = trusted() && is_host_and_port(first_element(field.value), PortRule::optional);
+            if (!*preserve_host_) return;
         }
         out_.add(field.name, field.value);
     }
@@ -215,17 +216,17 @@ class UpstreamFields {
     const RequestHead& received_;
     const Peer& peer_;
     const ForwardingRule& rule_;
-    const std::string_view asked_host_;
+    const std::string_view original_host_;
     const std::string_view host_;
     Fields& out_;
     bool host_written_ = false;
-    std::optional<bool> keeps_proto_;  ///< what the first of those lines settled
-    std::optional<bool> keeps_host_;
-    GrowingList forwarded_for_;
-    GrowingList forwarded_;
+    std::optional<bool> preserve_proto_;  ///< determined by the first X-Forwarded-Proto line
+    std::optional<bool> preserve_host_;
+    ListField forwarded_for_;
+    ListField forwarded_;
 };
 
-/// Where an element of Via ends: comments nest and may hold commas (RFC 9110 §5.6.5).
+/// Returns the length of the first Via element. Comments can nest and contain commas (RFC 9110, section 5.6.5).
 std::size_t via_element_end(std::string_view value) {
     std::size_t depth = 0;
     for (std::size_t i = 0; i < value.size(); ++i) {
@@ -235,11 +236,11 @@ std::size_t via_element_end(std::string_view value) {
         if (c == ')' && depth > 0) --depth;
         if (c == ',' && depth == 0) return i;
     }
-    // A comment that is never closed must not hide the elements behind it.
+    // An unclosed comment must not hide later elements from loop detection.
     return depth == 0 ? value.size() : std::min(value.size(), value.find(','));
 }
 
-/// received-by of `received-protocol RWS received-by [ RWS comment ]`.
+/// Returns the received-by part of `received-protocol RWS received-by [ RWS comment ]`.
 std::string_view received_by(std::string_view element) {
     element = base::trim_ows(element);
     const auto gap = element.find_first_of(" \t");
@@ -270,7 +271,7 @@ RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::str
     head.version = HttpVersion::http11;
     UpstreamFields fields(received, peer, rule, head.fields);
     fields.copy();
-    fields.add_own(pseudonym);
+    fields.add_proxy_fields(pseudonym);
     return head;
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// What an intermediary must take away and add on the way (RFC 9110 §7.6). Values in, values out.
+// Header rewriting for forwarded messages (RFC 9110, section 7.6). These functions perform no I/O.
 
 #include <cstdint>
 #include <optional>
@@ -12,34 +12,35 @@
 
 namespace oncegate::http {
 
-/// A name of its own for Via, unlikely to collide with another instance's: "oncegate-3f9a1c".
+/// The name that identifies this instance in Via, such as "oncegate-3f9a1c". It should be unique among instances.
 using Pseudonym = std::string;
 
-/// Whether a Via line already names us: the request is running in a circle.
+/// Returns true if Via already contains `pseudonym`, which indicates a forwarding loop.
 bool has_via_loop(const Fields& fields, std::string_view pseudonym);
 
-/// What a route says about the request's head. The text must outlive it.
+/// A route's options for rewriting the request head. The referenced string must outlive this object.
 struct ForwardingRule {
-    /// The Host that goes upstream; nothing: as the client asked; empty: none, for the writer adds the server's own.
+    /// The Host header to send upstream. nullopt preserves the client's value. An empty string omits the header, so
+    /// that the caller can add the authority of the selected server.
     std::optional<std::string_view> host;
-    /// With Upgrade::keep a request for which wants_upgrade() holds takes `Connection: upgrade` and the protocols
-    /// along.
+    /// Upgrade::keep forwards `Connection: upgrade` and the requested protocols if wants_upgrade() is true.
     Upgrade upgrade = Upgrade::drop;
 };
 
-/// The head that goes upstream: hop-by-hop and framing fields removed, fields that only the proxy may send
-/// (`Idempotency-Attempt`, `-Token`, `-Recovery-Point`) removed, Via, X-Forwarded-For/-Proto/-Host and Forwarded added.
-/// Framing fields for the new body are the writer's to add. The key and the scope must be read from `received`,
-/// because a client may name their fields in Connection; Idempotency-Key itself always travels on, and so do
-/// Host, Cache-Control, Via, Forwarded and X-Forwarded-*, which are meant for every recipient.
-/// - Via, X-Forwarded-For and Forwarded get a new last element, whoever sent the ones before: `unknown` for a peer
-/// without an address. The lines of each of the last two become one line.
-/// - X-Forwarded-Proto and X-Forwarded-Host of a trusted peer stay when their first element is well formed (http or
-/// https; a host). Else they say how the request came here and what it asked for.
-/// - Expect is dropped, since the proxy itself meets it; Max-Forwards of OPTIONS and TRACE is one less (RFC 9110
-/// §7.6.2).
-/// - An absolute-form target becomes origin-form and its authority replaces Host (RFC 9112 §3.2.2); other targets stay
-/// as they are.
+/// Returns the request head to send upstream.
+/// - Hop-by-hop and framing fields are removed. The codec generates new framing fields.
+/// - Idempotency-Attempt, -Token and -Recovery-Point are removed, because only the proxy may set them.
+/// - Listing Idempotency-Key, Host, Cache-Control, Via, Forwarded or X-Forwarded-* in Connection has no effect.
+/// - An element is appended to Via, X-Forwarded-For and Forwarded, whether or not the peer is trusted. The last two are
+///   each merged into one line. A peer without an address appears as `unknown`.
+/// - X-Forwarded-Proto and X-Forwarded-Host are preserved if the peer is trusted and their first element is valid.
+///   Otherwise they are set to the listener's scheme and the requested host.
+/// - Expect is removed, because the proxy handles it.
+/// - Max-Forwards is decremented for OPTIONS and TRACE (RFC 9110, section 7.6.2).
+/// - An absolute-form target becomes origin-form, and its authority replaces Host (RFC 9112, section 3.2.2).
+///
+/// The caller must read the key and scope from `received`, because a client can remove their fields from the result by
+/// listing them in Connection.
 RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::string_view pseudonym,
                          const ForwardingRule& rule = {});
 
@@ -48,8 +49,8 @@ RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::str
 /// response keeps its Upgrade field and gets `Connection: upgrade`.
 ResponseHead for_client(const ResponseHead& received, std::string_view http_date, Upgrade upgrade = Upgrade::drop);
 
-/// What of a message's trailers may travel on: neither what a trailer must not hold (RFC 9110 §6.5.1) nor what the
-/// Connection of the same message's `head` names (§7.6.1).
+/// Returns the trailers to forward. Removes fields that are not allowed in trailers (RFC 9110, section 6.5.1) and
+/// fields listed in the Connection header of `head` (section 7.6.1).
 Fields forwarded_trailers(const Fields& received, const Fields& head = {});
 
 }  // namespace oncegate::http

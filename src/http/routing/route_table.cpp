@@ -15,12 +15,12 @@ namespace {
 
 constexpr std::string_view any_segment = "{}";
 
-/// The byte that a percent-encoding at `at` stands for, or -1.
-int encoded_byte(std::string_view text, std::size_t at) {
-    return text[at] == '%' ? base::hex_byte(text.substr(at + 1)) : -1;
+/// Decodes the percent escape at `offset`. Returns -1 if there is no valid escape.
+int encoded_byte(std::string_view text, std::size_t offset) {
+    return text[offset] == '%' ? base::hex_byte(text.substr(offset + 1)) : -1;
 }
 
-/// RFC 3986 §6.2.2.1 and §6.2.2.2: unreserved characters decoded, other encodings in upper case.
+/// Decodes unreserved characters and converts other escapes to upper case (RFC 3986, sections 6.2.2.1 and 6.2.2.2).
 std::string decode_unreserved(std::string_view text) {
     std::string out;
     out.reserve(text.size());
@@ -37,7 +37,7 @@ std::string decode_unreserved(std::string_view text) {
     return out;
 }
 
-/// Takes the text up to the next slash off `rest`, and the slash too; `more` tells whether there was one.
+/// Returns the next path segment and advances `rest` past it. Sets `more` to true if a slash followed the segment.
 std::string_view take_segment(std::string_view& rest, bool& more) {
     const auto slash = rest.find('/');
     const auto segment = rest.substr(0, slash);
@@ -46,49 +46,49 @@ std::string_view take_segment(std::string_view& rest, bool& more) {
     return segment;
 }
 
-/// What can change in normalisation; most paths hold none of it and are matched where they lie.
-bool is_normal(std::string_view path) {
+/// Returns true if normalisation cannot change `path`. This check lets most paths be matched without a copy.
+bool is_normalised(std::string_view path) {
     return path.find('%') == std::string_view::npos && path.find("//") == std::string_view::npos &&
            path.find("/.") == std::string_view::npos;
 }
 
 bool may_hide_separator(std::string_view path) { return path.find_first_of("%\\") != std::string_view::npos; }
 
-/// How a server may read what could be a separator. Servers differ in each point, so every mixture is possible.
-struct Reading {
-    enum class Nul : std::uint8_t { kept, separates, ends };
-    bool slash = false;      ///< `%2F` separates
-    bool backslash = false;  ///< `%5C` and `\` separate
-    Nul nul = Nul::kept;
+/// One way in which an upstream might interpret ambiguous path separators. Any combination of options is possible.
+struct PathDecoding {
+    enum class Nul : std::uint8_t { literal, separator, terminator };
+    bool slash = false;      ///< `%2F` is a separator.
+    bool backslash = false;  ///< `%5C` and `\` are separators.
+    Nul nul = Nul::literal;
 };
 
-/// Every reading but the plain one.
-constexpr std::array<Reading, 11> other_readings{{{true, false, Reading::Nul::kept},
-                                                  {false, true, Reading::Nul::kept},
-                                                  {true, true, Reading::Nul::kept},
-                                                  {false, false, Reading::Nul::separates},
-                                                  {true, false, Reading::Nul::separates},
-                                                  {false, true, Reading::Nul::separates},
-                                                  {true, true, Reading::Nul::separates},
-                                                  {false, false, Reading::Nul::ends},
-                                                  {true, false, Reading::Nul::ends},
-                                                  {false, true, Reading::Nul::ends},
-                                                  {true, true, Reading::Nul::ends}}};
+/// All combinations except the default, in which only a literal slash is a separator.
+constexpr std::array<PathDecoding, 11> alternative_decodings{{{true, false, PathDecoding::Nul::literal},
+                                                              {false, true, PathDecoding::Nul::literal},
+                                                              {true, true, PathDecoding::Nul::literal},
+                                                              {false, false, PathDecoding::Nul::separator},
+                                                              {true, false, PathDecoding::Nul::separator},
+                                                              {false, true, PathDecoding::Nul::separator},
+                                                              {true, true, PathDecoding::Nul::separator},
+                                                              {false, false, PathDecoding::Nul::terminator},
+                                                              {true, false, PathDecoding::Nul::terminator},
+                                                              {false, true, PathDecoding::Nul::terminator},
+                                                              {true, true, PathDecoding::Nul::terminator}}};
 
-/// The path as a server sees it that reads it so.
-std::string read_as(const Reading& reading, std::string_view path) {
+/// Returns `path` as interpreted by a server that uses `decoding`.
+std::string decode_separators(const PathDecoding& decoding, std::string_view path) {
     std::string out;
     out.reserve(path.size());
     for (std::size_t i = 0; i < path.size(); ++i) {
         const int byte = encoded_byte(path, i);
-        if (byte == 0 && reading.nul == Reading::Nul::ends) break;
-        const bool separates = (byte == '/' && reading.slash) || (byte == '\\' && reading.backslash) ||
-                               (byte == 0 && reading.nul == Reading::Nul::separates);
-        if (separates) {
+        if (byte == 0 && decoding.nul == PathDecoding::Nul::terminator) break;
+        const bool separator = (byte == '/' && decoding.slash) || (byte == '\\' && decoding.backslash) ||
+                               (byte == 0 && decoding.nul == PathDecoding::Nul::separator);
+        if (separator) {
             out += '/';
             i += 2;
         } else {
-            out += path[i] == '\\' && reading.backslash ? '/' : path[i];
+            out += path[i] == '\\' && decoding.backslash ? '/' : path[i];
         }
     }
     return out;
@@ -102,21 +102,21 @@ bool is_placeholder(std::string_view segment) {
 /// Checks that a normalised path can contain the literal `segment`.
 Result<void, Error> validate_literal(std::string_view segment) {
     if (segment.find('*') != std::string_view::npos)
-        return Error{"an asterisk is only for /** at the end; one segment is {name}"};
-    if (segment == "." || segment == "..") return Error{"dot segments are resolved before matching"};
+        return Error{"'*' is only allowed in a trailing /**; use {name} to match one segment"};
+    if (segment == "." || segment == "..") return Error{"'.' and '..' segments are not allowed"};
     for (std::size_t i = 0; i < segment.size(); ++i) {
         const char c = segment[i];
-        if (c == '?' || c == '#') return Error{"a pattern is a path, without query and fragment"};
-        if (c <= ' ' || c > '~') return Error{"write characters outside visible ASCII percent-encoded"};
-        if (c == '%' && encoded_byte(segment, i) < 0) return Error{"a percent sign needs two hexadecimal digits"};
+        if (c == '?' || c == '#') return Error{"a query or fragment is not allowed"};
+        if (c <= ' ' || c > '~') return Error{"characters outside visible ASCII must be percent-encoded"};
+        if (c == '%' && encoded_byte(segment, i) < 0) return Error{"'%' must be followed by two hexadecimal digits"};
     }
     return {};
 }
 
-bool host_matches(std::string_view wanted, std::string_view host) {
-    if (wanted.empty()) return true;
-    if (!wanted.starts_with("*.")) return base::iequals(wanted, host);
-    const auto suffix = wanted.substr(1);
+bool host_matches(std::string_view pattern, std::string_view host) {
+    if (pattern.empty()) return true;
+    if (!pattern.starts_with("*.")) return base::iequals(pattern, host);
+    const auto suffix = pattern.substr(1);
     return host.size() > suffix.size() && base::iequals(host.substr(host.size() - suffix.size()), suffix);
 }
 
@@ -135,7 +135,7 @@ std::optional<std::size_t> first_match(const std::vector<RouteMatch>& routes, co
 
 Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
     if (!text.starts_with('/')) {
-        return Error{"a path pattern begins with /"};
+        return Error{"the pattern must start with /"};
     }
     PathPattern pattern;
     pattern.text_ = text;
@@ -145,11 +145,11 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
         if (segment == "**" && !more) {
             pattern.subtree_ = true;
         } else if (segment.empty() && more) {
-            return Error{"duplicate slashes are merged before matching"};
+            return Error{"consecutive slashes are not allowed"};
         } else if (is_placeholder(segment)) {
             pattern.segments_.emplace_back(any_segment);
         } else if (segment.find_first_of("{}") != std::string_view::npos) {
-            return Error{"braces hold the name of one whole segment: /orders/{id}"};
+            return Error{"a placeholder must be a whole segment, as in /orders/{id}"};
         } else if (const auto valid = validate_literal(segment); !valid) {
             return valid.error();
         } else {
@@ -160,20 +160,20 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
 }
 
 bool PathPattern::matches(std::string_view path) const {
-    // `*` and an authority are no paths: only a pattern for everything takes them.
+    // Asterisk-form and authority-form targets have no path, so they match only the catch-all pattern.
     if (!path.starts_with('/')) return subtree_ && segments_.empty();
     auto rest = path.substr(1);
     bool more = true;
-    for (const auto& wanted : segments_) {
+    for (const auto& pattern : segments_) {
         if (!more) return false;
         const auto segment = take_segment(rest, more);
-        if (wanted == any_segment ? segment.empty() : segment != wanted) return false;
+        if (pattern == any_segment ? segment.empty() : segment != pattern) return false;
     }
     return subtree_ || !more;
 }
 
 std::string normalise_path(std::string_view raw_path) {
-    if (!raw_path.starts_with('/') || is_normal(raw_path)) return std::string(raw_path);
+    if (!raw_path.starts_with('/') || is_normalised(raw_path)) return std::string(raw_path);
     const auto decoded = decode_unreserved(raw_path);
     std::string_view rest = std::string_view(decoded).substr(1);
     std::string out = "/";
@@ -202,13 +202,13 @@ RouteTable::RouteTable(std::vector<RouteMatch> routes)
 
 Result<std::size_t, RouteTable::Miss> RouteTable::find(const RequestHead& head) const {
     const auto raw = split_target(head.target).path;
-    const auto host = host_of(effective_host(head));
-    const auto found =
-        is_normal(raw) ? first_match(routes_, head, host, raw) : first_match(routes_, head, host, normalise_path(raw));
+    const auto host = extract_host(effective_host(head));
+    const auto found = is_normalised(raw) ? first_match(routes_, head, host, raw)
+                                          : first_match(routes_, head, host, normalise_path(raw));
     if (may_hide_separator(raw)) {
-        for (const auto& reading : other_readings) {
-            const auto other = read_as(reading, raw);
-            if (other != raw && first_match(routes_, head, host, normalise_path(other)) != found) {
+        for (const auto& decoding : alternative_decodings) {
+            const auto decoded = decode_separators(decoding, raw);
+            if (decoded != raw && first_match(routes_, head, host, normalise_path(decoded)) != found) {
                 return Miss::ambiguous;
             }
         }

@@ -1,7 +1,6 @@
 #pragma once
-// Which route a request takes: first match wins. Matching reads a normalised copy of the
-// path; the target itself is forwarded as it came. A target that would select another route when an encoded
-// separator is read as a separator is refused instead of guessed.
+// Selects the first route that matches a request. Matching uses the normalised path, but the original target is
+// forwarded. A request is rejected if decoding a separator such as %2F would select a different route.
 
 #include <cstdint>
 #include <optional>
@@ -14,7 +13,8 @@
 
 namespace oncegate::http {
 
-/// `/v1/payments` exactly, `/v1/**` that and all below, `/v1/orders/{id}/refunds` one segment in braces.
+/// A route's path pattern. `/v1/payments` matches exactly, `/v1/**` matches `/v1` and every path below it, and a
+/// placeholder as in `/v1/orders/{id}/refunds` matches one segment.
 class PathPattern {
  public:
     /// Parses a pattern. The error states the rule that `text` violates.
@@ -25,17 +25,18 @@ class PathPattern {
 
  private:
     std::string text_;
-    std::vector<std::string> segments_;  ///< "{}" stands for any one segment
+    std::vector<std::string> segments_;  ///< "{}" matches any non-empty segment.
     bool subtree_ = false;
 };
 
+/// The match conditions of a route. An empty condition matches every request.
 struct RouteMatch {
-    std::string host;                  ///< lower case, no port; empty: any; "*.example.com" one or more labels
-    std::vector<std::string> methods;  ///< empty: any
-    std::optional<PathPattern> path;   ///< none: any
+    std::string host;  ///< lower case, without a port; a leading "*." matches one or more labels
+    std::vector<std::string> methods;
+    std::optional<PathPattern> path;
 };
 
-/// RFC 3986 §6.2.2: unreserved characters decoded, dot segments removed, duplicate slashes merged.
+/// Decodes unreserved characters, removes dot segments (RFC 3986, section 6.2.2) and merges consecutive slashes.
 std::string normalise_path(std::string_view raw_path);
 
 class RouteTable {
@@ -43,13 +44,13 @@ class RouteTable {
     explicit RouteTable(std::vector<RouteMatch> routes);
 
     enum class Miss : std::uint8_t {
-        none,       ///< no route: 404
-        ambiguous,  ///< `%2F`, `%5C`, `\` or an encoded NUL changes the answer: 400
+        none,       ///< No route matches (404).
+        ambiguous,  ///< The route depends on how `%2F`, `%5C`, `\` or `%00` is interpreted (400).
     };
-    /// Index of the first route that matches.
+    /// Returns the index of the first matching route.
     Result<std::size_t, Miss> find(const RequestHead& head) const;
 
-    /// The common ones and those that routes name: see find_miscased_method().
+    /// Returns the standard methods and those listed in routes, for use with find_miscased_method().
     const std::vector<std::string>& methods() const { return methods_; }
 
  private:

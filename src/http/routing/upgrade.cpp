@@ -10,7 +10,7 @@ namespace oncegate::http {
 
 namespace {
 
-/// protocol-name of `protocol-name [ "/" protocol-version ]`; empty when the element is not of that form.
+/// Returns the name from `protocol-name [ "/" protocol-version ]`, or an empty view if `element` is malformed.
 std::string_view protocol_name(std::string_view element) {
     const auto slash = element.find('/');
     const auto name = element.substr(0, slash);
@@ -19,12 +19,13 @@ std::string_view protocol_name(std::string_view element) {
     return valid ? name : std::string_view();
 }
 
-bool speaks_http(std::string_view name) {
+bool can_carry_http(std::string_view name) {
     static constexpr std::array<std::string_view, 5> names{"h2c", "h2", "h3", "HTTP", "TLS"};
-    return std::any_of(names.begin(), names.end(), [name](std::string_view one) { return base::iequals(name, one); });
+    return std::any_of(names.begin(), names.end(),
+                       [name](std::string_view other) { return base::iequals(name, other); });
 }
 
-/// Calls `visit` with each protocol that is named; false when one is malformed.
+/// Calls `visit` for each protocol in the Upgrade header. Returns false if any of them is malformed.
 template <class Visit>
 bool for_each_protocol(const Fields& fields, Visit visit) {
     bool valid = true;
@@ -42,13 +43,13 @@ bool for_each_protocol(const Fields& fields, Visit visit) {
 }  // namespace
 
 std::string tunnel_protocols(const Fields& fields) {
-    std::string kept;
+    std::string protocols;
     const bool valid = for_each_protocol(fields, [&](std::string_view protocol) {
-        if (speaks_http(protocol_name(protocol))) return;
-        if (!kept.empty()) kept += ", ";
-        kept += protocol;
+        if (can_carry_http(protocol_name(protocol))) return;
+        if (!protocols.empty()) protocols += ", ";
+        protocols += protocol;
     });
-    return valid ? kept : std::string();
+    return valid ? protocols : std::string();
 }
 
 bool wants_upgrade(const RequestHead& head) {
@@ -58,16 +59,16 @@ bool wants_upgrade(const RequestHead& head) {
 
 bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received) {
     if (received.status != 101) return false;
-    std::size_t named = 0;
-    std::size_t agreed = 0;
-    const bool valid = for_each_protocol(received.fields, [&](std::string_view chosen) {
-        ++named;
-        bool asked = false;
+    std::size_t total = 0;
+    std::size_t matches = 0;
+    const bool valid = for_each_protocol(received.fields, [&](std::string_view selected) {
+        ++total;
+        bool found = false;
         for_each_protocol(sent.fields,
-                          [&](std::string_view wanted) { asked = asked || base::iequals(wanted, chosen); });
-        if (asked) ++agreed;
+                          [&](std::string_view offered) { found = found || base::iequals(offered, selected); });
+        if (found) ++matches;
     });
-    return valid && named > 0 && agreed == named;
+    return valid && total > 0 && matches == total;
 }
 
 }  // namespace oncegate::http

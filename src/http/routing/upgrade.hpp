@@ -1,6 +1,5 @@
 #pragma once
-// Switching one connection to another protocol (RFC 9110 §7.8): which requests ask for it in a form that can be
-// passed on. Whether a route passes it on, and the tunnel that follows, are others' to say.
+// Validates protocol upgrade requests and responses (RFC 9110, section 7.8).
 
 #include <cstdint>
 #include <string>
@@ -9,19 +8,19 @@
 
 namespace oncegate::http {
 
-/// What becomes of Upgrade on the way.
+/// Specifies whether the Upgrade header is forwarded.
 enum class Upgrade : std::uint8_t { drop, keep };
 
-/// The protocols that the Upgrade lines name and a tunnel may carry, in their order: "websocket". Left out is whatever
-/// speaks HTTP again (h2c, h2, HTTP, TLS): the requests inside it would pass by every route and policy. Empty when
-/// nothing is left or a line is malformed.
+/// Returns the protocols in Upgrade that may be tunnelled, as a comma-separated list. Protocols that can carry HTTP
+/// (h2c, h2, h3, HTTP and TLS) are removed, because tunnelled requests would bypass all routes and policies. Returns an
+/// empty string if the header is malformed.
 std::string tunnel_protocols(const Fields& fields);
 
-/// Whether a request asks for an upgrade that may be passed on: HTTP/1.1, `upgrade` among its connection options, and
-/// tunnel_protocols() not empty.
+/// Returns true for an HTTP/1.1 request that has `Connection: upgrade` and offers a protocol that may be tunnelled.
 bool wants_upgrade(const RequestHead& head);
 
-/// Whether `received` is a 101 to a protocol that `sent` asked for. Any other 101 is a fault of the upstream.
+/// Returns true if `received` is a 101 response that selects only protocols offered in `sent`. The caller must treat
+/// any other 101 response as an upstream error.
 bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received);
 
 }  // namespace oncegate::http

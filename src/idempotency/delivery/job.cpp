@@ -16,14 +16,14 @@ using std::chrono::milliseconds;
 using DeliveryLabel = telemetry::Metrics::Delivery;
 using EntityLock = store::LockEntity::Status;
 
-/// The limit for one upstream and thread. Deliveries also leave half of the connection pool to clients.
+/// The maximum number of concurrent deliveries per upstream and thread. They may also use only half of the pool.
 constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
-/// A shorter attempt ends within the scheduler's visibility timeout.
+/// The longest attempt that safely fits in the scheduler's visibility timeout. A longer attempt extends that timeout.
 constexpr milliseconds short_attempt{45'000};
 
-/// A `delay` of nullopt dead-letters the request.
+/// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
 store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
     store::Reschedule command;
     command.id = token.id;
@@ -44,8 +44,8 @@ DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const p
       client_(stream_, config.config().server),
       request_{process, config, client_, info_, route} {
     info_.route = request_.route.name;
-    info_.key_hash = process.log_ids.of_record(token_.id);
-    info_.fingerprint = process.log_ids.of_fingerprint(message_.fingerprint.digest);
+    info_.key_hash = process.log_ids.encode_record(token_.id);
+    info_.fingerprint = process.log_ids.hash_fingerprint(message_.fingerprint.digest);
     info_.tracing = telemetry::begin_trace(stream_.request().fields, config.config().tracing);
     info_.attempt = token_.attempt;
     info_.outcome = telemetry::Outcome::accepted;
@@ -55,7 +55,7 @@ DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const p
 Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     const auto& entity = message_.request->entity;
     if (entity.empty()) co_return co_await send(queues);
-    // Only the first local message of an entity polls the store for the lock.
+    // Messages for the same entity queue locally, so that only one of them polls the store for the lock.
     const auto permit = co_await queues.acquire("order " + entity, 1);
     std::optional<EntityLock> lock;
     if (permit) lock = co_await lock_entity();
@@ -64,20 +64,20 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     co_await send(queues);
 }
 
-/// Waits while another message holds the lock. Returns nullopt if the store fails or a drain starts.
+/// Locks the message's entity, waiting if another message holds the lock. Returns nullopt on a store error or a drain.
 Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
     store::LockEntity command;
     std::copy_n(message_.request->entity.begin(), command.entity.size(), command.entity.begin());
     command.sequence = message_.request->sequence;
     command.id = token_.id;
-    command.remember = policy_.ttl;
+    command.retention = policy_.ttl;
     Timer timer(engine_.executor);
     for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
         const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
         if (!lock) break;
-        if (*lock == EntityLock::taken)
+        if (*lock == EntityLock::acquired)
             message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
-        if (*lock == EntityLock::taken || *lock == EntityLock::superseded) co_return *lock;
+        if (*lock == EntityLock::acquired || *lock == EntityLock::superseded) co_return *lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
     }
@@ -101,18 +101,18 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     co_await schedule_next(recorder.result());
 }
 
-/// Returns false if the request must not be sent now.
+/// Prevents the request from being dequeued again during the attempt. Returns false if it must not be sent now.
 Task<bool> DeliveryJob::mark_sending() {
     if (core::sends_once(policy_)) {
         // The request is dead-lettered in advance, so that it is not sent again after a crash.
-        auto command = reschedule(token_, std::nullopt, "it was being sent");
+        auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
         command.maybe_executed = true;
         const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
         co_return marked.has_value() && *marked == store::WriteResult::applied;
     }
-    const auto longest = request_.upstream().timeouts.connect + request_.upstream().timeouts.response;
-    if (token_.attempt > 1 && longest > short_attempt) {
-        const auto command = reschedule(token_, longest + short_attempt, "it is being sent");
+    const auto max_duration = request_.upstream().timeouts.connect + request_.upstream().timeouts.response;
+    if (token_.attempt > 1 && max_duration > short_attempt) {
+        const auto command = reschedule(token_, max_duration + short_attempt, "delivery in progress");
         co_await timed(request_, "reschedule", engine_.store.execute(command));
     }
     co_return true;
@@ -120,17 +120,17 @@ Task<bool> DeliveryJob::mark_sending() {
 
 Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
     using Kind = core::RetryDecision::Kind;
-    const auto decision = core::after_attempt(policy_, result.disposition, message_.attempts, result.retry_after);
+    const auto decision = core::decide_retry(policy_, result.disposition, message_.attempts, result.retry_after);
     if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
     if (result.write == AttemptResult::Write::superseded) co_return log(DeliveryLabel::rescheduled);
 
     auto command = reschedule(token_, decision.pause, result.reason);
-    if (decision.kind == Kind::give_up) {
+    if (decision.kind == Kind::dead_letter) {
         command.after = std::nullopt;
         command.maybe_executed = result.disposition == core::Disposition::unknown;
-        request_.warn("deliveries of",
-                      fmt::format("a request was given up: {}{}; key_hash {}",
-                                  command.maybe_executed ? "perhaps executed: " : "", result.reason, info_.key_hash));
+        request_.warn("delivery on route", fmt::format("request marked as a dead letter{}: {}; key_hash {}",
+                                                       command.maybe_executed ? " (it may have been executed)" : "",
+                                                       result.reason, info_.key_hash));
     }
     const auto written = co_await timed(request_, "reschedule", engine_.store.execute(command));
     if (!written) engine_.finalizer.retry(command);
@@ -138,12 +138,12 @@ Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
 }
 
 Task<void> DeliveryJob::drop_superseded() {
-    request_.warn(
-        "order of",
-        "a message came too late: a newer one about the same entity was delivered before; key_hash " + info_.key_hash);
+    request_.warn("message ordering on route",
+                  "message dropped because a newer message for the same entity was already delivered; key_hash " +
+                      info_.key_hash);
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
     FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr,
-                                       "dropped: a newer message about the same entity was delivered before"};
+                                       "dropped: a newer message for the same entity was already delivered"};
     co_await recorder.finalize(std::move(write));
     log(DeliveryLabel::superseded);
 }
@@ -156,7 +156,7 @@ void DeliveryJob::log(DeliveryLabel result) {
 
 Task<void> requeue(Engine& engine, QueuedRequest message) {
     const auto claim = std::move(message.claim);
-    const store::MarkUnknown unsent{claim.token, "nothing was sent: it waits for its turn"};
+    const store::MarkUnknown unsent{claim.token, "queued for delivery; this attempt was not sent"};
     co_await engine.store.mark_unknown(unsent);  // If this fails, the lease expires with the same effect.
     auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
     command.tries = message.count_if_unsent;

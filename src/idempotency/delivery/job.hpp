@@ -7,14 +7,14 @@
 
 namespace oncegate::idempotency {
 
-/// Sends the request under its claim, and then completes, reschedules or dead-letters it.
+/// Sends a stored request whose key is claimed, and then completes it, reschedules it or marks it as a dead letter.
 class DeliveryJob {
  public:
-    /// `route` is an index into `config`. All references must outlive the job.
+    /// `route` is an index into the routes of `config`. All references must outlive the job.
     DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
                 QueuedRequest message);
 
-    /// `queues` orders the messages of each entity and limits concurrent deliveries to each upstream.
+    /// Runs the attempt. `queues` serializes the messages of each entity and limits concurrent deliveries per upstream.
     Task<void> run(async::KeyedSemaphore& queues);
 
  private:
@@ -36,7 +36,7 @@ class DeliveryJob {
     const core::Policy& policy_ = *request_.route.policy;
 };
 
-/// Ends the claim of a message that was not sent, and makes the message due for any instance.
+/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
 Task<void> requeue(Engine& engine, QueuedRequest message);
 
 }  // namespace oncegate::idempotency

@@ -28,7 +28,7 @@ class NullServerStream final : public codec::ServerStream {
     void reset() override {}
     void close_after_response() override {}
     Task<void> wait_disconnect() override { co_return; }
-    /// Keyed requests never ask for an upgrade.
+    /// Never called, because keyed requests cannot upgrade the connection.
     net::BufferedStream& upgraded() override { std::abort(); }
 
  private:

@@ -11,14 +11,14 @@ namespace {
 
 using std::chrono::milliseconds;
 
-/// No other instance receives a dequeued request for this long. By then it is claimed or rescheduled.
+/// How long a dequeued request is hidden from other instances. It is claimed or rescheduled within this time.
 constexpr milliseconds visibility_timeout{60'000};
 constexpr milliseconds delay_while_full{2'000};
 constexpr milliseconds delay_while_busy{1'000};
-/// During a rolling configuration change, another instance may have the route.
+/// The delay for a request whose route is not configured here. During a rolling update, another instance may have it.
 constexpr milliseconds delay_without_route{60'000};
 constexpr std::uint32_t max_missing_route_count = 10;
-/// Requests for saturated upstreams are skipped in windows of this size, so that no query delays claims.
+/// The number of rows per query when skipping requests for saturated upstreams. A longer scan would delay claims.
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
 constexpr int max_batches_per_poll = 32;
@@ -31,7 +31,8 @@ std::optional<std::size_t> find_delivery_route(const config::Config& config, con
     return static_cast<std::size_t>(found - config.routes.begin());
 }
 
-/// Dequeuing counts as an attempt. The store cannot subtract one, but it can reset a count of one.
+/// Returns how to correct the attempt count of a request that was dequeued but not sent. Dequeuing increments the
+/// count and the store cannot decrement it, so only a count of 1 can be undone, by resetting it.
 store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
     return due.tries > 1 ? store::Reschedule::RetryCount::keep : store::Reschedule::RetryCount::reset;
 }
@@ -63,10 +64,10 @@ void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config
 
 Task<void> DeliveryScheduler::run(milliseconds interval) {
     // Polling continues after a route is removed, so that its remaining requests are dead-lettered.
-    for (bool polls = false;;) {
-        polls = polls || std::ranges::any_of(config_->config().routes, stores_requests);
-        if (polls) co_await dequeue_due();
-        timer_.expires_at(polls ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
+    for (bool polling = false;;) {
+        polling = polling || std::ranges::any_of(config_->config().routes, stores_requests);
+        if (polling) co_await dequeue_due();
+        timer_.expires_at(polling ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
         co_await timer_.async_wait(as_result);
     }
 }
@@ -75,11 +76,11 @@ Task<void> DeliveryScheduler::dequeue_due() {
     for (int batch = 0, window = 0;
          batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
         store::DequeueDue command;
-        command.hold_for = visibility_timeout;
+        command.visibility_timeout = visibility_timeout;
         for (const auto& route : config_->config().routes) {
-            if (stores_requests(route) && backlog(route).is_full()) command.except.push_back(route.name);
+            if (stores_requests(route) && backlog(route).is_full()) command.excluded_routes.push_back(route.name);
         }
-        if (!command.except.empty()) {
+        if (!command.excluded_routes.empty()) {
             const store::FindScanBound find_bound{scan_from_ms_, scan_window};
             const auto bound = co_await engine_.store.execute(find_bound);
             if (!bound) co_return process_.log.warn_throttled("store", bound.error().detail);
@@ -106,7 +107,7 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     co_await job.run(queues_);
 }
 
-/// After a store error, the request becomes due again when the visibility timeout expires.
+/// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.
 Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     const auto config = config_;
     const auto index = find_delivery_route(config->config(), due.route);
@@ -119,7 +120,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     operation.id = due.id;
     const auto record = co_await engine_.store.lookup(operation);
     if (!record) co_return;
-    const auto action = core::when_due(*record ? &**record : nullptr, due.created_ms);
+    const auto action = core::due_action(*record ? &**record : nullptr, due.created_ms);
     switch (action.kind) {
         case core::DueAction::Kind::send: {
             auto message = co_await take_over(route, due, **record);
@@ -135,7 +136,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     }
 }
 
-/// Returns nullopt if another request owns the key, the key has expired, or the store fails.
+/// Claims the key for a delivery. Returns nullopt if another request owns the key, the key expired, or the store fails.
 Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Route& route, store::DueRequest& due,
                                                                 const core::Record& record) {
     auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
@@ -161,7 +162,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
     }
     auto claim = pending.activate(engine_, std::move(*leader), *granted);
     if (!granted->took_over || granted->created_ms != due.created_ms) {
-        // The stored request belongs to an earlier incarnation of the key.
+        // The record that this stored request belongs to has expired or was deleted.
         const store::Release release{claim.token};
         co_await engine_.store.release(release);
         const store::DropRequest drop{due.id, due.created_ms};
@@ -173,7 +174,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
                             record.fingerprint,
                             std::move(claim),
                             std::make_shared<const store::StoredRequest>(std::move(due.request)),
-                            core::own_attempts(*route.policy, due.tries, granted->attempt),
+                            core::delivery_attempts(*route.policy, due.tries, granted->attempt),
                             count_if_unsent(due)};
 }
 
@@ -182,7 +183,7 @@ Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds d
     command.id = due.id;
     command.created_ms = due.created_ms;
     command.after = delay;
-    command.reason = "an attempt was under way";
+    command.reason = "deferred because another attempt was in progress";
     command.tries = count_if_unsent(due);
     command.unless_dead_lettered = true;
     co_await engine_.store.execute(std::move(command));
@@ -198,8 +199,12 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     command.created_ms = due.created_ms;
     command.missing_route_count = count;
     if (count < max_missing_route_count) command.after = delay_without_route;
+    // Instances on schema version 4 parse the count from this text, so it must not be reworded.
     command.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, count);
-    process_.log.warn_throttled("deliveries of " + due.route, command.reason);
+    process_.log.warn_throttled("delivery on route " + due.route,
+                                fmt::format("cannot deliver a stored request because the route was removed or no "
+                                            "longer stores requests (attempt {} of {})",
+                                            count, max_missing_route_count));
     const auto written = co_await engine_.store.execute(command);
     using Label = telemetry::Metrics::Delivery;
     if (written)

@@ -1,6 +1,6 @@
 #pragma once
-// Starts background deliveries: new messages at once, and stored requests when they are due. The store hands each due
-// request to one instance at a time.
+// Schedules background deliveries. New messages start immediately, and stored requests start when they are due. The
+// store returns each due request to only one instance at a time.
 
 #include <map>
 
@@ -9,7 +9,7 @@
 
 namespace oncegate::idempotency {
 
-/// It belongs to one event loop. Deliveries run in `tasks`.
+/// Starts one worker's background deliveries and runs them in `tasks`. Not thread-safe.
 class DeliveryScheduler final : public DeliveryQueue {
  public:
     DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks,
@@ -17,7 +17,7 @@ class DeliveryScheduler final : public DeliveryQueue {
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
     void enqueue(QueuedRequest message) override { tasks_.spawn(deliver_new(std::move(message))); }
-    /// Polls the store for due requests until it is cancelled. It stays idle if no route has ever stored requests.
+    /// Polls the store for due requests until cancelled. Polling starts once a configured route stores requests.
     Task<void> run(std::chrono::milliseconds interval = std::chrono::seconds(1));
     void apply_config(std::shared_ptr<proxy::WorkerConfig> config);
 
@@ -47,7 +47,7 @@ class DeliveryScheduler final : public DeliveryQueue {
     async::KeyedSemaphore queues_{engine_.executor, engine_.draining};
     Timer timer_{engine_.executor};
     std::map<std::string, Backlog> backlogs_;
-    std::int64_t scan_from_ms_ = 0;  ///< Requests that were due earlier belong to upstreams with a full backlog.
+    std::int64_t scan_from_ms_ = 0;  ///< Start of the next scan. Requests due earlier are for saturated upstreams.
 };
 
 }  // namespace oncegate::idempotency

@@ -30,7 +30,7 @@ constexpr std::string_view html_head =
     "@media(max-width:36rem){th,td{display:block;width:auto}td{border-top:0;padding-top:0}}\n"
     "</style>\n</head>\n<body>\n";
 
-/// A part of a table cell. In `text`, {POINTER} stands for a member of the route's JSON object (RFC 6901).
+/// Part of a table cell. In `text`, {POINTER} is replaced with a member of the route's JSON object (RFC 6901).
 struct Phrase {
     std::string_view condition;  ///< see condition_holds()
     std::string_view text;
@@ -44,98 +44,105 @@ struct PolicyRow {
 
 const std::vector<PolicyRow> policy_rows{
     {"Requests", {{"", "{/methods} {/host}{/path}"}}},
-    {"Key in", {{"", "{/key/from}"}}},
-    {"Key needed", {{"", "yes: a request without a key is refused"}}, "/key/required"},
-    {"Key needed",
-     {{"/key/required_from", "from {/key/required_from} on; until then"},
-      {"!/key/required_from", "no:"},
-      {"", " a request without a key is forwarded without protection"}},
+    {"Key location", {{"", "{/key/from}"}}},
+    {"Key required", {{"", "Yes. A request without a key is rejected."}}, "/key/required"},
+    {"Key required",
+     {{"/key/required_from", "Starting on {/key/required_from}. Until then, a"},
+      {"!/key/required_from", "No. A"},
+      {"", " request without a key is forwarded without duplicate protection."}},
      "!/key/required"},
-    {"Syntax",
-     {{"/key/syntax=string", "a Structured Field String in double quotes (RFC 9651), such as \"8e03978e-40d5\""},
-      {"/key/syntax=bare", "the bare value, such as 8e03978e-40d5"},
-      {"/key/syntax=any", "bare, or a Structured Field String in double quotes; both spellings name the same key"},
-      {"", "; {/key/min_length} to {/key/max_length} characters"},
-      {"/key/pattern", ", matching {/key/pattern}"},
-      {"/key/ignore_uuid_case", "; the letters of a UUID count in either case"},
-      {"/key/reject_personal_data", "; e-mail addresses, card numbers and national id numbers are refused"}}},
-    {"Whose key", {{"", "of all clients together"}}, "!/scope"},
-    {"Whose key",
-     {{"/scope=the route", "of all clients together"}, {"!/scope=the route", "of those who share {/scope}"}},
+    {"Key format",
+     {{"/key/syntax=string", "A Structured Field String in double quotes (RFC 9651), such as \"8e03978e-40d5\"."},
+      {"/key/syntax=bare", "An unquoted value, such as 8e03978e-40d5."},
+      {"/key/syntax=any", "An unquoted value or a quoted Structured Field String. The two forms are equivalent."},
+      {"", " The key must have {/key/min_length} to {/key/max_length} characters"},
+      {"/key/pattern", " and match {/key/pattern}"},
+      {"", "."},
+      {"/key/ignore_uuid_case", " UUIDs are case-insensitive."},
+      {"/key/reject_personal_data", " Email addresses, card numbers and national ID numbers are rejected."}}},
+    {"Key scope", {{"", "Keys must be unique across all clients."}}, "!/scope"},
+    {"Key scope",
+     {{"/scope=the route", "Keys must be unique across all clients."},
+      {"!/scope=the route", "Keys are scoped by the following: {/scope}."}},
      "/scope"},
-    {"Same request",
-     {{"!/fingerprint", "the key alone decides, whatever else the request holds"},
-      {"", "{/fingerprint/include}"},
-      {"/fingerprint/ignore", "; left out of the body: {/fingerprint/ignore}"},
+    {"Request matching",
+     {{"!/fingerprint", "Only the key is compared. Any request with the same key is treated as a retry."},
+      {"/fingerprint/include", "A retry must match the original request in {/fingerprint/include}."},
+      {"/fingerprint/ignore", " Ignored body members: {/fingerprint/ignore}."},
       {"/fingerprint",
-       ". Another request with the same key is answered {/fingerprint/mismatch_status} (#key-reused)"}}},
-    {"Answer",
-     {{"", "{/accepted_status} as soon as the request is stored; it is delivered after that, with retries"}},
+       " Reusing the key for a different request returns {/fingerprint/mismatch_status} (#key-reused)."}}},
+    {"Response",
+     {{"", "{/accepted_status} as soon as the request is stored. It is then delivered asynchronously, with retries."}},
      "/delivery=async"},
-    {"A retry gets",
-     {{"", "{/accepted_status} again, whatever became of the first one; nothing is delivered twice for it"}},
+    {"Response to a retry",
+     {{"", "{/accepted_status} again, regardless of the delivery status. A retry does not cause a second delivery."}},
      "/delivery=async"},
-    {"While the first runs",
-     {{"/in_flight/action=wait", "waits up to {/in_flight/wait_ms} for the first one's response; after that "},
-      {"", "409 (#in-flight), to be retried with the same key"}},
+    {"Concurrent requests",
+     {{"", "While the original request is in progress, a duplicate "},
+      {"/in_flight/action=wait", "waits up to {/in_flight/wait_ms} for its response. If the wait times out, it "},
+      {"", "receives 409 (#in-flight). Retry later with the same key."}},
      "/delivery=sync"},
-    {"Outcome unknown",
-     {{"/unknown_outcome=hold", "409 (#outcome-unknown) until it is resolved or the key expires"},
+    {"Unknown outcome",
+     {{"/unknown_outcome=hold",
+       "Retries receive 409 (#outcome-unknown) until the outcome is resolved or the key expires."},
       {"/unknown_outcome=ask",
-       "the service is asked whether it was done; 409 (#outcome-unknown) for as long as it cannot tell"},
-      {"/unknown_outcome=fail", "the 502 or 504 is recorded as the response of the key"},
-      {"/unknown_outcome=retry", "the next retry is forwarded again"},
-      {"/background_retry", ", and so is the request itself when none comes"},
-      {"/unknown_outcome=retry", "; it may run twice"}},
+       "The proxy queries the service for the outcome. Retries receive 409 (#outcome-unknown) until it is known."},
+      {"/unknown_outcome=fail", "The 502 or 504 response is recorded and replayed to retries."},
+      {"/unknown_outcome=retry", "The next retry is forwarded to the service."},
+      {"/background_retry", " If the client does not retry, the proxy resends the request."},
+      {"/unknown_outcome=retry", " The request may be executed more than once."}},
      "/delivery=sync"},
-    {"Statuses",
-     {{"!/record/free_statuses", "no status frees the key"},
-      {"/record/free_statuses", "these free the key for another try: {/record/free_statuses}"},
-      {"/record/unknown_statuses", "; these leave its outcome unknown: {/record/unknown_statuses}"},
-      {"", "; every other response is recorded, errors included"},
-      {"/record/upstream_decides", "; the service may decide otherwise for a single response"}},
+    {"Status codes",
+     {{"!/record/free_statuses", "No status code releases the key."},
+      {"/record/free_statuses", "These codes release the key for another attempt: {/record/free_statuses}."},
+      {"/record/unknown_statuses", " These codes make the outcome unknown: {/record/unknown_statuses}."},
+      {"", " All other responses are recorded, including errors."},
+      {"/record/upstream_decides", " The service can override these rules for an individual response."}},
      "/delivery=sync"},
-    {"Kept",
-     {{"", "responses up to {/record/body_limit}"},
-      {"/record/respect_no_store", " without Cache-Control: no-store"},
-      {"", "; any other is passed on, and its retry answered 409 (#not-replayable)"}},
+    {"Stored responses",
+     {{"", "Responses of up to {/record/body_limit} are stored"},
+      {"/record/respect_no_store", " unless they have Cache-Control: no-store"},
+      {"", ". A response that cannot be stored is sent only once, and retries receive 409 (#not-replayable)."}},
      "/delivery=sync"},
-    {"Retries get",
-     {{"/replay/mode=refresh", "the current state of what was created, else "},
+    {"Response to a retry",
+     {{"", "A retry receives "},
+      {"/replay/mode=refresh", "the current state of the created resource or, if that is unavailable, "},
       {"", "the recorded response"},
-      {"/replay/marker", ", marked {/replay/marker}: true"},
-      {"/replay/date=now", ", with a new Date"},
-      {"/replay/date=original", ", with its original Date"}},
+      {"/replay/marker", ", with the header {/replay/marker}: true"},
+      {"/replay/date=now", ". The Date header is set to the current time."},
+      {"/replay/date=original", ". The original Date header is preserved."}},
      "/delivery=sync"},
-    {"Lifetime",
-     {{"", "{/ttl_ms} from the first acceptance; replays do not extend it. After it the key is "},
-      {"/after_ttl=execute", "new"},
-      {"/after_ttl=reject", "refused for {/tombstone_ms} (412, #key-expired), and then new"}}},
-    {"When keys cannot be checked",
-     {{"/store_down=reject", "503 (#store-unavailable); nothing was done, retry with the same key"},
-      {"/store_down=pass", "requests are forwarded without protection, marked Idempotency-Recorded: false"}}},
-    {"Request body", {{"", "up to {/request_body_limit}"}}},
-    {"Errors",
-     {{"!/errors", "problem documents (RFC 9457, application/problem+json)"},
-      {"/errors", "in the format of this API: {/errors}; all others as problem documents (RFC 9457)"}}},
-    {"More", {{"", "<a href=\"{/documentation}\">{/documentation}</a>"}}, "/documentation"}};
+    {"Key expiration",
+     {{"", "A key expires {/ttl_ms} after it is first accepted. Replays do not extend this time. An expired key is "},
+      {"/after_ttl=execute", "treated as a new key."},
+      {"/after_ttl=reject", "rejected for {/tombstone_ms} (412, #key-expired) and then treated as a new key."}}},
+    {"Key store outages",
+     {{"/store_down=reject",
+       "Requests receive 503 (#store-unavailable) and are not forwarded. Retry with the same key."},
+      {"/store_down=pass",
+       "Requests are forwarded without duplicate protection. Responses include Idempotency-Recorded: false."}}},
+    {"Request body", {{"", "The body can be up to {/request_body_limit}."}}},
+    {"Error format",
+     {{"!/errors", "Problem details (RFC 9457, application/problem+json)."},
+      {"/errors", "These errors use a custom format: {/errors}. All others use problem details (RFC 9457)."}}},
+    {"Documentation", {{"", "<a href=\"{/documentation}\">{/documentation}</a>"}}, "/documentation"}};
 
 /// Describes the parts of a key, scope or fingerprint by their prefix. Other parts are shown as "the NAME".
 const std::map<std::string_view, std::string_view> part_descriptions{
     {"header:", "the header {}"},
     {"query:", "the query parameter {}"},
-    {"json:", "the member {} of a JSON body"},
+    {"json:", "the JSON body member {}"},
     {"form:", "the form field {}"},
-    {"jwt:", "the claim {} of the token"},
-    {"auth:", "the caller, as authorised ({})"},
+    {"jwt:", "the JWT claim {}"},
+    {"auth:", "the authenticated identity ({})"},
     {"client_cert", "the client certificate"},
-    {"client_ip", "the client's address"},
-    {"body:bytes", "the body (byte by byte)"},
-    {"body:json", "the body (as JSON values: order of members, white space and the spelling of numbers do not count)"},
-    {"body:form", "the body (as form fields, whatever their escaping or boundary)"}};
+    {"client_ip", "the client IP address"},
+    {"body:bytes", "the body (byte for byte)"},
+    {"body:json", "the body (compared as JSON, ignoring member order, whitespace and number formatting)"},
+    {"body:form", "the body (compared as form fields, ignoring escaping and multipart boundaries)"}};
 
 std::string describe_part(std::string_view part) {
-    if (part.ends_with('?')) return describe_part(part.substr(0, part.size() - 1)) + " (may be absent)";
+    if (part.ends_with('?')) return describe_part(part.substr(0, part.size() - 1)) + " (optional)";
     for (const auto& [prefix, text] : part_descriptions) {
         if (part.starts_with(prefix)) return fmt::format(fmt::runtime(text), part.substr(prefix.size()));
     }
@@ -165,7 +172,7 @@ std::string member_text(const json::value& root, std::string_view pointer) {
     } else {
         return json::serialize(*value);
     }
-    const auto* key_separator = pointer == "/key/from" ? "; or, when that is not there, " : " together with ";
+    const auto* key_separator = pointer == "/key/from" ? " or, if absent, " : " combined with ";
     return fmt::format("{}", fmt::join(items, in_key ? key_separator : ", "));
 }
 
@@ -190,7 +197,7 @@ std::string expand_markup(const json::value& root, std::string_view markup) {
 std::string route_html(const json::value& route) {
     auto out = expand_markup(route, "<h3>{/route}</h3>\n");
     if (route.at("mode") == "shadow") {
-        out += "<p class=\"note\">Not in force yet: every request is forwarded whatever its key.</p>\n";
+        out += "<p class=\"note\">This policy is not enforced yet. All requests are forwarded, even duplicates.</p>\n";
     }
     out += "<table>\n";
     for (const auto& row : policy_rows) {
@@ -220,7 +227,7 @@ std::string policy_page_html(const config::Config& config) {
     for (const auto& problem : page.at("problems").as_array()) {
         problems += expand_markup(
             problem, "<section id=\"{/code}\">\n<h3>{/title}</h3>\n<p><code>{/code}</code>, status {/status}");
-        if (problem.at("code") == "key-reused") problems += " or what the route above says";
+        if (problem.at("code") == "key-reused") problems += " unless the route specifies another";
         problems += expand_markup(problem, ". {/explanation}</p>\n</section>\n");
     }
     return fmt::format(

@@ -1,4 +1,4 @@
-// The policy page for programs. Its shape is a promise: members are added, never renamed (config/README.md).
+// The JSON form of the policy page. Clients depend on this format, so members may be added but never renamed.
 
 #include <fmt/format.h>
 
@@ -19,7 +19,7 @@ namespace {
 namespace json = boost::json;
 
 template <class Items, class Convert>
-json::array array_of(const Items& items, Convert convert) {
+json::array to_json_array(const Items& items, Convert convert) {
     json::array out;
     for (const auto& item : items) out.emplace_back(convert(item));
     return out;
@@ -31,10 +31,10 @@ json::object key_json(const core::KeyRule& rule) {
     const auto name = [](const core::KeyLocation& location) {
         return fmt::format("{}:{}", to_string(location.kind), location.name);
     };
-    const bool dated = rule.required == core::KeyRule::Required::from_date;
-    return {{"from", array_of(rule.from, [&](const auto& locations) { return array_of(locations, name); })},
+    const bool has_date = rule.required == core::KeyRule::Required::from_date;
+    return {{"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
             {"required", rule.required == core::KeyRule::Required::yes},
-            {"required_from", dated ? json::value(config::date_text(rule.required_from)) : json::value()},
+            {"required_from", has_date ? json::value(config::date_text(rule.required_from)) : json::value()},
             {"syntax", to_string(rule.syntax)},
             {"min_length", rule.min_length},
             {"max_length", rule.max_length},
@@ -49,31 +49,32 @@ json::value fingerprint_json(const core::FingerprintRule& rule) {
         if (part.name.empty()) return std::string(to_string(part.kind));
         return fmt::format("{}:{}{}", to_string(part.kind), part.name, part.optional ? "?" : "");
     };
-    return json::object{{"include", array_of(rule.include, name)},
+    return json::object{{"include", to_json_array(rule.include, name)},
                         {"body", to_string(rule.body)},
-                        {"ignore", array_of(rule.ignore, [](const std::string& pointer) { return pointer; })},
+                        {"ignore", to_json_array(rule.ignore, [](const std::string& pointer) { return pointer; })},
                         {"mismatch_status", rule.mismatch_status}};
 }
 
 json::object errors_json(const core::ErrorTemplates& templates) {
     json::object out;
-    for (const auto& [kind, one] : templates) out[core::fragment(kind)] = one.content_type;
+    for (const auto& [kind, error_template] : templates) out[core::fragment(kind)] = error_template.content_type;
     return out;
 }
 
 json::object route_json(const config::Route& route, std::string_view page_url, std::uint64_t body_limit) {
     const core::Policy& policy = *route.policy;
     const bool is_async = policy.delivery == core::Delivery::async;
-    const auto& own_page = policy.documentation;
+    const auto& custom_page = policy.documentation;
     return {{"route", route.name},
             {"mode", to_string(policy.mode)},
             {"host", or_null(route.match.host)},
             {"path", route.match.path ? route.match.path->text() : "/**"},
-            {"methods", array_of(route.enforced_methods, [](const std::string& method) { return method; })},
-            {"documentation", own_page.empty() ? page_url : std::string_view(own_page)},
+            {"methods", to_json_array(route.enforced_methods, [](const std::string& method) { return method; })},
+            {"documentation", custom_page.empty() ? page_url : std::string_view(custom_page)},
             {"key", key_json(policy.key)},
             {"scope",
-             array_of(policy.scope, [](const auto& part) { return core::name_of(part) + (part.optional ? "?" : ""); })},
+             to_json_array(policy.scope,
+                           [](const auto& part) { return core::scope_part_name(part) + (part.optional ? "?" : ""); })},
             {"fingerprint", fingerprint_json(policy.fingerprint)},
             {"in_flight",
              {{"action", to_string(policy.in_flight.action)},
@@ -121,13 +122,15 @@ std::string policy_page_json(const config::Config& config, std::string_view page
     const auto& limits = config.server.limits;
     return json::serialize(json::object{
         {"promise",
-         "A request with an idempotency key is forwarded automatically at most once within the key's lifetime; every "
-         "later request with the same key gets the recorded response. This is not exactly-once: when a forwarded "
-         "request breaks off, its outcome is unknown, and the answer says so."},
-        {"draft", "draft-ietf-httpapi-idempotency-key-header-07"},
+         "By default, a request with an idempotency key is forwarded at most once before the key expires. Later "
+         "requests with the same key receive the recorded response. This is not an exactly-once guarantee: if a "
+         "forwarded request is interrupted, its outcome is unknown, and the client receives an error that reports "
+         "this."},
+        {"draft", "draft-ietf-httpapi-idempotency-key-header-08"},
         {"limits", {{"request_head", limits.request_head}, {"request_body", limits.request_body}}},
         {"routes", std::move(routes)},
-        {"problems", array_of(core::all_problem_kinds(), [&](auto kind) { return problem_json(kind, page_url); })}});
+        {"problems",
+         to_json_array(core::all_problem_kinds(), [&](auto kind) { return problem_json(kind, page_url); })}});
 }
 
 }  // namespace oncegate::idempotency

@@ -50,9 +50,11 @@ std::optional<std::size_t> key_status_route(const config::Config& config, const 
 }
 
 Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
-    proxy::BufferedBody content(request);
-    auto identity = co_await identify(request, content);
-    if (identity && !*identity) identity = proxy::rejection(core::ProblemKind::key_missing, "The request has no key.");
+    proxy::BufferedBody request_body(request);
+    auto identity = co_await identify(request, request_body);
+    if (identity && !*identity)
+        identity = proxy::rejection(core::ProblemKind::key_missing,
+                                    "The request has no idempotency key. Include the key that you want to look up.");
     if (!identity) co_return co_await request.reject(std::move(identity).error());
     const auto record = co_await lookup(request, engine.store, (*identity)->id);
     if (!record) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));

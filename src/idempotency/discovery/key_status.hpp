@@ -8,10 +8,10 @@ namespace oncegate::idempotency {
 
 bool is_key_status_request(const http::RequestHead& head);
 
-/// Returns the index of the route that the query names, if that route enables the endpoint.
+/// Returns the index of the route in the `route` query parameter, or nullopt unless that route enables the endpoint.
 std::optional<std::size_t> key_status_route(const config::Config& config, const http::RequestHead& head);
 
-/// Responds with `finished`, `running`, `unknown` or `none`. It changes nothing.
+/// Responds with the key's status: `finished`, `running`, `unknown` or `none`. Does not modify the record.
 Task<void> send_key_status(Engine& engine, proxy::RequestContext& request);
 
 }  // namespace oncegate::idempotency

@@ -13,29 +13,29 @@ namespace {
 
 constexpr std::string_view page_path = "/.well-known/idempotency";
 
-/// The page has styles of its own and nothing else; nothing that were smuggled into it could run or load.
+/// Allows only inline styles, so that injected markup cannot run scripts or load resources.
 constexpr std::string_view content_security_policy =
     "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The weight that an Accept field gives to one media type.
+/// The weight of one media type in an Accept header.
 struct MediaPreference {
     double weight = 0;
-    int specificity = 0;  ///< 0: not at all, 1: */*, 2: type/*, 3: by name
+    int specificity = 0;  ///< 0: no match, 1: */*, 2: type/*, 3: exact match
 
-    /// Of several ranges that match, the closest counts.
-    void consider(int new_specificity, double new_weight) {
+    /// Applies a matching media range. The most specific range takes precedence.
+    void add_match(int new_specificity, double new_weight) {
         if (new_specificity < specificity) return;
         weight = new_specificity == specificity ? std::max(weight, new_weight) : new_weight;
         specificity = new_specificity;
     }
-    bool beats(const MediaPreference& other) const {
+    bool is_preferred_to(const MediaPreference& other) const {
         if (weight != other.weight) return weight > other.weight;
         return weight > 0 && specificity > other.specificity;
     }
 };
 
 /// Returns the `q` parameter. A missing or malformed weight counts as 1.
-double weight_of(std::string_view parameters) {
+double parse_weight(std::string_view parameters) {
     while (!parameters.empty()) {
         const auto end = std::min(parameters.find(';'), parameters.size());
         const auto text = base::trim_ows(parameters.substr(0, end));
@@ -56,17 +56,17 @@ bool prefers_json(std::string_view accept) {
     http::for_each_element(accept, [&](std::string_view element) {
         const auto end = std::min(element.find(';'), element.size());
         const auto range = base::to_lower(base::trim_ows(element.substr(0, end)));
-        const double weight = weight_of(element.substr(end));
-        const bool suffixed = range.starts_with("application/") && range.ends_with("+json");
-        if (range == "application/json" || suffixed) json.consider(3, weight);
-        if (range == "text/html" || range == "application/xhtml+xml") html.consider(3, weight);
-        if (range == "application/*") json.consider(2, weight);
-        if (range == "text/*") html.consider(2, weight);
+        const double weight = parse_weight(element.substr(end));
+        const bool has_json_suffix = range.starts_with("application/") && range.ends_with("+json");
+        if (range == "application/json" || has_json_suffix) json.add_match(3, weight);
+        if (range == "text/html" || range == "application/xhtml+xml") html.add_match(3, weight);
+        if (range == "application/*") json.add_match(2, weight);
+        if (range == "text/*") html.add_match(2, weight);
         if (range != "*/*") return;
-        json.consider(1, weight);
-        html.consider(1, weight);
+        json.add_match(1, weight);
+        html.add_match(1, weight);
     });
-    return json.beats(html);
+    return json.is_preferred_to(html);
 }
 
 bool is_policy_page_request(const http::RequestHead& head) {

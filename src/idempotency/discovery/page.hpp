@@ -1,7 +1,6 @@
 #pragma once
-// What clients may rely on, at /.well-known/idempotency on the proxy's listeners: for each route with a policy
-// everything that a client must know to use it, and what each problem means under its fragment. HTML for people, JSON
-// for programs; its shape is documented in config/README.md. Nothing of the inside appears: no upstream, no store.
+// The policy page, served as HTML or JSON at /.well-known/idempotency on the proxy listeners. It describes each route's
+// idempotency policy and each problem type. The page is public, so it must not reveal upstream or store settings.
 
 #include <string>
 #include <string_view>
@@ -16,8 +15,8 @@ bool is_policy_page_request(const http::RequestHead& head);
 
 Task<void> send_policy_page(proxy::Downstream& client, const config::Config& config);
 
-/// Whether `accept` prefers JSON to HTML (RFC 9110 §12.5.1): by weight, and of equal weights by which of the two is
-/// named more closely, as programs do that say "application/json, */*". HTML otherwise.
+/// Returns true if the Accept value prefers JSON to HTML (RFC 9110, section 12.5.1). If the weights are equal, the more
+/// specific range wins, so "application/json, */*" selects JSON. A tie selects HTML.
 bool prefers_json(std::string_view accept);
 
 /// Returns the JSON form of the page. Each problem type is `page_url` with a fragment.

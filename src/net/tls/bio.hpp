@@ -1,5 +1,5 @@
 #pragma once
-// The stream below TLS as OpenSSL sees it: a BIO that reads and writes what can be had at once.
+// Adapts a net::Stream to a non-blocking OpenSSL BIO.
 
 #include <cstdint>
 #include <memory>
@@ -9,14 +9,14 @@
 
 namespace oncegate::net {
 
-/// Must stay where it is while a BIO points to it.
+/// The stream that carries the TLS records. The object must not be moved while a BIO points to it.
 struct TlsTransport {
     std::unique_ptr<Stream> stream;
-    error_code error;         ///< of the last read or write that failed other than for having to wait
-    std::uint64_t taken = 0;  ///< bytes, handshake and framing included
-    bool drained = false;     ///< the last read got less than there was room for: another would have to wait
+    error_code error;              ///< The last I/O error other than would_block.
+    std::uint64_t bytes_sent = 0;  ///< Includes the handshake and record framing.
+    bool drained = false;          ///< The last read did not fill its buffer, so the next one would probably block.
 
-    /// Throws std::bad_alloc.
+    /// Creates a BIO that uses this transport. Throws std::bad_alloc.
     Openssl<BIO> make_bio();
 };
 

@@ -1,6 +1,6 @@
 #pragma once
-// TLS towards upstreams: verified by default, with the name checked (RFC 9110 §4.3.4), sessions resumed, no early data,
-// ALPN `http/1.1`.
+// The TLS client for upstream connections. By default it verifies the certificate chain and host name (RFC 9110,
+// section 4.3.4). It resumes sessions, offers `http/1.1` through ALPN and never sends early data.
 
 #include <memory>
 #include <string>
@@ -12,31 +12,32 @@
 namespace oncegate::net {
 
 struct TlsClientOptions {
-    std::string ca;           ///< path of a PEM file; empty: the system's authorities
-    std::string certificate;  ///< path of a client certificate (PEM); empty: none
+    std::string ca;           ///< The path of a PEM file with trusted CAs. If empty, the system CAs are used.
+    std::string certificate;  ///< The path of an optional client certificate in PEM format.
     std::string private_key;
     bool verify = true;
 };
 
-/// Immutable once loaded; safe from any thread.
+/// Performs client-side TLS handshakes with a fixed set of options. Thread-safe.
 class TlsClient {
  public:
-    /// The error names the file and what is wrong with it, never its content.
+    /// Loads the certificate and key files. An error message names the file but never includes its contents.
     static Result<std::shared_ptr<const TlsClient>, Error> load(const TlsClientOptions& options);
 
     ~TlsClient();
     TlsClient(const TlsClient&) = delete;
     TlsClient& operator=(const TlsClient&) = delete;
 
-    /// The handshake, within `limit`: `server_name` is asked for (SNI, unless it is an address) and verified. On an
-    /// error the stream is closed and no byte of a request was sent. May outlive this object once it has begun.
+    /// Performs the handshake within `timeout`. The certificate must match `server_name`, which is also sent as SNI
+    /// unless it is an IP address. On failure the transport is closed and no application data has been sent. Once
+    /// started, the task may outlive this object.
     Task<Result<std::unique_ptr<Stream>, error_code>> connect(std::unique_ptr<Stream> transport,
-                                                              std::string server_name, milliseconds limit) const;
+                                                              std::string server_name, milliseconds timeout) const;
 
  private:
     struct Context;
     explicit TlsClient(std::shared_ptr<Context> context);
-    std::shared_ptr<Context> context_;  ///< shared with the streams, which outlive a reload
+    std::shared_ptr<Context> context_;  ///< Shared with open streams, which survive a reload.
 };
 
 }  // namespace oncegate::net

@@ -9,21 +9,22 @@ namespace oncegate::net {
 
 namespace {
 
-/// Values: packed OpenSSL errors are positive; a certificate's verification error is its number, negated; one is ours.
-constexpr int truncated_value = 1;  // no packed error: these carry a library number above the reason
+/// In the TLS error category, positive values are packed OpenSSL errors and negative values are negated X.509
+/// verification errors. The value 1 is free, because packed errors always have a library number in the high bits.
+constexpr int truncated_value = 1;
 
-std::string reason_of(unsigned long packed) {
+std::string reason_string(unsigned long packed) {
     const char* reason = ERR_reason_error_string(packed);
-    return reason != nullptr ? reason : "TLS failed without a reason";
+    return reason != nullptr ? reason : "unknown TLS error";
 }
 
 class TlsCategory final : public std::error_category {
  public:
     const char* name() const noexcept override { return "tls"; }
     std::string message(int value) const override {
-        if (value == truncated_value) return "the connection ended without close_notify";
+        if (value == truncated_value) return "the connection was closed without a TLS close_notify alert";
         if (value < 0) return X509_verify_cert_error_string(-static_cast<long>(value));
-        return reason_of(static_cast<unsigned long>(value));
+        return reason_string(static_cast<unsigned long>(value));
     }
 };
 
@@ -39,17 +40,17 @@ boost::system::error_code tls_truncated() { return tls_error(truncated_value); }
 boost::system::error_code last_tls_error(const SSL* ssl) {
     const unsigned long packed = ERR_get_error();
     ERR_clear_error();
-    const long verified = SSL_get_verify_result(ssl);
-    if (verified != X509_V_OK && ERR_GET_REASON(packed) == SSL_R_CERTIFICATE_VERIFY_FAILED)
-        return tls_error(-static_cast<int>(verified));
-    const bool of_system = packed == 0 || ERR_SYSTEM_ERROR(packed);
-    return tls_error(static_cast<int>(of_system ? ERR_PACK(ERR_LIB_SSL, 0, ERR_R_INTERNAL_ERROR) : packed));
+    const long verify_result = SSL_get_verify_result(ssl);
+    if (verify_result != X509_V_OK && ERR_GET_REASON(packed) == SSL_R_CERTIFICATE_VERIFY_FAILED)
+        return tls_error(-static_cast<int>(verify_result));
+    const bool is_system_error = packed == 0 || ERR_SYSTEM_ERROR(packed);
+    return tls_error(static_cast<int>(is_system_error ? ERR_PACK(ERR_LIB_SSL, 0, ERR_R_INTERNAL_ERROR) : packed));
 }
 
 std::string last_tls_reason() {
     const unsigned long packed = ERR_peek_last_error();
     ERR_clear_error();
-    return reason_of(packed);
+    return reason_string(packed);
 }
 
 }  // namespace oncegate::net

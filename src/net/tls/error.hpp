@@ -1,5 +1,5 @@
 #pragma once
-// What went wrong in TLS, as an error code with words for the log.
+// Converts OpenSSL errors to error codes and log messages.
 
 #include <openssl/ssl.h>
 
@@ -8,14 +8,15 @@
 
 namespace oncegate::net {
 
-/// The transport ended without close_notify: what was read may be cut off (RFC 9112 §9.8).
+/// Returns the error for a connection that closed without close_notify. The received data may be truncated (RFC 9112,
+/// section 9.8).
 boost::system::error_code tls_truncated();
 
-/// Why the last call on `ssl` failed: the certificate that did not verify, or the oldest entry of OpenSSL's error
-/// queue, which is emptied.
+/// Returns the certificate verification error of the last call on `ssl`, or else the oldest entry in OpenSSL's error
+/// queue. Clears the queue.
 boost::system::error_code last_tls_error(const SSL* ssl);
 
-/// The newest entry of OpenSSL's error queue in words; the queue is emptied.
+/// Returns the reason string of the newest entry in OpenSSL's error queue. Clears the queue.
 std::string last_tls_reason();
 
 }  // namespace oncegate::net

@@ -1,5 +1,5 @@
 #pragma once
-// Owners of OpenSSL's objects, and the contexts that both sides of TLS start from.
+// Smart pointers for OpenSSL objects, and the context settings that the TLS client and server share.
 
 #include <openssl/bio.h>
 #include <openssl/evp.h>
@@ -25,8 +25,8 @@ struct OpensslFree {
 template <class T>
 using Openssl = std::unique_ptr<T, OpensslFree>;
 
-/// TLS 1.2 and 1.3 without renegotiation or compression; a connection that is idle holds no record buffers.
-/// Throws std::bad_alloc.
+/// Creates a context for TLS 1.2 and 1.3 with renegotiation and compression disabled. Idle connections release their
+/// record buffers. Throws std::bad_alloc.
 Openssl<SSL_CTX> make_tls_context(const SSL_METHOD* method);
 
 }  // namespace oncegate::net

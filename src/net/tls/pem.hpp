@@ -1,5 +1,5 @@
 #pragma once
-// Reads certificates and keys from PEM files. Errors are words that name the file and never its content.
+// Reads certificates and keys from PEM files. Error messages name the file but never quote its contents.
 
 #include <string>
 #include <vector>
@@ -11,21 +11,21 @@ namespace oncegate::net {
 
 struct TlsCredentials {
     Openssl<X509> leaf;
-    Openssl<STACK_OF(X509)> chain;  ///< what follows the leaf in its file; never null
-    Openssl<EVP_PKEY> key;          ///< belongs to the leaf
+    Openssl<STACK_OF(X509)> chain;  ///< The intermediate certificates. Never null.
+    Openssl<EVP_PKEY> key;          ///< The private key of `leaf`.
 };
 
-/// A certificate with what vouches for it, leaf first, and its private key, which has no password.
+/// Reads a certificate chain, leaf first, and its private key. Fails if the key is encrypted or does not match.
 Result<TlsCredentials, Error> read_credentials(const std::string& certificate, const std::string& private_key);
 
-/// Everything in the file; at least one.
+/// Reads all certificates in a file. Fails if the file contains none.
 Result<std::vector<Openssl<X509>>, Error> read_certificates(const std::string& path);
 
-/// Installs `credentials` in `context`. An error names the file `certificate`.
+/// Installs `credentials` in `context`. `certificate` is the file name to use in error messages.
 Result<void, Error> use_credentials(SSL_CTX* context, const TlsCredentials& credentials,
                                     const std::string& certificate);
 
-/// Makes the certificates of the file the authorities of `context`.
-Result<void, Error> trust_authorities(SSL_CTX* context, const std::string& path);
+/// Adds the certificates in a file to the trusted CAs of `context`.
+Result<void, Error> load_trusted_cas(SSL_CTX* context, const std::string& path);
 
 }  // namespace oncegate::net

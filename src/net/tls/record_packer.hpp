@@ -1,6 +1,6 @@
 #pragma once
-// Cuts what is to be written into TLS records: small pieces share one, so that a head and its body are one packet, and
-// large ones are encrypted from where they lie.
+// Splits a gather write into TLS records. Small buffers are combined so that a head and its body fit in one packet.
+// Large buffers are encrypted without an extra copy.
 
 #include <algorithm>
 #include <array>
@@ -11,23 +11,25 @@
 
 namespace oncegate::net {
 
-constexpr std::size_t tls_record_bytes = 16U << 10;  ///< of content, RFC 8446 §5.1
+constexpr std::size_t tls_record_bytes = 16U << 10;  ///< The maximum plaintext size (RFC 8446, section 5.1).
 
-class TlsRecords {
+class TlsRecordPacker {
  public:
-    explicit TlsRecords(std::span<const boost::asio::const_buffer> pieces) : pieces_(pieces) { skip_finished(); }
+    explicit TlsRecordPacker(std::span<const boost::asio::const_buffer> buffers) : buffers_(buffers) {
+        skip_finished();
+    }
 
-    bool empty() const { return index_ == pieces_.size(); }
+    bool empty() const { return index_ == buffers_.size(); }
 
-    /// The content of the next record, the same one until advance(); in `scratch` when it had to be joined.
+    /// Returns the plaintext of the next record without consuming it. Multiple buffers are combined in `scratch`.
     boost::asio::const_buffer next(std::array<char, tls_record_bytes>& scratch) const {
-        const auto first = pieces_[index_] + offset_;
-        if (first.size() >= scratch.size() || index_ + 1 == pieces_.size())
+        const auto first = buffers_[index_] + offset_;
+        if (first.size() >= scratch.size() || index_ + 1 == buffers_.size())
             return boost::asio::buffer(first, scratch.size());
         std::size_t used = 0;
         std::size_t skip = offset_;
-        for (std::size_t at = index_; at < pieces_.size() && used < scratch.size(); ++at) {
-            const auto rest = pieces_[at] + skip;
+        for (std::size_t i = index_; i < buffers_.size() && used < scratch.size(); ++i) {
+            const auto rest = buffers_[i] + skip;
             skip = 0;
             const std::size_t size = std::min(rest.size(), scratch.size() - used);
             if (size != 0) std::memcpy(scratch.data() + used, rest.data(), size);
@@ -43,10 +45,10 @@ class TlsRecords {
 
  private:
     void skip_finished() {
-        while (index_ < pieces_.size() && offset_ >= pieces_[index_].size()) offset_ -= pieces_[index_++].size();
+        while (index_ < buffers_.size() && offset_ >= buffers_[index_].size()) offset_ -= buffers_[index_++].size();
     }
 
-    std::span<const boost::asio::const_buffer> pieces_;
+    std::span<const boost::asio::const_buffer> buffers_;
     std::size_t index_ = 0;
     std::size_t offset_ = 0;
 };

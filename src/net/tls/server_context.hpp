@@ -1,7 +1,6 @@
 #pragma once
-// TLS towards clients: the certificates of one listener, chosen by the name that the client asks for (SNI), and what is
-// asked of the client's own certificate. TLS 1.2 and 1.3, session tickets, no early data, ALPN `http/1.1`, and
-// `http/1.0` for those who offer no more.
+// TLS termination for one listener, with certificate selection by SNI and optional client authentication. It supports
+// TLS 1.2 and 1.3 and session tickets, but not early data. ALPN prefers `http/1.1` and falls back to `http/1.0`.
 
 #include <memory>
 #include <string>
@@ -16,33 +15,33 @@ namespace oncegate::net {
 
 struct TlsServerOptions {
     struct Certificate {
-        std::string certificate;  ///< path of a PEM file, leaf first
-        std::string private_key;  ///< path of a PEM file
+        std::string certificate;  ///< The path of a PEM certificate chain, leaf first.
+        std::string private_key;  ///< The path of a PEM private key.
     };
-    std::vector<Certificate> certificates;  ///< the first is shown when no name matches
-    std::string client_ca;                  ///< path of a PEM file; empty: none
+    std::vector<Certificate> certificates;  ///< The first certificate is the default if no name matches.
+    std::string client_ca;                  ///< The optional path of a PEM file with trusted client CAs.
     base::ClientAuth client_auth = base::ClientAuth::none;
 };
 
-/// Immutable once loaded; safe from any thread. Streams that came of it keep what they need alive.
+/// Performs server-side TLS handshakes. Immutable and thread-safe. Accepted streams may outlive this object.
 class TlsServer {
  public:
-    /// Reads the files; the error names the file and what is wrong with it (unreadable, not PEM, key of another
-    /// certificate), never its content.
+    /// Loads the certificate and key files. An error message names the file but never includes its contents.
     static Result<std::shared_ptr<const TlsServer>, Error> load(const TlsServerOptions& options);
 
     ~TlsServer();
     TlsServer(const TlsServer&) = delete;
     TlsServer& operator=(const TlsServer&) = delete;
 
-    /// The handshake, within `limit`. On an error the stream is closed. May outlive this object once it has begun.
+    /// Performs the handshake within `timeout` and closes the transport on failure. Once started, the task may outlive
+    /// this object.
     Task<Result<std::unique_ptr<Stream>, error_code>> accept(std::unique_ptr<Stream> transport,
-                                                             milliseconds limit) const;
+                                                             milliseconds timeout) const;
 
  private:
     struct Contexts;
     explicit TlsServer(std::shared_ptr<const Contexts> contexts);
-    std::shared_ptr<const Contexts> contexts_;  ///< shared with the streams, which outlive a reload
+    std::shared_ptr<const Contexts> contexts_;  ///< Shared with open streams, which survive a reload.
 };
 
 }  // namespace oncegate::net

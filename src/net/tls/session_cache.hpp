@@ -1,5 +1,5 @@
 #pragma once
-// Sessions that servers gave us, kept to be resumed: a few for each server name.
+// The client-side cache for TLS session resumption. It stores a few sessions per server name.
 
 #include <openssl/ssl.h>
 
@@ -12,26 +12,26 @@
 
 namespace oncegate::net {
 
-/// Safe from any thread. Must outlive every SSL object of its context.
-class TlsSessions {
+/// Stores TLS sessions for resumption. Thread-safe. The cache must outlive every SSL object of its context.
+class TlsSessionCache {
  public:
-    /// From now on `context` hands its new sessions to this object, once for a context.
-    void serve(SSL_CTX& context);
+    /// Makes `context` store new sessions in this cache. Call it once per context.
+    void install(SSL_CTX& context);
 
-    /// `ssl` resumes a session with `server_name` when there is one, and its new sessions are kept for it.
+    /// Makes `ssl` resume a cached session for `server_name`, if there is one, and cache new sessions under that name.
     void attach(SSL& ssl, const std::string& server_name);
 
  private:
-    struct Kept {
-        explicit Kept(TlsSessions& of) : owner(of) {}
-        TlsSessions& owner;
-        std::vector<Openssl<SSL_SESSION>> sessions;  ///< newest last
+    struct Entry {
+        explicit Entry(TlsSessionCache& cache) : owner(cache) {}
+        TlsSessionCache& owner;
+        std::vector<Openssl<SSL_SESSION>> sessions;  ///< Ordered from oldest to newest.
     };
 
     static int on_new_session(SSL* ssl, SSL_SESSION* session);
 
     std::mutex mutex_;
-    std::map<std::string, Kept> servers_;  ///< its nodes stay where they are: SSL objects point to them
+    std::map<std::string, Entry> servers_;  ///< SSL objects point to the entries, so entries are never removed.
 };
 
 }  // namespace oncegate::net

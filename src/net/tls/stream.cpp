@@ -1,6 +1,7 @@
-// One read and one write may be under way at once: both run on one thread, each call into OpenSSL is whole, and the
-// transport lets several coroutines wait. A read may have to wait for room (an alert), a write never for input:
-// renegotiation is off, and OpenSSL answers a KeyUpdate with the next write (RFC 8446 §4.6.3).
+// A read and a write can be in progress concurrently because both run on one thread, OpenSSL calls never suspend, and
+// the transport allows several waiters. A read may wait for writability to send an alert. A write never waits for
+// input, because renegotiation is disabled and OpenSSL defers its KeyUpdate reply to the next write (RFC 8446, section
+// 4.6.3).
 
 #include "net/tls/stream.hpp"
 
@@ -15,7 +16,7 @@ namespace oncegate::net {
 
 namespace {
 
-/// Reads in a row that may be answered without giving other coroutines a turn.
+/// The maximum number of consecutive reads before the stream yields to other coroutines.
 constexpr int tls_operations_per_yield = 16;
 
 }  // namespace
@@ -28,36 +29,36 @@ TlsStream::TlsStream(Openssl<SSL> ssl, std::unique_ptr<Stream> transport, std::s
 }
 
 TlsStream::~TlsStream() {
-    // OpenSSL takes a session whose connection was not shut down for a bad one; here only a fault makes it bad.
-    if (!broken_) SSL_set_shutdown(ssl_.get(), SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
+    // OpenSSL invalidates the session of a connection that was not shut down. Keep it resumable unless TLS failed.
+    if (!failed_) SSL_set_shutdown(ssl_.get(), SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
 }
 
 template <class Call>
-TlsStream::SslResult TlsStream::attempt(Call call) {
-    ERR_clear_error();  // SSL_get_error() looks at the queue, and other connections use this thread too
+TlsStream::SslResult TlsStream::call_ssl(Call call) {
+    ERR_clear_error();  // SSL_get_error() reads the thread's error queue, which other connections also use.
     transport_.error = {};
-    SslResult step;
+    SslResult status;
     const int result = call(ssl_.get());
-    if (result > 0) return step;
+    if (result > 0) return status;
     switch (SSL_get_error(ssl_.get(), result)) {
-        case SSL_ERROR_WANT_READ: step.need = Need::readable; break;
-        case SSL_ERROR_WANT_WRITE: step.need = Need::writable; break;
-        case SSL_ERROR_ZERO_RETURN: step.error = asio::error::eof; break;
+        case SSL_ERROR_WANT_READ: status.want = Want::readable; break;
+        case SSL_ERROR_WANT_WRITE: status.want = Want::writable; break;
+        case SSL_ERROR_ZERO_RETURN: status.error = asio::error::eof; break;
         case SSL_ERROR_SYSCALL:
-            step.error = transport_.error;
-            if (!step.error || step.error == asio::error::eof) step.error = tls_truncated();
+            status.error = transport_.error;
+            if (!status.error || status.error == asio::error::eof) status.error = tls_truncated();
             break;
         default:
-            broken_ = true;
-            step.error = last_tls_error(ssl_.get());
+            failed_ = true;
+            status.error = last_tls_error(ssl_.get());
             break;
     }
-    return step;
+    return status;
 }
 
-Task<error_code> TlsStream::wait(Need need) {
+Task<error_code> TlsStream::wait(Want want) {
     error_code error;
-    if (need == Need::readable) {
+    if (want == Want::readable) {
         error = co_await transport_.stream->wait_readable();
     } else {
         error = co_await transport_.stream->wait_writable();
@@ -66,48 +67,48 @@ Task<error_code> TlsStream::wait(Need need) {
     co_return error;
 }
 
-Task<error_code> TlsStream::handshake(milliseconds limit) {
-    deadline(limit);
+Task<error_code> TlsStream::handshake(milliseconds timeout) {
+    deadline(timeout);
     for (;;) {
-        const SslResult step = attempt(SSL_do_handshake);
-        error_code error = step.error;
-        if (!error && step.need == Need::nothing) {
+        const SslResult status = call_ssl(SSL_do_handshake);
+        error_code error = status.error;
+        if (!error && status.want == Want::none) {
             no_deadline();
             co_return error;
         }
-        if (!error) error = co_await wait(step.need);
+        if (!error) error = co_await wait(status.want);
         if (error) {
-            broken_ = true;
-            drop_unread();
+            failed_ = true;
+            discard_input();
             transport_.stream->close();
             co_return error;
         }
     }
 }
 
-/// Closing on unread bytes would reset the connection, and the peer might never read the alert.
-void TlsStream::drop_unread() {
-    std::array<char, 4096> dropped;
+/// Discards pending input. Closing a socket with unread data sends a reset, and the peer could miss the TLS alert.
+void TlsStream::discard_input() {
+    std::array<char, 4096> scratch;
     for (int reads = 0; reads < 16; ++reads) {
-        if (transport_.stream->try_read(asio::buffer(dropped)).error) return;
+        if (transport_.stream->try_read(asio::buffer(scratch)).error) return;
     }
 }
 
-TlsStream::SslResult TlsStream::receive(asio::mutable_buffer into, std::size_t& bytes) {
-    SslResult step;
-    while (bytes < into.size()) {
-        const auto room = into + bytes;
-        std::size_t got = 0;
-        step = attempt([&](SSL* ssl) { return SSL_read_ex(ssl, room.data(), room.size(), &got); });
-        bytes += got;
-        if (got == 0 || SSL_has_pending(ssl_.get()) == 0) break;
+TlsStream::SslResult TlsStream::receive(asio::mutable_buffer buffer, std::size_t& bytes) {
+    SslResult status;
+    while (bytes < buffer.size()) {
+        const auto space = buffer + bytes;
+        std::size_t received = 0;
+        status = call_ssl([&](SSL* ssl) { return SSL_read_ex(ssl, space.data(), space.size(), &received); });
+        bytes += received;
+        if (received == 0 || SSL_has_pending(ssl_.get()) == 0) break;
     }
-    more_expected_ = bytes == 0 || step.error || SSL_has_pending(ssl_.get()) != 0 || !transport_.drained;
-    if (bytes != 0) step = SslResult();  // what stands behind the bytes, be it the end, is found again by the next read
-    return step;
+    more_expected_ = bytes == 0 || status.error || SSL_has_pending(ssl_.get()) != 0 || !transport_.drained;
+    if (bytes != 0) status = SslResult();  // Return the data first. The next read reports any error or end of input.
+    return status;
 }
 
-Task<IoResult> TlsStream::read_some(asio::mutable_buffer into) {
+Task<IoResult> TlsStream::read_some(asio::mutable_buffer buffer) {
     IoResult result;
     if (expired_) {
         result.error = asio::error::timed_out;
@@ -116,82 +117,83 @@ Task<IoResult> TlsStream::read_some(asio::mutable_buffer into) {
     reading_ = true;
     if (shutdown_pending_) co_await finish_shutdown();
     if (!more_expected_) {
-        turns_ = 0;
-        result.error = co_await wait(Need::readable);
-    } else if (++turns_ > tls_operations_per_yield) {
+        reads_since_yield_ = 0;
+        result.error = co_await wait(Want::readable);
+    } else if (++reads_since_yield_ > tls_operations_per_yield) {
         co_await yield();
     }
     while (!result.error) {
-        const SslResult step = receive(into, result.bytes);
-        result.error = step.error;
-        if (step.need == Need::nothing) break;
-        turns_ = 0;
-        result.error = co_await wait(step.need);
+        const SslResult status = receive(buffer, result.bytes);
+        result.error = status.error;
+        if (status.want == Want::none) break;
+        reads_since_yield_ = 0;
+        result.error = co_await wait(status.want);
     }
     reading_ = false;
     co_return result;
 }
 
 Task<void> TlsStream::yield() {
-    turns_ = 0;
+    reads_since_yield_ = 0;
     co_await asio::post(executor(), use_task);
 }
 
-TlsStream::SslResult TlsStream::send(TlsRecords& records) {
+TlsStream::SslResult TlsStream::send(TlsRecordPacker& records) {
     std::array<char, tls_record_bytes> scratch;
-    const asio::const_buffer content = records.next(scratch);
-    const auto taken_before = transport_.taken;
+    const asio::const_buffer plaintext = records.next(scratch);
+    const auto sent_before = transport_.bytes_sent;
     std::size_t sent = 0;
-    const SslResult step = attempt([&](SSL* ssl) { return SSL_write_ex(ssl, content.data(), content.size(), &sent); });
-    record_pending_ = step.need != Need::nothing;
+    const SslResult status =
+        call_ssl([&](SSL* ssl) { return SSL_write_ex(ssl, plaintext.data(), plaintext.size(), &sent); });
+    record_pending_ = status.want != Want::none;
     if (sent != 0) {
         written_ += sent;
-        in_doubt_ = 0;
+        partial_record_bytes_ = 0;
         records.advance(sent);
-    } else if (transport_.taken != taken_before) {
-        in_doubt_ = content.size();
+    } else if (transport_.bytes_sent != sent_before) {
+        partial_record_bytes_ = plaintext.size();
     }
-    return step;
+    return status;
 }
 
-Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> pieces) {
+Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> buffers) {
     IoResult result;
-    TlsRecords records(pieces);
+    TlsRecordPacker records(buffers);
     const auto written_before = bytes_written();
-    // A record of an earlier write that failed would go out as if it were this one's.
+    // OpenSSL would send the pending record of an earlier failed write and count it as part of this write.
     if (record_pending_ && !records.empty()) result.error = asio::error::broken_pipe;
     if (expired_) result.error = asio::error::timed_out;
     while (!records.empty() && !result.error) {
-        const SslResult step = send(records);
-        result.error = step.error;
-        if (step.need != Need::nothing) {
-            result.error = co_await wait(step.need);
-        } else if (!step.error && limit_) {
-            deadline(*limit_);  // it is for a peer that takes nothing, not for one that takes long
+        const SslResult status = send(records);
+        result.error = status.error;
+        if (status.want != Want::none) {
+            result.error = co_await wait(status.want);
+        } else if (!status.error && timeout_) {
+            deadline(*timeout_);  // The timeout limits inactivity, not the total duration of the write.
         }
     }
     result.bytes = bytes_written() - written_before;
     co_return result;
 }
 
-IoResult TlsStream::try_read(asio::mutable_buffer into) {
+IoResult TlsStream::try_read(asio::mutable_buffer buffer) {
     IoResult result;
-    const SslResult step = receive(into, result.bytes);
-    result.error = step.error;
-    if (step.need != Need::nothing) result.error = asio::error::would_block;
+    const SslResult status = receive(buffer, result.bytes);
+    result.error = status.error;
+    if (status.want != Want::none) result.error = asio::error::would_block;
     return result;
 }
 
-IoResult TlsStream::try_write(asio::const_buffer from) {
+IoResult TlsStream::try_write(asio::const_buffer buffer) {
     IoResult result;
-    const std::array<asio::const_buffer, 1> pieces{from};
-    TlsRecords records(pieces);
+    const std::array<asio::const_buffer, 1> buffers{buffer};
+    TlsRecordPacker records(buffers);
     if (records.empty()) return result;
     const auto before = written_;
-    const SslResult step = send(records);
+    const SslResult status = send(records);
     result.bytes = written_ - before;
-    result.error = step.error;
-    if (step.need != Need::nothing) result.error = asio::error::would_block;
+    result.error = status.error;
+    if (status.want != Want::none) result.error = asio::error::would_block;
     return result;
 }
 
@@ -199,52 +201,52 @@ Task<error_code> TlsStream::wait_readable() {
     error_code error;
     if (expired_) error = asio::error::timed_out;
     reading_ = true;
-    if (!error && !more_expected_) error = co_await wait(Need::readable);
+    if (!error && !more_expected_) error = co_await wait(Want::readable);
     while (!error) {
         char byte = 0;
         std::size_t bytes = 0;
-        const SslResult step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
-        if (step.need == Need::nothing) break;
-        error = co_await wait(step.need);
+        const SslResult status = call_ssl([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
+        if (status.want == Want::none) break;
+        error = co_await wait(status.want);
     }
     more_expected_ = true;
     reading_ = false;
     co_return error;
 }
 
-void TlsStream::deadline(milliseconds limit) {
-    limit_ = limit;
+void TlsStream::deadline(milliseconds timeout) {
+    timeout_ = timeout;
     expired_ = false;
-    transport_.stream->deadline(limit);
+    transport_.stream->deadline(timeout);
 }
 
 void TlsStream::no_deadline() {
-    limit_.reset();
+    timeout_.reset();
     expired_ = false;
     transport_.stream->no_deadline();
 }
 
-/// Sends close_notify; `writable` when there is no room for it.
-TlsStream::Need TlsStream::send_close_notify() {
-    if (broken_ || record_pending_ || SSL_is_init_finished(ssl_.get()) == 0) return Need::nothing;
+/// Sends close_notify. Returns `writable` if the send buffer is full and the call must be repeated.
+TlsStream::Want TlsStream::send_close_notify() {
+    if (failed_ || record_pending_ || SSL_is_init_finished(ssl_.get()) == 0) return Want::none;
     ERR_clear_error();
     const int result = SSL_shutdown(ssl_.get());
-    const bool no_room = result < 0 && SSL_get_error(ssl_.get(), result) == SSL_ERROR_WANT_WRITE;
-    return no_room ? Need::writable : Need::nothing;
+    const bool blocked = result < 0 && SSL_get_error(ssl_.get(), result) == SSL_ERROR_WANT_WRITE;
+    return blocked ? Want::writable : Want::none;
 }
 
 void TlsStream::shutdown_send() {
-    shutdown_pending_ = send_close_notify() == Need::writable;
+    shutdown_pending_ = send_close_notify() == Want::writable;
     if (!shutdown_pending_) transport_.stream->shutdown_send();
 }
 
-/// Goes on where shutdown_send() could not; an error shows in what is read.
+/// Completes a shutdown_send() that was blocked by a full send buffer. The following read reports any error.
 Task<void> TlsStream::finish_shutdown() {
     error_code error;
-    Need need = send_close_notify();
-    while (need == Need::writable && !error) {
-        error = co_await wait(Need::writable);
-        if (!error) need = send_close_notify();
+    Want want = send_close_notify();
+    while (want == Want::writable && !error) {
+        error = co_await wait(Want::writable);
+        if (!error) want = send_close_notify();
     }
     shutdown_pending_ = false;
     transport_.stream->shutdown_send();
@@ -258,16 +260,16 @@ void TlsStream::close() {
 void TlsStream::reset() { transport_.stream->reset(); }
 
 bool TlsStream::is_idle() {
-    // A read that waits must find what comes in the transport, so it is only looked at. A client's tickets lie there
-    // too: what is no word to us is taken out.
-    if (broken_ || SSL_get_shutdown(ssl_.get()) != 0) return false;
+    // Unread input may be only session tickets, which SSL_peek_ex() consumes. That call is skipped while a read is
+    // waiting, because draining the socket would prevent the read from waking up.
+    if (failed_ || SSL_get_shutdown(ssl_.get()) != 0) return false;
     if (SSL_has_pending(ssl_.get()) == 0 && transport_.stream->is_idle()) return true;
     if (reading_) return false;
     char byte = 0;
     std::size_t bytes = 0;
     more_expected_ = true;
-    const SslResult step = attempt([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
-    return step.need == Need::readable && SSL_has_pending(ssl_.get()) == 0;
+    const SslResult status = call_ssl([&](SSL* ssl) { return SSL_peek_ex(ssl, &byte, 1, &bytes); });
+    return status.want == Want::readable && SSL_has_pending(ssl_.get()) == 0;
 }
 
 X509* TlsStream::verified_certificate() const {
@@ -277,10 +279,10 @@ X509* TlsStream::verified_certificate() const {
 }
 
 const PeerCertificate* TlsStream::peer_certificate() const {
-    if (!identified_) {
+    if (!identity_cached_) {
         X509* certificate = verified_certificate();
         if (certificate != nullptr) identity_ = std::make_unique<PeerCertificate>(describe_certificate(certificate));
-        identified_ = true;
+        identity_cached_ = true;
     }
     return identity_.get();
 }

@@ -1,6 +1,6 @@
 #pragma once
-// TLS over any stream, on OpenSSL directly: it is asked to do what it can, and says which side of the transport to wait
-// for. Nothing is copied between it and the socket, and an idle connection holds no buffers.
+// TLS over any stream, using OpenSSL's non-blocking API directly. There is no intermediate buffer between OpenSSL and
+// the socket, and an idle connection holds no record buffers.
 //
 // asio::ssl::stream is not used because it adds two fixed 17 KiB buffers to each connection and does not report partly
 // sent records, which the proxy must know about before it treats a request as unsent.
@@ -17,27 +17,30 @@
 
 namespace oncegate::net {
 
-/// A read ends with eof only after the peer's close_notify; an end of the transport without it is tls_truncated().
-/// Something that is there is read although the deadline passed, unless it struck a read or a write before. What
-/// is written counts as soon as part of its record may have gone out; handshakes do not count. After try_write()
-/// said would_block, the same bytes must be offered again. After a write that failed, nothing more can be written.
+/// An encrypted stream. It differs from a socket stream as follows:
+/// - A read returns eof only after the peer's close_notify. A close without that alert returns tls_truncated().
+/// - Available data can be read after the deadline, unless an operation has already timed out.
+/// - bytes_written() counts the plaintext of a record once any part of it is sent. It excludes the handshake.
+/// - After try_write() returns would_block, the caller must retry with the same bytes.
+/// - After a failed write, all further writes fail.
 class TlsStream final : public Stream {
  public:
-    /// `ssl` is set up to connect or accept. `owner` keeps alive what it points to.
+    /// `ssl` must be in the connect or accept state. `owner` keeps the objects that `ssl` references alive.
     TlsStream(Openssl<SSL> ssl, std::unique_ptr<Stream> transport, std::shared_ptr<const void> owner);
     ~TlsStream() override;
     TlsStream(const TlsStream&) = delete;
     TlsStream& operator=(const TlsStream&) = delete;
 
-    /// Comes first. `limit` is for all of it and no deadline is left behind; on an error the stream is closed.
-    Task<error_code> handshake(milliseconds limit);
+    /// Performs the handshake, which must precede all other I/O. `timeout` covers the whole handshake. Clears the
+    /// deadline on success and closes the stream on failure.
+    Task<error_code> handshake(milliseconds timeout);
 
-    /// Of the peer, when it showed one that was verified; null otherwise. Owned by the session.
+    /// Returns the peer's certificate if it was verified, or null. The TLS session owns the certificate.
     X509* verified_certificate() const;
 
-    Task<IoResult> read_some(asio::mutable_buffer into) override;
-    Task<IoResult> write(std::span<const asio::const_buffer> pieces) override;
-    void deadline(milliseconds limit) override;
+    Task<IoResult> read_some(asio::mutable_buffer buffer) override;
+    Task<IoResult> write(std::span<const asio::const_buffer> buffers) override;
+    void deadline(milliseconds timeout) override;
     void no_deadline() override;
     bool expired() const override { return expired_ || transport_.stream->expired(); }
     void cancel() override { transport_.stream->cancel(); }
@@ -45,48 +48,48 @@ class TlsStream final : public Stream {
     void close() override;
     void reset() override;
     bool is_idle() override;
-    std::uint64_t bytes_written() const override { return written_ + in_doubt_; }
+    std::uint64_t bytes_written() const override { return written_ + partial_record_bytes_; }
     const std::string& peer_address() const override { return transport_.stream->peer_address(); }
     void set_peer_address(std::string address) override { transport_.stream->set_peer_address(std::move(address)); }
-    IoResult try_read(asio::mutable_buffer into) override;
-    IoResult try_write(asio::const_buffer from) override;
+    IoResult try_read(asio::mutable_buffer buffer) override;
+    IoResult try_write(asio::const_buffer buffer) override;
     Task<error_code> wait_readable() override;
-    Task<error_code> wait_writable() override { return wait(Need::writable); }
+    Task<error_code> wait_writable() override { return wait(Want::writable); }
     bool encrypted() const override { return true; }
     const PeerCertificate* peer_certificate() const override;
     Executor executor() override { return transport_.stream->executor(); }
 
  private:
-    enum class Need : std::uint8_t { nothing, readable, writable };
+    enum class Want : std::uint8_t { none, readable, writable };
     struct SslResult {
-        Need need = Need::nothing;  ///< of the transport, before the same call may be made again
+        Want want = Want::none;  ///< The transport event to wait for before retrying the call.
         error_code error;
     };
 
     template <class Call>
-    SslResult attempt(Call call);
-    SslResult receive(asio::mutable_buffer into, std::size_t& bytes);
-    SslResult send(TlsRecords& records);
-    Task<error_code> wait(Need need);
+    SslResult call_ssl(Call call);
+    SslResult receive(asio::mutable_buffer buffer, std::size_t& bytes);
+    SslResult send(TlsRecordPacker& records);
+    Task<error_code> wait(Want want);
     Task<void> yield();
-    Need send_close_notify();
+    Want send_close_notify();
     Task<void> finish_shutdown();
-    void drop_unread();
+    void discard_input();
 
     TlsTransport transport_;
     std::shared_ptr<const void> owner_;
     Openssl<SSL> ssl_;
-    std::optional<milliseconds> limit_;  ///< of the deadline in force
-    bool expired_ = false;               ///< it struck while something waited
+    std::optional<milliseconds> timeout_;  ///< The timeout of the current deadline.
+    bool expired_ = false;                 ///< An operation has timed out under the current deadline.
     std::uint64_t written_ = 0;
-    std::size_t in_doubt_ = 0;       ///< content of a record that went out in part
-    int turns_ = 0;                  ///< reads in a row that did not wait
-    bool more_expected_ = true;      ///< a read may find something without waiting
-    bool reading_ = false;           ///< a read is under way
-    bool record_pending_ = false;    ///< OpenSSL holds a record that the transport has not taken whole
-    bool broken_ = false;            ///< nothing more can be sent, not even an alert
-    bool shutdown_pending_ = false;  ///< close_notify waits for room, and the end of the transport for it
-    mutable bool identified_ = false;
+    std::size_t partial_record_bytes_ = 0;  ///< The plaintext size of a partly sent record.
+    int reads_since_yield_ = 0;
+    bool more_expected_ = true;      ///< The next read may succeed without waiting.
+    bool reading_ = false;           ///< A read is in progress.
+    bool record_pending_ = false;    ///< OpenSSL holds a record that is not completely sent.
+    bool failed_ = false;            ///< A fatal error prevents all further output, including alerts.
+    bool shutdown_pending_ = false;  ///< close_notify and the half-close are waiting for send buffer space.
+    mutable bool identity_cached_ = false;
     mutable std::unique_ptr<PeerCertificate> identity_;
 };
 

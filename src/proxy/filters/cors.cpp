@@ -4,13 +4,13 @@ namespace oncegate::proxy {
 
 namespace {
 
-http::Credentials credentials_of(const config::Cors& cors) {
+http::Credentials credentials_mode(const config::Cors& cors) {
     return cors.allow_credentials ? http::Credentials::included : http::Credentials::omitted;
 }
 
-/// What scripts may read beside the fields that every script may (Fetch standard, "CORS-safelisted response-header
-/// name").
-std::string exposed(const config::Route& route) {
+/// Returns the value of Access-Control-Expose-Headers: the headers that scripts may read in addition to the
+/// CORS-safelisted response headers of the Fetch standard.
+std::string exposed_headers(const config::Route& route) {
     std::string names;
     if (route.policy) {
         http::add_field_name(names, route.policy->replay.marker);
@@ -23,8 +23,8 @@ std::string exposed(const config::Route& route) {
     return names;
 }
 
-std::string allowed_methods(const config::Route& route, std::string_view wanted) {
-    std::string names(route.match.methods.empty() ? wanted : std::string_view());
+std::string allowed_methods(const config::Route& route, std::string_view requested) {
+    std::string names(route.match.methods.empty() ? requested : std::string_view());
     for (const auto& method : route.match.methods) names.append(names.empty() ? "" : ", ").append(method);
     return names;
 }
@@ -33,8 +33,8 @@ std::string allowed_headers(const config::Route& route) {
     std::string names;
     if (route.policy) {
         for (const auto& alternative : route.policy->key.from) {
-            for (const auto& place : alternative) {
-                if (place.kind == core::KeyLocation::Kind::header) http::add_field_name(names, place.name);
+            for (const auto& location : alternative) {
+                if (location.kind == core::KeyLocation::Kind::header) http::add_field_name(names, location.name);
             }
         }
         for (const auto& part : route.policy->scope) {
@@ -51,26 +51,26 @@ std::string allowed_headers(const config::Route& route) {
 
 std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head) {
     if (!route.cors) return std::nullopt;
-    http::CorsHeaders answer;
-    answer.credentials = credentials_of(*route.cors);
-    const auto origin = http::origin_of(head);
-    if (!origin) return answer;
-    answer.allow_origin =
-        http::allowed_origin(route.cors->allow_origins, answer.credentials, *origin).value_or(std::string());
-    if (!answer.allow_origin.empty()) answer.expose = exposed(route);
-    return answer;
+    http::CorsHeaders headers;
+    headers.credentials = credentials_mode(*route.cors);
+    const auto origin = http::request_origin(head);
+    if (!origin) return headers;
+    headers.allow_origin =
+        http::allowed_origin(route.cors->allow_origins, headers.credentials, *origin).value_or(std::string());
+    if (!headers.allow_origin.empty()) headers.expose = exposed_headers(route);
+    return headers;
 }
 
 Task<void> respond_to_preflight(Downstream& client, const config::Route& route) {
-    http::PreflightResponse answer;
-    answer.about = *cors_fields(route, client.request());
-    answer.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
-    answer.headers = allowed_headers(route);
-    answer.max_age_s = std::chrono::floor<std::chrono::seconds>(route.cors->max_age).count();
+    http::PreflightResponse response;
+    response.cors = *cors_fields(route, client.request());
+    response.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
+    response.headers = allowed_headers(route);
+    response.max_age_s = std::chrono::floor<std::chrono::seconds>(route.cors->max_age).count();
     http::ResponseHead head;
     head.status = 204;
     head.reason = "No Content";
-    head.fields = answer.fields();
+    head.fields = response.fields();
     co_await client.send(std::move(head), std::string_view());
 }
 

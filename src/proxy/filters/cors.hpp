@@ -1,7 +1,7 @@
 #pragma once
-// A route's `cors` block at work: preflights are answered here and go no further, neither claimed nor recorded
-// nor authorised, and every other answer of the route says which origin may read it. The stored record knows nothing
-// of it: a replay carries what goes for the origin that asks for it.
+// Implements a route's `cors` block. The proxy responds to preflight requests itself, without authorization or a
+// record. The CORS headers that it adds to other responses are not recorded, so a replay gets the headers for the
+// origin of the retry.
 
 #include <optional>
 
@@ -12,9 +12,10 @@
 
 namespace oncegate::proxy {
 
-/// What the answers of `route` say about the origin of this request; nothing when the route has no `cors` block.
+/// Returns the CORS response headers for the request's origin, or nullopt if the route has no `cors` block.
 std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head);
 
+/// Sends a 204 response to a preflight request. The route must have a `cors` block.
 Task<void> respond_to_preflight(Downstream& client, const config::Route& route);
 
 }  // namespace oncegate::proxy

@@ -11,7 +11,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-/// Services read the original request from these fields, so the client's own values must never reach them.
+/// Authorization services trust these headers to describe the original request, so client-supplied values are removed.
 constexpr std::array<std::string_view, 14> original_request_fields{
     "X-Original-URL",   "X-Original-URI",     "X-Original-Method", "X-Original-Host",   "X-Original-Proto",
     "X-Rewrite-URL",    "X-Real-IP",          "X-Forwarded-Uri",   "X-Forwarded-Port",  "X-Forwarded-Server",
@@ -32,7 +32,7 @@ bool is_sent_to_service(const config::Authorize& rule, std::string_view name) {
                                 [&](auto reserved) { return base::cgi_name_equals(name, reserved); });
 }
 
-/// Describes the request in the fields that services written for nginx, Traefik, Caddy and Envoy expect.
+/// Builds the authorization request with the headers that services written for nginx, Traefik, Caddy and Envoy expect.
 http::RequestHead authorization_request(const RequestContext& request, std::string_view subrequest_target) {
     const auto& rule = *request.route.authorize;
     auto head =
@@ -56,12 +56,13 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
 }
 
 Rejection service_failed(const RequestContext& request, const upstream::FetchError& error) {
-    log_upstream_failure(request, request.route.authorize->upstream, error.kind,
-                         fmt::format("authorisation of route {}: {}", request.route.name, error.message));
+    log_upstream_failure(
+        request, request.route.authorize->upstream, error.kind,
+        fmt::format("authorization request for route {} failed: {}", request.route.name, error.message));
     const bool timeout = error.kind == codec::StreamError::Kind::timeout;
     return rejection(timeout ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_unreachable,
-                     fmt::format("The authorisation service {}. Nothing was done: the same request can be sent again.",
-                                 timeout ? "did not answer in time" : "could not be asked"));
+                     fmt::format("The authorization service {}. The request was not forwarded and can be retried.",
+                                 timeout ? "timed out" : "is unavailable"));
 }
 
 }  // namespace
@@ -75,7 +76,7 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
         if (!response) co_return service_failed(request, response.error());
         response->head = http::for_client(response->head, {});
         if (response->head.status >= 300)
-            co_return Rejection{core::problem_of(core::ProblemKind::unauthorized),
+            co_return Rejection{core::make_problem(core::ProblemKind::unauthorized),
                                 std::make_shared<codec::BufferedResponse>(std::move(*response))};
         request.authorization = std::move(response->head.fields);
     }

@@ -5,8 +5,8 @@
 
 namespace oncegate::proxy {
 
-/// Asks the route's authorization service, if it has one, and stores the response fields in `request.authorization`.
-/// If `subrequest_target` is not empty, the query is about a GET of that target by the same client.
+/// Calls the route's authorization service, if any, and stores the response headers in `request.authorization`.
+/// If `subrequest_target` is not empty, authorizes a GET of that target by the same client instead.
 Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_view subrequest_target = {});
 
 }  // namespace oncegate::proxy

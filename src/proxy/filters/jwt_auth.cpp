@@ -9,7 +9,8 @@ namespace oncegate::proxy {
 namespace {
 
 Rejection invalid_token(std::string_view reason) {
-    auto invalid = rejection(core::ProblemKind::unauthorized, fmt::format("{}. Nothing was done.", reason));
+    auto invalid =
+        rejection(core::ProblemKind::unauthorized, fmt::format("{}. The request was not forwarded.", reason));
     invalid.problem.www_authenticate = fmt::format(R"(Bearer error="invalid_token", error_description="{}")", reason);
     return invalid;
 }
@@ -20,7 +21,7 @@ Result<std::optional<boost::json::object>, Rejection> verify_jwt(const RequestCo
     if (!request.route.jwt) return std::nullopt;
     const auto& header = request.route.jwt->header;
     const auto& fields = request.head().fields;
-    if (fields.count(header) > 1) return invalid_token(fmt::format("There is more than one {} line", header));
+    if (fields.count(header) > 1) return invalid_token(fmt::format("The request has more than one {} header", header));
 
     auto token = fields.find(header).value_or("");
     if (const auto scheme = token.substr(0, token.find(' ')); base::iequals(scheme, "Bearer")) {

@@ -7,8 +7,8 @@
 
 namespace oncegate::proxy {
 
-/// Returns the claims of the request's token, or nullopt if it has none or the route verifies none. An invalid token is
-/// rejected with 401 (RFC 6750, section 3).
+/// Verifies the request's JWT and returns its claims. Returns nullopt if there is no token or the route has no `jwt`
+/// block. An invalid token is rejected with 401 (RFC 6750, section 3).
 Result<std::optional<boost::json::object>, Rejection> verify_jwt(const RequestContext& request);
 
 }  // namespace oncegate::proxy

@@ -6,7 +6,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-bool may_hold_secrets(std::string_view name) {
+bool is_sensitive_header(std::string_view name) {
     return base::iequals(name, "Authorization") || base::iequals(name, "Proxy-Authorization") ||
            base::iequals(name, "Cookie") || base::iequals(name, "Idempotency-Key");
 }
@@ -15,12 +15,12 @@ bool is_zero(std::string_view digits) {
     return !digits.empty() && std::all_of(digits.begin(), digits.end(), [](char c) { return c == '0'; });
 }
 
-std::string reflected(const http::RequestHead& head) {
+std::string trace_response_body(const http::RequestHead& head) {
     std::string out = head.method;
     out.append(" ").append(head.target);
     out.append(head.version == http::HttpVersion::http10 ? " HTTP/1.0\r\n" : " HTTP/1.1\r\n");
     for (const auto& [name, value] : head.fields) {
-        if (!may_hold_secrets(name)) out.append(name).append(": ").append(value).append("\r\n");
+        if (!is_sensitive_header(name)) out.append(name).append(": ").append(value).append("\r\n");
     }
     return out.append("\r\n");
 }
@@ -39,7 +39,7 @@ Task<void> respond_as_final_recipient(Downstream& client) {
     std::string body;
     if (client.request().method == "TRACE") {
         head.fields.add("Content-Type", "message/http");
-        body = reflected(client.request());
+        body = trace_response_body(client.request());
     }
     co_await client.send(std::move(head), body);
 }

@@ -1,16 +1,16 @@
 #pragma once
-// OPTIONS and TRACE whose Max-Forwards is used up end here (RFC 9110 §7.6.2): this proxy answers as their final
-// recipient.
+// The proxy is the final recipient of an OPTIONS or TRACE request whose Max-Forwards is zero (RFC 9110, section 7.6.2).
 
 #include "async/task.hpp"
 #include "proxy/downstream.hpp"
 
 namespace oncegate::proxy {
 
-/// OPTIONS or TRACE with `Max-Forwards: 0`.
+/// Returns true for an OPTIONS or TRACE request with `Max-Forwards: 0`.
 bool max_forwards_exhausted(const http::RequestHead& head);
 
-/// OPTIONS: an empty 200. TRACE: the request as received, without the fields that may hold secrets (RFC 9110 §9.3.8).
+/// Sends a 200 response. The body is empty for OPTIONS. For TRACE, it echoes the request without sensitive headers
+/// (RFC 9110, section 9.3.8).
 Task<void> respond_as_final_recipient(Downstream& client);
 
 }  // namespace oncegate::proxy

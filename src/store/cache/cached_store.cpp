@@ -10,23 +10,24 @@ namespace {
 
 using Clock = ResponseCache::Clock;
 
-bool may_be_applied(const StoreResult<WriteResult>& outcome) {
-    if (outcome.has_value()) return *outcome == WriteResult::applied;
-    return outcome.error().certainty == StoreError::Certainty::uncertain;
+bool may_be_applied(const StoreResult<WriteResult>& result) {
+    if (result.has_value()) return *result == WriteResult::applied;
+    return result.error().certainty == StoreError::Certainty::uncertain;
 }
 
-/// Awaits a claim or lookup and caches the record that it finds, if that record is final.
+/// Awaits a claim or lookup and caches the record that it finds, if that record is completed or not replayable.
 template <class T>
 Task<StoreResult<T>> cache_result(ResponseCache& cache, Task<StoreResult<T>> read) {
     const auto started = Clock::now();
     auto result = co_await std::move(read);
     const Record* record = result ? existing_record(*result) : nullptr;
     if (record != nullptr && (record->state == core::State::completed || record->state == core::State::not_replayable))
-        cache.keep(std::make_shared<const Record>(*record), started, Clock::now());
+        cache.insert(std::make_shared<const Record>(*record), started, Clock::now());
     co_return result;
 }
 
-/// Only Delete changes a final record. Any new operation that does so must also invalidate the cache.
+/// Caches the finished records that are read from the inner store. Delete is the only operation that changes a finished
+/// record; any new operation that does so must also invalidate the cache.
 class CachedStore final : public ForwardingStore {
  public:
     CachedStore(std::unique_ptr<Store> store, ResponseCache& cache)
@@ -54,19 +55,19 @@ class CachedStore final : public ForwardingStore {
 
 }  // namespace
 
-std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> behind, ResponseCache& cache) {
-    return std::make_unique<CachedStore>(std::move(behind), cache);
+std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseCache& cache) {
+    return std::make_unique<CachedStore>(std::move(store), cache);
 }
 
 Task<void> poll_invalidations(Store& store, ResponseCache& cache) {
     Timer timer(co_await asio::this_coro::executor);
     for (;;) {
-        const auto asked = Clock::now();
-        const auto seen = co_await store.invalidations();
-        if (seen.has_value()) cache.apply_invalidations(*seen, asked, Clock::now());
-        timer.expires_at(asked + cache.poll_interval());
-        const auto [stopped] = co_await timer.async_wait(as_result);
-        if (stopped) co_return;
+        const auto started = Clock::now();
+        const auto result = co_await store.invalidations();
+        if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
+        timer.expires_at(started + cache.poll_interval());
+        const auto [error] = co_await timer.async_wait(as_result);
+        if (error) co_return;
     }
 }
 

@@ -1,8 +1,6 @@
 #pragma once
-// A store whose finished records are remembered by the process: peek() answers from memory, and whatever else comes
-// back finished is remembered for the next one. Everything passes to the store behind it otherwise. A claim or look-up
-// asks that store always: who peeks first has its answer sooner than any claim could give it, and who does not means to
-// ask.
+// A store decorator that caches the finished records returned by claims and lookups. Only peek() reads the cache.
+// Claims and lookups always query the underlying store, so callers that accept a cached record must call peek() first.
 
 #include <memory>
 
@@ -12,11 +10,11 @@
 
 namespace oncegate::store {
 
-/// `cache` is shared by the stores of all io_contexts and outlives them.
-std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> behind, ResponseCache& cache);
+/// Wraps `store` with `cache`. All io_contexts share the cache, and it must outlive their stores.
+std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseCache& cache);
 
-/// Tells `cache` what was withdrawn, for as long as it is not cancelled; one for the process. Without it the cache
-/// answers nothing. Both must outlive it.
+/// Polls `store` for invalidations and applies them to `cache` until cancelled. Run one such task per process; without
+/// it the cache returns no records. Both arguments must outlive the task.
 Task<void> poll_invalidations(Store& store, ResponseCache& cache);
 
 }  // namespace oncegate::store

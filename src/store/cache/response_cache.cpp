@@ -1,19 +1,20 @@
-// Why a withdrawn record is not given out later than max_age after its withdrawal was committed.
+// Proof that the cache never returns a record more than max_age after its deletion was committed.
 //
-// Let W be a withdrawal, committed at w, and E an entry whose record the store read before w; E's question was put at
-// a, so a < w. Let E be given out at t. find() requires an answer of the store to a question put at p with t < p +
-// max_age.
-//  - p <= w: then t < w + max_age, which is the bound.
-//  - p > w: the store answered that question after w and so listed W's note. It could only fail to when the note was
-//    older than its window by then; but E is dead kept_max after a, heard() empties the cache when the store's clock
-//    went on by more than the rest of the window between two readings, and so only a note that became visible later
-//    than kept_max after its own time would be missed. (Then E still dies kept_max after a.) heard() drops E before it
-//    moves answers_until_; find() reads answers_until_ before it looks for E, under the lock that heard() took. So who
-//    relies on that answer does not find E, unless E was put in afterwards. keep() refuses that: the note's barrier
-//    says that questions put before the answer came count for nothing, and a < w < answered. The barrier is remembered
-//    until E would be dead in any case.
-// The order in find() matters: an entry found first and an answers_until_ read later would join an old record to the
-// newer knowledge that has just dropped it.
+// Suppose a deletion commits at time w, and entry E holds a copy of the record from a read that started at a < w.
+// find() returns E at time t only if a successful invalidation poll started at some p with t < p + max_age.
+//  - If p <= w, then t < w + max_age, which is the bound.
+//  - If p > w, then find() cannot return E:
+//    1. The poll lists the invalidation unless it has left invalidation_window. E expires max_entry_age after a, and
+//       apply_invalidations() clears the cache if the store's clock advances by more than the rest of the window
+//       between two polls. An invalidation is therefore missed only if it becomes visible more than max_entry_age
+//       after its timestamp. Even then, E expires max_entry_age after a.
+//    2. apply_invalidations() removes E under the shard lock before it advances valid_until_. find() loads valid_until_
+//       before it takes that lock, so a call that relies on this poll also sees the removal.
+//    3. E cannot be inserted afterwards. The invalidation leaves a barrier that rejects reads started before the poll
+//       finished, and a < w < p. The barrier remains until E would have expired.
+//
+// The order in find() is essential. If it loaded valid_until_ after the lookup, it could validate an entry with the
+// same poll that had just removed it.
 
 #include "store/cache/response_cache.hpp"
 
@@ -23,20 +24,20 @@
 namespace oncegate::store {
 namespace {
 
-/// Fewer and larger shards for a small cache: a quarter of a shard is what a record may take.
+/// A small cache uses fewer shards, because a record may occupy at most a quarter of a shard.
 constexpr std::size_t shards_max = 16;
 constexpr std::size_t shard_bytes_min = 4U << 20;
 
-/// What an allocation costs beside what was asked for: the allocator's head and rounding.
+/// The allocator's overhead per allocation, for its header and alignment.
 constexpr std::size_t allocation_bytes = 16;
-/// Before an object that make_shared made.
+/// The size of the control block that make_shared allocates.
 constexpr std::size_t control_bytes = 16;
 
-std::size_t shards_for(std::size_t bytes) { return std::clamp<std::size_t>(bytes / shard_bytes_min, 1, shards_max); }
+std::size_t shard_count(std::size_t bytes) { return std::clamp<std::size_t>(bytes / shard_bytes_min, 1, shards_max); }
 
 std::size_t text_bytes(const std::string& text) {
-    constexpr std::size_t within_the_object = 15;
-    return text.capacity() <= within_the_object ? 0 : text.capacity() + 1 + allocation_bytes;
+    constexpr std::size_t inline_capacity = 15;
+    return text.capacity() <= inline_capacity ? 0 : text.capacity() + 1 + allocation_bytes;
 }
 
 std::size_t cached_size(const core::StoredResponse& response) {
@@ -51,26 +52,26 @@ bool is_finished(const Record& record) {
 
 }  // namespace
 
-std::size_t cached_bytes_of(const Record& record) {
+std::size_t cache_entry_size(const Record& record) {
     constexpr std::size_t pointer = sizeof(void*);
-    constexpr std::size_t in_the_list = sizeof(ResponseCache::Entry) + 2 * pointer + allocation_bytes;
-    constexpr std::size_t in_the_map =
+    constexpr std::size_t list_node_bytes = sizeof(ResponseCache::Entry) + 2 * pointer + allocation_bytes;
+    constexpr std::size_t map_node_bytes =
         sizeof(RecordId) + sizeof(ResponseCache::Entries::iterator) + pointer + allocation_bytes + 2 * pointer;
     const auto& fingerprint = record.fingerprint;
-    return in_the_list + in_the_map + sizeof record + control_bytes + allocation_bytes + text_bytes(record.route) +
-           text_bytes(record.reason) + text_bytes(fingerprint.spec) +
+    return list_node_bytes + map_node_bytes + sizeof record + control_bytes + allocation_bytes +
+           text_bytes(record.route) + text_bytes(record.reason) + text_bytes(fingerprint.spec) +
            fingerprint.parts.capacity() * sizeof(std::uint64_t) + allocation_bytes +
            (record.response ? cached_size(*record.response) : 0);
 }
 
 ResponseCache::ResponseCache(const Bounds& bounds)
-    : max_age_(bounds.max_age), shards_(shards_for(bounds.bytes)), shard_bytes_(bounds.bytes / shards_.size()) {}
+    : max_age_(bounds.max_age), shards_(shard_count(bounds.bytes)), shard_bytes_(bounds.bytes / shards_.size()) {}
 
 std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant now) {
-    const auto until = answers_until_.load(std::memory_order_acquire);
-    const bool informed = now.time_since_epoch().count() < until;
-    Entries gone;  // freed after the lock
-    auto& shard = shard_of(id);
+    const auto deadline = valid_until_.load(std::memory_order_acquire);
+    const bool poll_is_recent = now.time_since_epoch().count() < deadline;
+    Entries removed;  // destroyed after the lock is released
+    auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
     const auto found = shard.by_id.find(id);
     if (found == shard.by_id.end()) {
@@ -78,9 +79,9 @@ std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant no
         return nullptr;
     }
     const auto entry = found->second;
-    if (!informed || now >= entry->until) {
+    if (!poll_is_recent || now >= entry->deadline) {
         ++shard.counts.stale;
-        if (now >= entry->until) take_out(shard, entry, gone);
+        if (now >= entry->deadline) remove_entry(shard, entry, removed);
         return nullptr;
     }
     ++shard.counts.hits;
@@ -88,117 +89,119 @@ std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant no
     return entry->record;
 }
 
-void ResponseCache::keep(std::shared_ptr<const Record> record, Instant asked, Instant now) {
+void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started, Instant now) {
     if (!is_finished(*record) || record->now_ms == 0 || record->expires_ms <= record->now_ms) return;
-    const auto until = asked + std::min(kept_max, milliseconds(record->expires_ms - record->now_ms));
-    const auto bytes = cached_bytes_of(*record);
-    if (until <= now || bytes > shard_bytes_ / 4) return;
+    const auto deadline = started + std::min(max_entry_age, milliseconds(record->expires_ms - record->now_ms));
+    const auto bytes = cache_entry_size(*record);
+    if (deadline <= now || bytes > shard_bytes_ / 4) return;
     const auto id = record->id;
-    Entries in;
-    in.push_back(Entry{std::move(record), asked, until, bytes});
-    Entries gone;
-    auto& shard = shard_of(id);
+    Entries node;
+    node.push_back(Entry{std::move(record), started, deadline, bytes});
+    Entries removed;
+    auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
-    if (asked < shard.not_before) return;
+    if (started < shard.not_before) return;
     const auto barrier = shard.barriers.find(id);
-    if (barrier != shard.barriers.end() && asked < barrier->second.known) return;
-    const auto [place, is_new] = shard.by_id.try_emplace(id, in.begin());
+    if (barrier != shard.barriers.end() && started < barrier->second.invalidated_at) return;
+    const auto [position, is_new] = shard.by_id.try_emplace(id, node.begin());
     if (!is_new) {
-        if (asked <= place->second->asked) return;  // a later reading is there
-        shard.counts.bytes -= place->second->bytes;
+        if (started <= position->second->started) return;  // The cached entry is at least as recent.
+        shard.counts.bytes -= position->second->bytes;
         --shard.counts.records;
-        gone.splice(gone.begin(), shard.entries, place->second);
-        place->second = in.begin();
+        removed.splice(removed.begin(), shard.entries, position->second);
+        position->second = node.begin();
     }
-    shard.entries.splice(shard.entries.begin(), in);
+    shard.entries.splice(shard.entries.begin(), node);
     shard.counts.bytes += bytes;
     ++shard.counts.records;
     while (shard.counts.bytes > shard_bytes_) {
         ++shard.counts.evictions;
-        take_out(shard, std::prev(shard.entries.end()), gone);
+        remove_entry(shard, std::prev(shard.entries.end()), removed);
     }
 }
 
-void ResponseCache::apply_invalidations(const Invalidations& seen, Instant asked, Instant answered) {
-    const bool migrated = seen.schema_version != std::exchange(schema_version_, seen.schema_version);
-    // Also when this machine did not notice the time that passed (it was suspended), or the store's clock was set.
-    const auto last_ms = std::exchange(heard_ms_, seen.now_ms);
-    const bool long_ago = seen.now_ms - last_ms > (invalidation_window - kept_max).count();
-    if (migrated || long_ago || seen.too_many) drop_all(answered);
-    for (const auto& withdrawal : seen.listed) note(withdrawal, answered);
-    forget_barriers(answered);
-    answers_until_.store((asked + max_age_).time_since_epoch().count(), std::memory_order_release);
+void ResponseCache::apply_invalidations(const Invalidations& poll, Instant started, Instant finished) {
+    const bool migrated = poll.schema_version != std::exchange(schema_version_, poll.schema_version);
+    // Comparing store times also detects a suspended host or a forward jump of the store's clock.
+    const auto last_ms = std::exchange(last_poll_ms_, poll.now_ms);
+    const bool missed_window = poll.now_ms - last_ms > (invalidation_window - max_entry_age).count();
+    if (migrated || missed_window || poll.too_many) drop_all(finished);
+    for (const auto& invalidation : poll.listed) apply_invalidation(invalidation, finished);
+    prune_barriers(finished);
+    valid_until_.store((started + max_age_).time_since_epoch().count(), std::memory_order_release);
 }
 
-void ResponseCache::invalidate(const RecordId& id, Instant known) {
-    Entries gone;
-    auto& shard = shard_of(id);
+void ResponseCache::invalidate(const RecordId& id, Instant invalidated_at) {
+    Entries removed;
+    auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
     auto& barrier = shard.barriers[id];
-    barrier.known = known;
-    barrier.listed = known;
-    drop(shard, id, gone);
+    barrier.invalidated_at = invalidated_at;
+    barrier.listed = invalidated_at;
+    drop(shard, id, removed);
 }
 
 ResponseCache::Counts ResponseCache::counts() const {
-    Counts all;
+    Counts total;
     for (const auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
-        all.bytes += shard.counts.bytes;
-        all.records += shard.counts.records;
-        all.hits += shard.counts.hits;
-        all.misses += shard.counts.misses;
-        all.stale += shard.counts.stale;
-        all.evictions += shard.counts.evictions;
+        total.bytes += shard.counts.bytes;
+        total.records += shard.counts.records;
+        total.hits += shard.counts.hits;
+        total.misses += shard.counts.misses;
+        total.stale += shard.counts.stale;
+        total.evictions += shard.counts.evictions;
     }
-    return all;
+    return total;
 }
 
-/// Under the shard's lock.
-void ResponseCache::take_out(Shard& shard, Entries::iterator entry, Entries& out) {
+/// Moves `entry` from the shard to `out`. The caller must hold the shard's mutex.
+void ResponseCache::remove_entry(Shard& shard, Entries::iterator entry, Entries& out) {
     shard.counts.bytes -= entry->bytes;
     --shard.counts.records;
     shard.by_id.erase(entry->record->id);
     out.splice(out.begin(), shard.entries, entry);
 }
 
-/// Under the shard's lock.
+/// Moves the entry for `id`, if any, to `out`. The caller must hold the shard's mutex.
 void ResponseCache::drop(Shard& shard, const RecordId& id, Entries& out) {
     const auto found = shard.by_id.find(id);
-    if (found != shard.by_id.end()) take_out(shard, found->second, out);
+    if (found != shard.by_id.end()) remove_entry(shard, found->second, out);
 }
 
-/// A note that was heard of before has done its work: what was read since is newer than the withdrawal.
-void ResponseCache::note(const Invalidation& withdrawal, Instant answered) {
-    Entries gone;
-    auto& shard = shard_of(withdrawal.id);
+/// Removes the invalidated entry. An invalidation that an earlier poll listed removes nothing, because any entry cached
+/// since then was read after the deletion.
+void ResponseCache::apply_invalidation(const Invalidation& invalidation, Instant finished) {
+    Entries removed;
+    auto& shard = shard_for(invalidation.id);
     const std::lock_guard lock(shard.mutex);
-    auto& barrier = shard.barriers[withdrawal.id];
-    barrier.listed = answered;
-    if (barrier.at_ms == withdrawal.at_ms) return;
-    barrier.at_ms = withdrawal.at_ms;
-    barrier.known = answered;
-    drop(shard, withdrawal.id, gone);
+    auto& barrier = shard.barriers[invalidation.id];
+    barrier.listed = finished;
+    if (barrier.at_ms == invalidation.at_ms) return;
+    barrier.at_ms = invalidation.at_ms;
+    barrier.invalidated_at = finished;
+    drop(shard, invalidation.id, removed);
 }
 
-void ResponseCache::drop_all(Instant answered) {
+void ResponseCache::drop_all(Instant finished) {
     for (auto& shard : shards_) {
-        Entries gone;
+        Entries removed;
         const std::lock_guard lock(shard.mutex);
-        gone.swap(shard.entries);
+        removed.swap(shard.entries);
         shard.by_id.clear();
         shard.barriers.clear();
-        shard.not_before = answered;
+        shard.not_before = finished;
         shard.counts.bytes = 0;
         shard.counts.records = 0;
     }
 }
 
-/// A barrier is of use for as long as something asked for before it could still be alive, or its note is listed.
-void ResponseCache::forget_barriers(Instant answered) {
+/// Removes the barriers that are no longer needed: polls have stopped listing the invalidation, and any record read
+/// before it has expired from the cache.
+void ResponseCache::prune_barriers(Instant finished) {
     for (auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
-        std::erase_if(shard.barriers, [&](const auto& each) { return each.second.listed + kept_max < answered; });
+        std::erase_if(shard.barriers, [&](const auto& item) { return item.second.listed + max_entry_age < finished; });
     }
 }
 

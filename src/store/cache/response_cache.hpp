@@ -1,11 +1,10 @@
 #pragma once
-// Finished records that this process read lately, so that a replay costs no query. Bounded in bytes; what
-// was used least lately goes first. Asks nobody anything: CachedStore puts in what the store answered,
-// poll_invalidations() tells it which records were taken away.
+// An LRU cache of finished records, limited in bytes, that lets replays skip the database. It performs no I/O:
+// CachedStore inserts records and poll_invalidations() removes deleted ones.
 //
-// The bound (store.cache.max_age): no record is given out later than max_age after another process was told that it is
-// withdrawn. Times are this machine's monotonic clock, and expiry is the store's: what a record had left of its
-// life when the store read it is counted from before the store was asked.
+// The cache never returns a record more than store.cache.max_age after another process deleted it. All instants use the
+// local monotonic clock. An entry expires no later than its record: the remaining TTL, as measured by the store's
+// clock, is counted from the start of the read.
 
 #include <atomic>
 #include <chrono>
@@ -23,19 +22,19 @@
 
 namespace oncegate::store {
 
-/// What an entry for this record takes in memory, allocations included.
-std::size_t cached_bytes_of(const Record& record);
+/// Returns the estimated memory use of a cache entry for `record`, in bytes, including allocator overhead.
+std::size_t cache_entry_size(const Record& record);
 
-/// Thread-safe. The instants are handed in, so that a test can choose them.
+/// A thread-safe, sharded LRU cache of finished records. Callers pass in the current time so that tests can control it.
 class ResponseCache {
  public:
     using Clock = std::chrono::steady_clock;
     using Instant = Clock::time_point;
 
-    /// A record is read from the store anew after so long, however often it is asked for. Half of the time for which
-    /// the store keeps its notes: a note that becomes visible late by as much as the other half is still heard of.
-    static constexpr milliseconds kept_max{30'000};
-    static_assert(kept_max * 2 <= invalidation_window);
+    /// The time after which even a frequently used record is read from the store again. It is half of
+    /// invalidation_window, which leaves the other half for invalidations that become visible late.
+    static constexpr milliseconds max_entry_age{30'000};
+    static_assert(max_entry_age * 2 <= invalidation_window);
 
     struct Bounds {
         std::size_t bytes = 64U << 20;
@@ -44,74 +43,74 @@ class ResponseCache {
 
     explicit ResponseCache(const Bounds& bounds);
 
-    /// The record, if it may be given out at `now`, which was read before the call. Null: the store must be asked.
+    /// Returns the cached record if it is valid at `now`. Returns null if the caller must query the store.
     std::shared_ptr<const Record> find(const RecordId& id, Instant now);
 
-    /// Remembers what the store answered to a question put at `asked` (an instant from before it was put). Only
-    /// finished records are kept, for no longer than the store would give them out, and none larger than a quarter of a
-    /// shard.
-    void keep(std::shared_ptr<const Record> record, Instant asked, Instant now);
+    /// Caches the result of a read that began no earlier than `started`. Ignores records that are unfinished, expired
+    /// or larger than a quarter of a shard.
+    void insert(std::shared_ptr<const Record> record, Instant started, Instant now);
 
-    /// Takes note of an answer of Store::invalidations() to a question put at `asked`. One call at a time.
-    void apply_invalidations(const Invalidations& seen, Instant asked, Instant answered);
+    /// Applies the result of a Store::invalidations() call that ran from `started` to `finished`. Calls to this
+    /// function must not overlap.
+    void apply_invalidations(const Invalidations& poll, Instant started, Instant finished);
 
-    /// This process itself has withdrawn the record, or may have; `known`: an instant after that.
-    void invalidate(const RecordId& id, Instant known);
+    /// Removes a record that this process deleted or may have deleted. `invalidated_at` must be after the deletion.
+    void invalidate(const RecordId& id, Instant invalidated_at);
 
-    /// How often Store::invalidations() is to be asked: two questions in a row may fail.
+    /// Returns the interval between invalidation polls, which is chosen to tolerate two consecutive failures.
     milliseconds poll_interval() const { return max_age_ / 3; }
 
     struct Counts {
         std::size_t bytes = 0;
         std::size_t records = 0;
         std::uint64_t hits = 0;
-        std::uint64_t misses = 0;     ///< not there
-        std::uint64_t stale = 0;      ///< there, but not to be given out any more
-        std::uint64_t evictions = 0;  ///< for want of room
+        std::uint64_t misses = 0;     ///< lookups that found no entry
+        std::uint64_t stale = 0;      ///< lookups that found an entry that was no longer valid
+        std::uint64_t evictions = 0;  ///< entries removed to stay within the size limit
     };
     Counts counts() const;
 
  private:
     struct Entry {
         std::shared_ptr<const Record> record;
-        Instant asked;
-        Instant until;
+        Instant started;
+        Instant deadline;
         std::size_t bytes;
     };
     using Entries = std::list<Entry>;
 
-    /// A withdrawal that was heard of: what was asked for before it was known is not kept.
+    /// Prevents a read that started before an invalidation from caching the deleted record again.
     struct Barrier {
         std::int64_t at_ms = std::numeric_limits<std::int64_t>::min();
-        Instant known;
-        Instant listed;  ///< last
+        Instant invalidated_at;
+        Instant listed;  ///< when the invalidation was last reported
     };
 
     struct alignas(64) Shard {
         mutable std::mutex mutex;
-        Entries entries;  ///< the one used last comes first
+        Entries entries;  ///< most recently used first
         std::unordered_map<RecordId, Entries::iterator, core::RecordIdHash> by_id;
         std::unordered_map<RecordId, Barrier, core::RecordIdHash> barriers;
-        Instant not_before = Instant::min();  ///< nothing asked for earlier is kept
+        Instant not_before = Instant::min();  ///< reads that started earlier are not cached
         Counts counts;
     };
 
-    friend std::size_t cached_bytes_of(const Record& record);
+    friend std::size_t cache_entry_size(const Record& record);
 
-    Shard& shard_of(const RecordId& id) { return shards_[id[31] % shards_.size()]; }
-    static void take_out(Shard& shard, Entries::iterator entry, Entries& out);
+    Shard& shard_for(const RecordId& id) { return shards_[id[31] % shards_.size()]; }
+    static void remove_entry(Shard& shard, Entries::iterator entry, Entries& out);
     static void drop(Shard& shard, const RecordId& id, Entries& out);
-    void note(const Invalidation& withdrawal, Instant answered);
-    void drop_all(Instant answered);
-    void forget_barriers(Instant answered);
+    void apply_invalidation(const Invalidation& invalidation, Instant finished);
+    void drop_all(Instant finished);
+    void prune_barriers(Instant finished);
 
     const milliseconds max_age_;
     std::vector<Shard> shards_;
     const std::size_t shard_bytes_;
-    /// Until when records may be given out by what was heard last.
-    std::atomic<Clock::rep> answers_until_ = std::numeric_limits<Clock::rep>::min();
-    std::int64_t schema_version_ = 0;  ///< that and the next: heard() only
-    std::int64_t heard_ms_ = 0;        ///< the store's time of the last reading
+    /// The start of the last successful poll plus max_age. After this time, find() returns no records.
+    std::atomic<Clock::rep> valid_until_ = std::numeric_limits<Clock::rep>::min();
+    std::int64_t schema_version_ = 0;  ///< used only by apply_invalidations()
+    std::int64_t last_poll_ms_ = 0;    ///< the store's time at the last poll; used only by apply_invalidations()
 };
 
 }  // namespace oncegate::store

@@ -17,17 +17,18 @@ namespace {
 
 using core::StoredResponse;
 
-/// A piece is read without the head that would say whether it is sealed. So it says it itself: behind the mark stands
-/// what it is, and a plain piece that happens to begin with the mark gets one too. Others lie as they are.
+/// A chunk is read without its response head, so the chunk itself must indicate whether it is encrypted. An encrypted
+/// chunk starts with this marker and a type byte. A plaintext chunk is stored unchanged unless it happens to start with
+/// the marker, in which case it is escaped with the marker and plain_chunk.
 constexpr std::string_view chunk_marker("\0oncegate piece ", 16);
 constexpr char encrypted_chunk = 'S';
 constexpr char plain_chunk = 'P';
 
-/// A kept request's sealed head begins with this, where a plain one has its version (record_codec).
-constexpr char sealed_request = '\0';
+/// The first byte of an encrypted request head. A plaintext head starts with its format version (record_codec).
+constexpr char encrypted_request_marker = '\0';
 
-StoreError encryption_error(const char* what, const std::string& detail) {
-    return not_applied(StoreError::Kind::refused, fmt::format("{} cannot be sealed: {}", what, detail));
+StoreError encryption_error(const char* subject, const std::string& detail) {
+    return not_applied(StoreError::Kind::rejected, fmt::format("cannot encrypt {}: {}", subject, detail));
 }
 
 StoreError decryption_error(const RecordId& id, const std::string& detail) {
@@ -35,17 +36,18 @@ StoreError decryption_error(const RecordId& id, const std::string& detail) {
                        fmt::format("record {} cannot be read: {}", base::to_hex(id), detail));
 }
 
-AssociatedData part_of(AssociatedData::Kind kind, const FencingToken& token) {
+AssociatedData response_part(AssociatedData::Kind kind, const FencingToken& token) {
     return AssociatedData{kind, token.id, token.created_ms, token.attempt, 0, 0};
 }
 
-/// Bound to its record's id alone: which life of the key it begins is not known before the claim is granted, and
-/// whoever takes over changes owner and attempt.
+/// Returns the associated data for a stored request, which is bound only to the record ID. The creation time is not
+/// known until the claim succeeds, and a takeover changes the owner and the attempt.
 AssociatedData request_part(AssociatedData::Kind kind, const RecordId& id) {
     return AssociatedData{kind, id, 0, 0, 0, 0};
 }
 
-/// A body is moved together with its head or not at all: one attempt has one of each.
+/// Returns the associated data for a response head. It includes the body's length and chunk count, which ties the head
+/// to the body of the same attempt.
 AssociatedData head_part(AssociatedData part, const StoredResponse& response) {
     part.kind = AssociatedData::Kind::head;
     part.number = response.chunks;
@@ -55,8 +57,8 @@ AssociatedData head_part(AssociatedData part, const StoredResponse& response) {
 
 class EncryptedStore final : public ForwardingStore {
  public:
-    EncryptedStore(std::unique_ptr<Store> below, const base::CurrentKeys& keys, StoreObserver& observer)
-        : ForwardingStore(std::move(below)),
+    EncryptedStore(std::unique_ptr<Store> store, const base::CurrentKeys& keys, StoreObserver& observer)
+        : ForwardingStore(std::move(store)),
           keys_(keys),
           key_version_(keys.version()),
           cipher_(keys.get()),
@@ -91,7 +93,7 @@ class EncryptedStore final : public ForwardingStore {
     Task<StoreResult<CommandResult>> run(Command command) override {
         auto outcome = co_await inner().run(std::move(command));
         if (outcome.has_error()) co_return outcome;
-        if (auto* taken = std::get_if<std::vector<DueRequest>>(&*outcome)) open(*taken);
+        if (auto* requests = std::get_if<std::vector<DueRequest>>(&*outcome)) open(*requests);
         if (auto* page = std::get_if<ListRecords::Page>(&*outcome)) open(*page);
         co_return outcome;
     }
@@ -117,11 +119,11 @@ class EncryptedStore final : public ForwardingStore {
         return error;
     }
 
-    /// With the keys of now: the file may have been read again since the last operation.
+    /// Returns a cipher for the current keys. The key file may have been reloaded since the last operation.
     RecordCipher& cipher() {
-        if (const auto edition = keys_.version(); edition != key_version_) {
+        if (const auto version = keys_.version(); version != key_version_) {
             cipher_ = RecordCipher(keys_.get());
-            key_version_ = edition;
+            key_version_ = version;
         }
         return cipher_;
     }
@@ -130,11 +132,11 @@ class EncryptedStore final : public ForwardingStore {
     StoreResult<void> seal(Complete& operation);
     StoreResult<void> seal(PutChunk& operation);
     StoreResult<void> open(Record& record);
-    StoreResult<void> open(const GetChunk& wanted, std::string& piece);
+    StoreResult<void> open(const GetChunk& operation, std::string& chunk);
     StoreResult<void> open(DueRequest& due);
-    void open(std::vector<DueRequest>& taken);
+    void open(std::vector<DueRequest>& requests);
     void open(ListRecords::Page& page);
-    /// The response without its body.
+    /// Decrypts the response head and returns a response without a body.
     StoreResult<StoredResponse> open_head(const Record& record);
 
     const base::CurrentKeys& keys_;
@@ -143,10 +145,10 @@ class EncryptedStore final : public ForwardingStore {
     StoreObserver& observer_;
 };
 
-/// A hold that does not say whose it is would seal what nobody can open.
-StoreResult<void> check(const FencingToken& token) {
+/// Rejects a token without a creation time, because data encrypted with it could never be decrypted.
+StoreResult<void> check_token(const FencingToken& token) {
     if (token.created_ms > 0) return {};
-    return encryption_error("a response", "its hold does not name the life of the key");
+    return encryption_error("a response", "the fencing token has no creation time");
 }
 
 StoreResult<void> EncryptedStore::seal(Claim& operation) {
@@ -157,35 +159,35 @@ StoreResult<void> EncryptedStore::seal(Claim& operation) {
     if (head.has_error()) return encryption_error("a request", head.error().detail);
     auto body = cipher.seal(request_part(AssociatedData::Kind::request_body, operation.id), plain.body);
     if (body.has_error()) return encryption_error("a request", body.error().detail);
-    auto sealed = std::make_shared<StoredRequest>();
-    sealed->head = std::string(1, sealed_request).append(*head);
-    sealed->body = std::move(*body);
-    sealed->after = plain.after;
-    sealed->acknowledged = plain.acknowledged;
-    sealed->entity = plain.entity;
-    sealed->sequence = plain.sequence;
-    operation.request = std::move(sealed);
+    auto encrypted = std::make_shared<StoredRequest>();
+    encrypted->head = std::string(1, encrypted_request_marker).append(*head);
+    encrypted->body = std::move(*body);
+    encrypted->after = plain.after;
+    encrypted->acknowledged = plain.acknowledged;
+    encrypted->entity = plain.entity;
+    encrypted->sequence = plain.sequence;
+    operation.request = std::move(encrypted);
     return {};
 }
 
 StoreResult<void> EncryptedStore::seal(Complete& operation) {
     auto& cipher = this->cipher();
     if (cipher.keys().empty() || !operation.response) return {};
-    if (const auto result = check(operation.token); !result) return result.error();
+    if (const auto result = check_token(operation.token); !result) return result.error();
     const auto& plain = *operation.response;
-    const auto part = part_of(AssociatedData::Kind::body, operation.token);
+    const auto part = response_part(AssociatedData::Kind::body, operation.token);
     auto head = cipher.seal(head_part(part, plain), encode_head(plain));
     if (head.has_error()) return encryption_error("a response", head.error().detail);
-    auto sealed = std::make_shared<StoredResponse>();
-    sealed->sealed_head = std::move(*head);
-    sealed->chunks = plain.chunks;
-    sealed->body_bytes = plain.body_bytes;
+    auto encrypted = std::make_shared<StoredResponse>();
+    encrypted->sealed_head = std::move(*head);
+    encrypted->chunks = plain.chunks;
+    encrypted->body_bytes = plain.body_bytes;
     if (!plain.body.empty()) {
         auto body = cipher.seal(part, plain.body);
         if (body.has_error()) return encryption_error("a response", body.error().detail);
-        sealed->body = std::move(*body);
+        encrypted->body = std::move(*body);
     }
-    operation.response = std::move(sealed);
+    operation.response = std::move(encrypted);
     return {};
 }
 
@@ -196,103 +198,105 @@ StoreResult<void> EncryptedStore::seal(PutChunk& operation) {
             operation.bytes.insert(0, std::string(chunk_marker).append(1, plain_chunk));
         return {};
     }
-    if (const auto result = check(operation.token); !result) return result.error();
-    auto part = part_of(AssociatedData::Kind::piece, operation.token);
+    if (const auto result = check_token(operation.token); !result) return result.error();
+    auto part = response_part(AssociatedData::Kind::chunk, operation.token);
     part.number = operation.index;
-    auto sealed = cipher.seal(part, operation.bytes);
-    if (sealed.has_error()) return encryption_error("a response", sealed.error().detail);
-    operation.bytes = std::string(chunk_marker).append(1, encrypted_chunk).append(*sealed);
+    auto encrypted = cipher.seal(part, operation.bytes);
+    if (encrypted.has_error()) return encryption_error("a response", encrypted.error().detail);
+    operation.bytes = std::string(chunk_marker).append(1, encrypted_chunk).append(*encrypted);
     return {};
 }
 
-bool is_sealed(const Record& record) { return record.response && !record.response->sealed_head.empty(); }
+bool is_encrypted(const Record& record) { return record.response && !record.response->sealed_head.empty(); }
 
 StoreResult<StoredResponse> EncryptedStore::open_head(const Record& record) {
-    const auto& sealed = *record.response;
+    const auto& encrypted = *record.response;
     const AssociatedData part{AssociatedData::Kind::head, record.id, record.created_ms, record.attempt, 0, 0};
-    const auto head = cipher().open(head_part(part, sealed), sealed.sealed_head);
+    const auto head = cipher().open(head_part(part, encrypted), encrypted.sealed_head);
     if (head.has_error()) return decryption_error(record.id, head.error().detail);
     auto plain = decode_head(*head);
-    if (!plain || !plain->sealed_head.empty()) return decryption_error(record.id, "its head is of a version not known");
-    plain->chunks = sealed.chunks;
-    plain->body_bytes = sealed.body_bytes;
+    if (!plain || !plain->sealed_head.empty())
+        return decryption_error(record.id, "the response head has an unsupported format");
+    plain->chunks = encrypted.chunks;
+    plain->body_bytes = encrypted.body_bytes;
     return std::move(*plain);
 }
 
 StoreResult<void> EncryptedStore::open(Record& record) {
-    if (!is_sealed(record)) return {};
+    if (!is_encrypted(record)) return {};
     auto plain = open_head(record);
     if (plain.has_error()) return plain.error();
-    if (const auto& sealed = record.response->body; !sealed.empty()) {
+    if (const auto& encrypted = record.response->body; !encrypted.empty()) {
         const AssociatedData part{AssociatedData::Kind::body, record.id, record.created_ms, record.attempt, 0, 0};
-        auto body = cipher().open(part, sealed);
+        auto body = cipher().open(part, encrypted);
         if (body.has_error()) return decryption_error(record.id, body.error().detail);
         plain->body = std::move(*body);
     }
-    // The head has vouched for the length: a body that was taken away is not an empty one.
+    // The length was authenticated with the head, so a removed body cannot be mistaken for an empty one.
     if (plain->chunks == 0 && plain->body.size() != plain->body_bytes)
-        return decryption_error(record.id, "its body is not there");
+        return decryption_error(record.id, "the response body is missing");
     record.response = std::make_shared<const StoredResponse>(std::move(*plain));
     return {};
 }
 
-/// Whoever lists records is to see those too whose responses nobody can open. One is told of: there may be many.
+/// Decrypts the response heads of a page. A record that cannot be decrypted is listed without its response. Only the
+/// first error is reported, because there may be many.
 void EncryptedStore::open(ListRecords::Page& page) {
-    std::optional<StoreError> first;
+    std::optional<StoreError> first_error;
     for (auto& record : page.records) {
-        if (!is_sealed(record)) continue;
+        if (!is_encrypted(record)) continue;
         auto head = open_head(record);
         record.response = head ? std::make_shared<const StoredResponse>(std::move(*head)) : nullptr;
-        if (!head && !first) first = head.error();
+        if (!head && !first_error) first_error = head.error();
     }
-    if (first) report(std::move(*first));
+    if (first_error) report(std::move(*first_error));
 }
 
-StoreResult<void> EncryptedStore::open(const GetChunk& wanted, std::string& piece) {
-    if (!piece.starts_with(chunk_marker) || piece.size() == chunk_marker.size()) return {};
-    const char kind = piece[chunk_marker.size()];
-    if (kind == plain_chunk) piece.erase(0, chunk_marker.size() + 1);
+StoreResult<void> EncryptedStore::open(const GetChunk& operation, std::string& chunk) {
+    if (!chunk.starts_with(chunk_marker) || chunk.size() == chunk_marker.size()) return {};
+    const char kind = chunk[chunk_marker.size()];
+    if (kind == plain_chunk) chunk.erase(0, chunk_marker.size() + 1);
     if (kind != encrypted_chunk) return {};
-    const AssociatedData part{
-        AssociatedData::Kind::piece, wanted.id, wanted.created_ms, wanted.attempt, wanted.index, 0};
-    auto plain = cipher().open(part, std::string_view(piece).substr(chunk_marker.size() + 1));
-    if (plain.has_error()) return decryption_error(wanted.id, plain.error().detail);
-    piece = std::move(*plain);
+    const AssociatedData part{AssociatedData::Kind::chunk, operation.id,    operation.created_ms,
+                              operation.attempt,           operation.index, 0};
+    auto plain = cipher().open(part, std::string_view(chunk).substr(chunk_marker.size() + 1));
+    if (plain.has_error()) return decryption_error(operation.id, plain.error().detail);
+    chunk = std::move(*plain);
     return {};
 }
 
 StoreResult<void> EncryptedStore::open(DueRequest& due) {
     auto& request = due.request;
-    if (request.head.empty() || request.head.front() != sealed_request) return {};
+    if (request.head.empty() || request.head.front() != encrypted_request_marker) return {};
     const auto sealed_head = std::string_view(request.head).substr(1);
     auto head = cipher().open(request_part(AssociatedData::Kind::request_head, due.id), sealed_head);
-    if (head.has_error()) return decryption_error(due.id, "its request: " + head.error().detail);
+    if (head.has_error()) return decryption_error(due.id, "stored request: " + head.error().detail);
     auto body = cipher().open(request_part(AssociatedData::Kind::request_body, due.id), request.body);
-    if (body.has_error()) return decryption_error(due.id, "its request: " + body.error().detail);
+    if (body.has_error()) return decryption_error(due.id, "stored request: " + body.error().detail);
     request.head = std::move(*head);
     request.body = std::move(*body);
     return {};
 }
 
-/// What cannot be opened is left out, so that the others go on. It stays where it is, and is due again later: by then
-/// its key may be back.
-void EncryptedStore::open(std::vector<DueRequest>& taken) {
+/// Decrypts the requests and omits those that fail, so that the others can still be delivered. An omitted request stays
+/// in the store and becomes due again, by which time its encryption key may have been restored.
+void EncryptedStore::open(std::vector<DueRequest>& requests) {
     std::vector<DueRequest> readable;
-    for (auto& due : taken) {
+    for (auto& due : requests) {
         if (const auto result = open(due); !result) {
             report(result.error());
         } else {
             readable.push_back(std::move(due));
         }
     }
-    taken = std::move(readable);
+    requests = std::move(readable);
 }
 
 }  // namespace
 
-std::unique_ptr<Store> make_encrypted_store(std::unique_ptr<Store> below, const base::CurrentKeys& keys,
+std::unique_ptr<Store> make_encrypted_store(std::unique_ptr<Store> store, const base::CurrentKeys& keys,
                                             StoreObserver& observer) {
-    return std::make_unique<EncryptedStore>(std::move(below), keys, observer);
+    return std::make_unique<EncryptedStore>(std::move(store), keys, observer);
 }
 
 }  // namespace oncegate::store

@@ -1,9 +1,9 @@
 #pragma once
-// Encryption at rest: a store that hands on recorded responses and kept requests sealed, and opens what it is
-// given back. What is below knows nothing of it; above are plain records alone. Sealed are a response's status, reason,
-// fields and body, and a request's head and body. In the clear stays what the store works with: id, route, fingerprint,
-// state, attempt, times, the reason of a state, lengths, and a message's place in its order; and checkpoints, which
-// upstreams write and read by SQL.
+// A store decorator for encryption at rest. Callers see only plaintext, and backends treat ciphertext as opaque bytes.
+//
+// It encrypts the status, reason phrase, headers and body of a response, and the head and body of a stored request. It
+// does not encrypt the metadata that the store needs: ID, route, fingerprint, state, reason, attempt, timestamps,
+// lengths and message sequence. Checkpoints also stay unencrypted, because upstreams access them through SQL.
 
 #include <memory>
 
@@ -13,14 +13,14 @@
 
 namespace oncegate::store {
 
-/// Over `below`, with whatever `keys` (which must outlive it) holds at each operation; while that is empty, everything
-/// is stored as it is. Records that lie unsealed are read in any case: encryption can be switched on at any time,
-/// and keys say nothing about who wrote a record. Whether there are keys must not change while a response is being
-/// stored.
+/// Wraps `store` with encryption. Each operation uses the current contents of `keys`, which must outlive the store. If
+/// the key ring is empty, data is stored as plaintext. Plaintext records are always accepted, so encryption can be
+/// enabled at any time but does not authenticate the writer of a record. Encryption must not be enabled or disabled
+/// while a response is being stored.
 ///
-/// A record that cannot be opened is StoreError::Kind::unreadable, which is also told to `observer`. A kept request
-/// that cannot be is told alone, and left out of what DequeueDue gives.
-std::unique_ptr<Store> make_encrypted_store(std::unique_ptr<Store> below, const base::CurrentKeys& keys,
+/// Reading a record that cannot be decrypted fails with StoreError::Kind::unreadable. A stored request that cannot be
+/// decrypted is omitted from the result of DequeueDue. Both errors are reported to `observer`.
+std::unique_ptr<Store> make_encrypted_store(std::unique_ptr<Store> store, const base::CurrentKeys& keys,
                                             StoreObserver& observer);
 
 }  // namespace oncegate::store

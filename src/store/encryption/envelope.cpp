@@ -14,32 +14,33 @@
 namespace oncegate::store {
 namespace {
 
-constexpr char sealed_version = 1;
+constexpr char envelope_version = 1;
 constexpr std::size_t nonce_bytes = base::Xaes::nonce_bytes;
 constexpr std::size_t tag_bytes = base::Xaes::tag_bytes;
 
-/// Random nonces, drawn many at a time: one call costs more than sealing a small value. They are no secret.
+/// Generates random nonces in bulk, because one RAND_bytes call costs more than encrypting a small value. Nonces are
+/// not secret, so buffering them is safe.
 class Nonces {
  public:
-    /// Valid until the next call; empty when there is no randomness.
+    /// Returns a nonce that is valid until the next call, or an empty view if the random generator fails.
     std::string_view next() {
-        if (used_ == drawn_.size()) {
-            if (RAND_bytes(reinterpret_cast<unsigned char*>(drawn_.data()), static_cast<int>(drawn_.size())) != 1)
+        if (used_ == buffer_.size()) {
+            if (RAND_bytes(reinterpret_cast<unsigned char*>(buffer_.data()), static_cast<int>(buffer_.size())) != 1)
                 return {};
             used_ = 0;
         }
-        const std::string_view nonce(drawn_.data() + used_, nonce_bytes);
+        const std::string_view nonce(buffer_.data() + used_, nonce_bytes);
         used_ += nonce_bytes;
         return nonce;
     }
 
  private:
-    std::array<char, 64 * nonce_bytes> drawn_{};
-    std::size_t used_ = drawn_.size();
+    std::array<char, 64 * nonce_bytes> buffer_{};
+    std::size_t used_ = buffer_.size();
 };
 
-/// Every field has its place and size, so that no two parts have the same bytes. `header` is what stands before the
-/// nonce.
+/// Serializes the associated data. Fields have fixed positions and sizes, so the encoding is unambiguous. `header` is
+/// the part of the envelope that precedes the nonce.
 std::string associated_data(std::string_view header, const AssociatedData& part) {
     std::string out;
     out.reserve(header.size() + 64);
@@ -53,24 +54,24 @@ std::string associated_data(std::string_view header, const AssociatedData& part)
     return out;
 }
 
-std::string header_of(const base::EncryptionKey& key) {
-    std::string header(1, sealed_version);
+std::string envelope_header(const base::EncryptionKey& key) {
+    std::string header(1, envelope_version);
     header.push_back(static_cast<char>(key.id.size()));
     header.append(key.id).append(key.check.begin(), key.check.end());
     return header;
 }
 
-/// A sealed value taken apart; the views are into it.
+/// Views of the components of an encrypted value.
 struct Envelope {
     std::string_view header;
     std::string_view key_id;
     std::string_view check;
     std::string_view nonce;
-    std::string_view sealed;  ///< with its tag
+    std::string_view ciphertext;  ///< includes the authentication tag
 };
 
-std::optional<Envelope> take_apart(std::string_view bytes) {
-    if (bytes.size() < 2 || bytes[0] != sealed_version) return std::nullopt;
+std::optional<Envelope> parse_envelope(std::string_view bytes) {
+    if (bytes.size() < 2 || bytes[0] != envelope_version) return std::nullopt;
     const auto id_bytes = static_cast<std::size_t>(static_cast<unsigned char>(bytes[1]));
     const auto header_bytes = 2 + id_bytes + base::EncryptionKey::Check{}.size();
     if (bytes.size() < header_bytes + nonce_bytes + tag_bytes) return std::nullopt;
@@ -79,27 +80,27 @@ std::optional<Envelope> take_apart(std::string_view bytes) {
     envelope.key_id = bytes.substr(2, id_bytes);
     envelope.check = bytes.substr(2 + id_bytes, base::EncryptionKey::Check{}.size());
     envelope.nonce = bytes.substr(header_bytes, nonce_bytes);
-    envelope.sealed = bytes.substr(header_bytes + nonce_bytes);
-    if (!base::is_key_id(envelope.key_id) || envelope.sealed.size() > INT_MAX) return std::nullopt;
+    envelope.ciphertext = bytes.substr(header_bytes + nonce_bytes);
+    if (!base::is_key_id(envelope.key_id) || envelope.ciphertext.size() > INT_MAX) return std::nullopt;
     return envelope;
 }
 
-bool is_of(const base::EncryptionKey& key, std::string_view check) {
+bool matches_key_check(const base::EncryptionKey& key, std::string_view check) {
     return std::equal(key.check.begin(), key.check.end(), check.begin(), check.end(),
                       [](std::uint8_t a, char b) { return a == static_cast<std::uint8_t>(b); });
 }
 
 using Kind = CipherError::Kind;
 
-CipherError encryption_error(Kind kind, std::string_view before, std::string_view key = {},
-                             std::string_view after = {}) {
-    return CipherError{kind, std::string(before).append(key).append(after)};
+CipherError encryption_error(Kind kind, std::string_view prefix, std::string_view key = {},
+                             std::string_view suffix = {}) {
+    return CipherError{kind, std::string(prefix).append(key).append(suffix)};
 }
 
 }  // namespace
 
 struct RecordCipher::Contexts {
-    std::vector<base::Xaes> ciphers;  ///< in the ring's order
+    std::vector<base::Xaes> ciphers;  ///< one per key, in key ring order
     Nonces nonces;
 };
 
@@ -113,42 +114,41 @@ RecordCipher::RecordCipher(RecordCipher&&) noexcept = default;
 RecordCipher& RecordCipher::operator=(RecordCipher&&) noexcept = default;
 
 Result<std::string, CipherError> RecordCipher::seal(const AssociatedData& part, std::string_view plain) {
-    if (plain.size() > INT_MAX - tag_bytes)
-        return encryption_error(Kind::failed, "too large to be sealed in one piece");
+    if (plain.size() > INT_MAX - tag_bytes) return encryption_error(Kind::failed, "the value is too large");
     const auto nonce = contexts_->nonces.next();
-    if (nonce.empty()) return encryption_error(Kind::failed, "no randomness");
-    std::string out = header_of(keys_->keys().front());
+    if (nonce.empty()) return encryption_error(Kind::failed, "cannot generate a random nonce");
+    std::string out = envelope_header(keys_->keys().front());
     const auto associated = associated_data(out, part);
     const auto begin = out.size() + nonce.size();
     out.reserve(begin + plain.size() + tag_bytes);
     out.append(nonce);
     out.resize(begin + plain.size() + tag_bytes);
-    const bool sealed = contexts_->ciphers.front().seal(nonce, associated, plain, out.data() + begin);
-    if (!sealed) return encryption_error(Kind::failed, "OpenSSL could not seal");
+    const bool encrypted = contexts_->ciphers.front().seal(nonce, associated, plain, out.data() + begin);
+    if (!encrypted) return encryption_error(Kind::failed, "OpenSSL encryption failed");
     return out;
 }
 
-Result<std::string, CipherError> RecordCipher::open(const AssociatedData& part, std::string_view sealed) {
-    const auto envelope = take_apart(sealed);
+Result<std::string, CipherError> RecordCipher::open(const AssociatedData& part, std::string_view ciphertext) {
+    const auto envelope = parse_envelope(ciphertext);
     if (!envelope)
-        return encryption_error(Kind::damaged, "it is damaged, or of a version that this program does not know");
+        return encryption_error(Kind::corrupt, "the encrypted data is corrupt or has an unsupported version");
     const auto id = envelope->key_id;
     const auto& keys = keys_->keys();
     if (keys.empty())
-        return encryption_error(Kind::no_key, "sealed with key ", id, ", and there is no store.encryption_key_file");
+        return encryption_error(Kind::no_key, "encrypted with key ", id, ", but store.encryption_key_file is not set");
     const auto found = std::find_if(keys.begin(), keys.end(), [&](const auto& key) { return key.id == id; });
     if (found == keys.end())
-        return encryption_error(Kind::no_key, "sealed with key ", id, ", which is not in store.encryption_key_file");
-    if (!is_of(*found, envelope->check))
-        return encryption_error(Kind::other_key, "key ", id,
-                                " of store.encryption_key_file is not the one that sealed it");
-    std::string plain(envelope->sealed.size() - tag_bytes, '\0');
+        return encryption_error(Kind::no_key, "encrypted with key ", id, ", which is not in store.encryption_key_file");
+    if (!matches_key_check(*found, envelope->check))
+        return encryption_error(Kind::wrong_key, "key ", id,
+                                " in store.encryption_key_file differs from the key that encrypted the data");
+    std::string plain(envelope->ciphertext.size() - tag_bytes, '\0');
     auto& cipher = contexts_->ciphers[static_cast<std::size_t>(found - keys.begin())];
     const auto associated = associated_data(envelope->header, part);
-    const bool opened = cipher.open(envelope->nonce, associated, envelope->sealed, plain.data());
-    if (opened) return plain;
-    return encryption_error(Kind::damaged, "what key ", id,
-                            " sealed is not what lies there: damaged, altered or moved");
+    const bool decrypted = cipher.open(envelope->nonce, associated, envelope->ciphertext, plain.data());
+    if (decrypted) return plain;
+    return encryption_error(Kind::corrupt, "decryption with key ", id,
+                            " failed: the data is corrupt, modified or from another record");
 }
 
 }  // namespace oncegate::store

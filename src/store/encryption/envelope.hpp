@@ -1,11 +1,12 @@
 #pragma once
-// How one value is sealed: AES-256-GCM over its bytes, with what it is a part of as associated data, under a key
-// of its own derived from the file's key and a random 192-bit nonce (xaes.hpp). Why not the file's key itself with a
-// random 96-bit nonce: SP 800-38D §8.3 ends that after 2^32 values, which at a thousand small responses a second (head
-// and body: two values each) is a month. So no number of records makes a rotation necessary; one is due when a key may
-// have become known.
+// Encrypts single values with AES-256-GCM. Each value uses a separate key, derived from the configured key and a random
+// 192-bit nonce (xaes.hpp). The associated data binds the value to its record.
 //
-// Nothing is padded: the length of what was sealed shows.
+// Using the configured key directly with random 96-bit nonces would limit it to 2^32 values (SP 800-38D §8.3). At 1,000
+// responses per second and two values per response, that is about a month. With derived keys, rotation is necessary
+// only if a key may have been compromised.
+//
+// Values are not padded, so the ciphertext reveals the length of the plaintext.
 
 #include <cstdint>
 #include <memory>
@@ -19,30 +20,30 @@
 
 namespace oncegate::store {
 
-/// What a value is: it can be opened as nothing else.
+/// Identifies the value being encrypted. Decryption fails unless all members match.
 struct AssociatedData {
-    enum class Kind : std::uint8_t { head = 1, body = 2, piece = 3, request_head = 4, request_body = 5 };
+    enum class Kind : std::uint8_t { head = 1, body = 2, chunk = 3, request_head = 4, request_body = 5 };
     Kind kind = Kind::head;
     core::RecordId id{};
-    std::int64_t created_ms = 0;  ///< with `attempt`: whose response it is; not with requests
+    std::int64_t created_ms = 0;  ///< with `attempt`, identifies the response; 0 for requests
     std::uint32_t attempt = 1;
-    std::uint32_t number = 0;      ///< a piece's position; a head's number of pieces
-    std::uint64_t body_bytes = 0;  ///< with a head
+    std::uint32_t number = 0;      ///< the index of a chunk, or the chunk count for a response head
+    std::uint64_t body_bytes = 0;  ///< set only for a response head
 };
 
-/// Why a value was not sealed or opened, for the log: names a key, never content.
+/// An encryption or decryption error, for the log. It may contain a key ID but never any plaintext.
 struct CipherError {
     enum class Kind : std::uint8_t {
-        failed,     ///< nothing was sealed: no randomness, or too large
-        no_key,     ///< no key of that name
-        other_key,  ///< the key of that name is not the one that sealed
-        damaged,    ///< not what was sealed for this part
+        failed,     ///< encryption failed, for example because the value is too large
+        no_key,     ///< the key ring has no key with the required ID
+        wrong_key,  ///< the key with that ID differs from the one used for encryption
+        corrupt,    ///< the value is malformed or failed authentication
     };
     Kind kind = Kind::failed;
     std::string detail;
 };
 
-/// Seals and opens with the keys of one ring. Not thread-safe: it keeps OpenSSL's contexts from value to value.
+/// Encrypts and decrypts with one key ring. Not thread-safe, because it reuses OpenSSL contexts between calls.
 class RecordCipher {
  public:
     explicit RecordCipher(std::shared_ptr<const base::KeyRing> keys);
@@ -52,13 +53,12 @@ class RecordCipher {
 
     const base::KeyRing& keys() const { return *keys_; }
 
-    /// Version, key id, key check and nonce; the value, encrypted; the tag. With the ring's first key: there must be
-    /// one.
+    /// Encrypts `plain` with the first key of the ring, which must not be empty. The result consists of the format
+    /// version, key ID, key check value, nonce, ciphertext and tag.
     Result<std::string, CipherError> seal(const AssociatedData& part, std::string_view plain);
 
-    /// What seal() was given, or why it cannot be had: no such key, another key of that name, or bytes that are not
-    /// what was sealed for this part.
-    Result<std::string, CipherError> open(const AssociatedData& part, std::string_view sealed);
+    /// Decrypts the output of seal(). Fails if the key is missing or wrong, the data is corrupt, or `part` differs.
+    Result<std::string, CipherError> open(const AssociatedData& part, std::string_view ciphertext);
 
  private:
     struct Contexts;

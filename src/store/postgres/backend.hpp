@@ -1,5 +1,5 @@
 #pragma once
-// One io_context's connection to PostgreSQL: applies batches, reconnects when it must, and fails fast while the
+// The PostgreSQL backend. It owns one connection, applies batches, reconnects when necessary, and fails fast while the
 // database is down.
 
 #include <atomic>
@@ -15,17 +15,17 @@
 
 namespace oncegate::store {
 
-/// What every backend of one database shares, on whatever thread.
+/// The state that all backends of one database share across threads.
 struct PgSetup {
-    PgSetup(const std::string& url, SchemaOptions naming, milliseconds limit)
-        : address(url), timeout(limit), views(std::move(naming)) {}
+    PgSetup(const std::string& url, SchemaOptions schema_options, milliseconds limit)
+        : address(url), timeout(limit), statement_cache(std::move(schema_options)) {}
 
     ConnectionInfo address;
     const milliseconds timeout;
-    StatementCache views;
+    StatementCache statement_cache;
     Maintenance maintenance;
-    /// The place in address.servers() that served last, whoever was there: all connections begin with it. One that has
-    /// slept through a promotion must not go back to the old primary.
+    /// The index in address.servers() that all backends try first. It is shared so that a backend that was idle during
+    /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;
 };
 

@@ -13,11 +13,11 @@
 namespace oncegate::store {
 namespace {
 
-/// An operation whose record vanished, came or moved between the statement that met it and the one that read it starts
-/// over. Each time takes a change by somebody else in just that moment; a turn of the generations is one.
+/// The maximum number of restarts per operation. An operation restarts if its record is created, deleted or moved
+/// between two of its statements. Each restart requires a concurrent change, such as a partition rotation.
 constexpr unsigned rounds_max = 32;
 
-/// How often a statement that met a deadlock or a serialisation conflict is sent again.
+/// The maximum number of retries after a deadlock or serialization failure.
 constexpr unsigned retries_max = 1;
 
 /// Matches result rows to the operations at `indexes` by record ID and calls `on_match(index, row)` once for each
@@ -27,7 +27,7 @@ std::vector<std::size_t> match_rows(const Batch& batch, const std::vector<std::s
                                     int id_column, OnMatch on_match) {
     std::unordered_map<RecordId, std::size_t, core::RecordIdHash> by_id;
     by_id.reserve(indexes.size());
-    for (const auto index : indexes) by_id.emplace(id_of(batch[index]), index);
+    for (const auto index : indexes) by_id.emplace(operation_id(batch[index]), index);
     for (int row = 0; row < PQntuples(rows.get()); ++row) {
         if (pg_is_null(rows, row, id_column)) continue;
         if (const auto match = by_id.extract(read_pg_id(rows, row, id_column))) on_match(match.mapped(), row);
@@ -46,12 +46,12 @@ bool has_stored_request(const Operation& operation) {
     return release != nullptr && release->token.stores_request;
 }
 
-/// What a change that changed nothing means, given the row that is there now.
+/// Determines from the current row why a write affected no rows.
 struct TransitionFor {
     const StoredRecord* row;
 
-    template <class OwnersChange>
-    Transition operator()(const OwnersChange& operation) const {
+    template <class FencedWrite>
+    Transition operator()(const FencedWrite& operation) const {
         return transition_for(operation, row);
     }
     Transition operator()(const Claim&) const { return Transition::stale; }
@@ -62,29 +62,29 @@ struct TransitionFor {
 
 }  // namespace
 
-PgBatch::PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> view, ClaimStrategy order)
+PgBatch::PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> snapshot, ClaimStrategy strategy)
     : batch_(&batch),
-      view_(std::move(view)),
+      snapshot_(std::move(snapshot)),
       results_(batch.size()),
       rounds_(batch.size(), 0),
       deleted_at_(batch.size(), 0) {
-    for (std::size_t place = 0; place < batch.size(); ++place) {
-        const auto task = task_of(batch[place]);
-        const bool looks = task == Task::claim && order == ClaimStrategy::look_first;
-        plan(looks ? Task::find_existing : task, view_->partitions.current, place);
+    for (std::size_t index = 0; index < batch.size(); ++index) {
+        const auto task = initial_task(batch[index]);
+        const bool lookup_first = task == Task::claim && strategy == ClaimStrategy::lookup_first;
+        plan(lookup_first ? Task::find_existing : task, snapshot_->partitions.current, index);
     }
 }
 
-void PgBatch::use(std::shared_ptr<const PartitionSnapshot> view) {
-    view_ = std::move(view);
-    wants_view_ = false;
-    // What was planned for a slot that is no longer there, or by texts of before, begins where new records are.
-    for (const auto& job : std::exchange(todo_, {}))
-        for (const auto place : job.places) plan(job.task, view_->partitions.current, place);
+void PgBatch::set_snapshot(std::shared_ptr<const PartitionSnapshot> snapshot) {
+    snapshot_ = std::move(snapshot);
+    needs_snapshot_ = false;
+    // Pending jobs may refer to partitions that are no longer in use, so they restart in the current partition.
+    for (const auto& job : std::exchange(pending_, {}))
+        for (const auto index : job.indexes) plan(job.task, snapshot_->partitions.current, index);
 }
 
-PgBatch::Task PgBatch::task_of(const Operation& operation) {
-    struct TaskOf {
+PgBatch::Task PgBatch::initial_task(const Operation& operation) {
+    struct TaskVisitor {
         Task operator()(const Claim&) const { return Task::claim; }
         Task operator()(const Complete&) const { return Task::complete; }
         Task operator()(const Release&) const { return Task::release; }
@@ -95,248 +95,251 @@ PgBatch::Task PgBatch::task_of(const Operation& operation) {
         Task operator()(const GetChunk&) const { return Task::get_chunk; }
         Task operator()(const Delete&) const { return Task::delete_record; }
     };
-    return std::visit(TaskOf{}, operation);
+    return std::visit(TaskVisitor{}, operation);
 }
 
-void PgBatch::plan(Task task, PartitionId slot, std::size_t place) {
-    const auto with_request = has_stored_request((*batch_)[place]) ? WithRequest::yes : WithRequest::no;
-    const auto same = [&](const Job& job) {
-        return job.task == task && job.slot == slot && job.with_request == with_request && job.tries == 0 && !job.alone;
+void PgBatch::plan(Task task, PartitionId partition, std::size_t index) {
+    const auto with_request = has_stored_request((*batch_)[index]) ? WithRequest::yes : WithRequest::no;
+    const auto can_join = [&](const Job& job) {
+        return job.task == task && job.partition == partition && job.with_request == with_request && job.tries == 0 &&
+               !job.isolated;
     };
-    auto job = std::find_if(todo_.begin(), todo_.end(), same);
-    if (job == todo_.end()) job = todo_.insert(todo_.end(), Job{task, slot, with_request, {}, 0, false});
-    job->places.push_back(place);
+    auto job = std::find_if(pending_.begin(), pending_.end(), can_join);
+    if (job == pending_.end()) job = pending_.insert(pending_.end(), Job{task, partition, with_request, {}, 0, false});
+    job->indexes.push_back(index);
 }
 
 /// Restarts an operation in the current partition.
-void PgBatch::plan_again(std::size_t place) { replan(task_of((*batch_)[place]), view_->partitions.current, place); }
+void PgBatch::restart(std::size_t index) {
+    replan(initial_task((*batch_)[index]), snapshot_->partitions.current, index);
+}
 
 /// Like plan(), but fails the operation after rounds_max calls.
-void PgBatch::replan(Task task, PartitionId slot, std::size_t place) {
-    if (++rounds_[place] <= rounds_max) {
-        plan(task, slot, place);
+void PgBatch::replan(Task task, PartitionId partition, std::size_t index) {
+    if (++rounds_[index] <= rounds_max) {
+        plan(task, partition, index);
     } else {
-        results_[place] =
-            not_applied(StoreError::Kind::overloaded, "the record came, went or moved too often to be worked on");
+        results_[index] = not_applied(StoreError::Kind::overloaded, "too many concurrent changes to the record");
     }
 }
 
-void PgBatch::take(const PgReplies& replies) {
+void PgBatch::handle_replies(const PgReplies& replies) {
     auto sent = std::exchange(sent_, {});
     for (std::size_t index = 0; index < sent.size(); ++index) {
-        if (index < replies.known.size()) {
-            take_reply(sent[index], replies.known[index]);
-        } else if (replies.broken) {
-            fail(sent[index], *replies.broken);
+        if (index < replies.received.size()) {
+            handle_reply(sent[index], replies.received[index]);
+        } else if (replies.connection_error) {
+            fail(sent[index], *replies.connection_error);
         }
     }
 }
 
-void PgBatch::take_reply(Job& job, const PgReply& reply) {
+void PgBatch::handle_reply(Job& job, const PgReply& reply) {
     if (reply.error) {
-        take_error(job, *reply.error);
+        handle_error(job, *reply.error);
     } else if (reply.rows) {
-        take_rows(job, reply.rows);
-    } else if (!std::exchange(job.alone, true)) {
-        todo_.push_back(std::move(job));  // undone with what it shared a transaction with
+        handle_rows(job, reply.rows);
+    } else if (!std::exchange(job.isolated, true)) {
+        pending_.push_back(std::move(job));  // Another statement in the same transaction failed.
     } else {
-        fail(job, not_applied(StoreError::Kind::refused, "the database gave no rows"));
+        fail(job, not_applied(StoreError::Kind::rejected, "the database returned no result"));
     }
 }
 
-void PgBatch::take_error(Job& job, const PgError& error) {
+void PgBatch::handle_error(Job& job, const PgError& error) {
     switch (recovery_action(error.sqlstate)) {
         case RecoveryAction::retry:
             if (job.tries++ < retries_max) {
-                todo_.push_back(std::move(job));
+                pending_.push_back(std::move(job));
                 return;
             }
             break;
-        case RecoveryAction::run_singly:
-            if (job.places.size() > 1) {
-                for (const auto place : job.places)
-                    todo_.push_back(Job{job.task, job.slot, job.with_request, {place}, job.tries, true});
+        case RecoveryAction::run_individually:
+            if (job.indexes.size() > 1) {
+                for (const auto index : job.indexes)
+                    pending_.push_back(Job{job.task, job.partition, job.with_request, {index}, job.tries, true});
                 return;
             }
             break;
-        case RecoveryAction::reconnect: wants_reconnect_ = true; break;
-        case RecoveryAction::give_up: break;
+        case RecoveryAction::reconnect: needs_reconnect_ = true; break;
+        case RecoveryAction::fail: break;
     }
     fail(job, to_store_error(error));
 }
 
-void PgBatch::take_rows(const Job& job, const PgResult& rows) {
+void PgBatch::handle_rows(const Job& job, const PgResult& rows) {
     switch (job.task) {
         case Task::claim:
-        case Task::take: return take_claims(job, rows);
-        case Task::find_existing: return take_existing(job, rows);
+        case Task::reclaim: return handle_claims(job, rows);
+        case Task::find_existing: return handle_existing(job, rows);
         case Task::complete:
         case Task::release:
         case Task::mark_unknown:
         case Task::renew:
-        case Task::put_chunk: return take_changes(job, rows);
-        case Task::verify: return take_verified(job, rows);
-        case Task::lookup: return take_lookups(job, rows);
-        case Task::get_chunk: return take_chunks(job, rows);
-        case Task::delete_record: return take_deleted(job, rows);
-        case Task::verify_deleted: return take_verified_deleted(job, rows);
+        case Task::put_chunk: return handle_writes(job, rows);
+        case Task::verify: return handle_verified(job, rows);
+        case Task::lookup: return handle_lookups(job, rows);
+        case Task::get_chunk: return handle_chunks(job, rows);
+        case Task::delete_record: return handle_deleted(job, rows);
+        case Task::verify_deleted: return handle_verified_deleted(job, rows);
         case Task::drop_old_chunks: return;
     }
 }
 
-/// Whether a statement that reads was made for generations that are no longer all: what it did not find may lie where
-/// it did not look. Its operations begin again with what the generations are now.
+/// Returns whether the partitions have rotated since the snapshot was taken. If so, the read may have missed records in
+/// the new partition, and its operations are restarted with a new snapshot.
 bool PgBatch::snapshot_is_stale(const Job& job, const PgResult& rows) {
-    constexpr int number_column = 0;  // the first one of every statement that reads
-    if (PQntuples(rows.get()) > 0 && read_pg_number(rows, 0, number_column) == view_->partitions.number) return false;
-    wants_view_ = true;
-    for (const auto place : job.places) plan_again(place);
+    constexpr int number_column = 0;  // Every read returns the current sequence number in its first column.
+    if (PQntuples(rows.get()) > 0 && read_pg_number(rows, 0, number_column) == snapshot_->partitions.number)
+        return false;
+    needs_snapshot_ = true;
+    for (const auto index : job.indexes) restart(index);
     return true;
 }
 
-void PgBatch::take_claims(const Job& job, const PgResult& rows) {
-    const auto granted = job.task == Task::claim ? ClaimDecision::fresh : ClaimDecision::take_over;
-    const auto unmatched = match_rows(*batch_, job.places, rows, claim_column::id, [&](std::size_t place, int row) {
-        results_[place] = ClaimOutcome(read_claimed(rows, row, granted));
-        if (granted != ClaimDecision::fresh) plan(Task::drop_old_chunks, view_->partitions.current, place);
+void PgBatch::handle_claims(const Job& job, const PgResult& rows) {
+    const auto decision = job.task == Task::claim ? ClaimDecision::fresh : ClaimDecision::take_over;
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, claim_column::id, [&](std::size_t index, int row) {
+        results_[index] = ClaimOutcome(read_claimed(rows, row, decision));
+        if (decision != ClaimDecision::fresh) plan(Task::drop_old_chunks, snapshot_->partitions.current, index);
     });
-    for (const auto place : unmatched) plan(Task::find_existing, view_->partitions.current, place);
+    for (const auto index : unmatched) plan(Task::find_existing, snapshot_->partitions.current, index);
 }
 
-void PgBatch::take_existing(const Job& job, const PgResult& rows) {
+void PgBatch::handle_existing(const Job& job, const PgResult& rows) {
     if (snapshot_is_stale(job, rows)) return;
-    const auto unmatched = match_rows(*batch_, job.places, rows, record_column::id,
-                                      [&](std::size_t place, int row) { resolve_claim(place, rows, row); });
-    for (const auto place : unmatched) plan_again(place);
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, record_column::id,
+                                      [&](std::size_t index, int row) { resolve_claim(index, rows, row); });
+    for (const auto index : unmatched) restart(index);
 }
 
-/// A claim meets the record in `row`.
-void PgBatch::resolve_claim(std::size_t place, const PgResult& rows, int row) {
-    const auto& claim = std::get<Claim>((*batch_)[place]);
-    const auto [stored, slot, now_ms] = read_record_row(rows, row);
+/// Resolves a claim against the existing record in `row`.
+void PgBatch::resolve_claim(std::size_t index, const PgResult& rows, int row) {
+    const auto& claim = std::get<Claim>((*batch_)[index]);
+    const auto [stored, partition, now_ms] = read_record_row(rows, row);
     switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), now_ms)) {
         case ClaimDecision::fresh: break;
-        case ClaimDecision::repeat: results_[place] = ClaimOutcome(claimed_of(ClaimDecision::repeat, stored)); break;
+        case ClaimDecision::repeat: results_[index] = ClaimOutcome(make_claimed(ClaimDecision::repeat, stored)); break;
         case ClaimDecision::existing: {
             auto record = read_record(rows, row, stored, effective_state(stored, now_ms).value_or(stored.state));
-            results_[place] =
+            results_[index] =
                 record ? OperationResult(ClaimOutcome(std::move(*record))) : OperationResult(record.error());
             break;
         }
         case ClaimDecision::after_expiry:
-        case ClaimDecision::take_over: replan(Task::take, slot, place); break;
+        case ClaimDecision::take_over: replan(Task::reclaim, partition, index); break;
     }
 }
 
-void PgBatch::take_changes(const Job& job, const PgResult& rows) {
-    const auto unmatched = match_rows(*batch_, job.places, rows, 0,
-                                      [&](std::size_t place, int) { results_[place] = WriteResult::applied; });
-    for (const auto place : unmatched) plan(Task::verify, view_->partitions.current, place);
+void PgBatch::handle_writes(const Job& job, const PgResult& rows) {
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, 0,
+                                      [&](std::size_t index, int) { results_[index] = WriteResult::applied; });
+    for (const auto index : unmatched) plan(Task::verify, snapshot_->partitions.current, index);
 }
 
-void PgBatch::take_verified(const Job& job, const PgResult& rows) {
+void PgBatch::handle_verified(const Job& job, const PgResult& rows) {
     if (snapshot_is_stale(job, rows)) return;
-    const auto unmatched = match_rows(*batch_, job.places, rows, verify_column::id, [&](std::size_t place, int row) {
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, verify_column::id, [&](std::size_t index, int row) {
         StoredRecord stored;
         stored.owner = read_pg_owner(rows, row, verify_column::owner);
         stored.attempt = static_cast<std::uint32_t>(read_pg_number(rows, row, verify_column::attempt));
         stored.state = static_cast<core::State>(read_pg_number(rows, row, verify_column::state));
         stored.reason = pg_bytes(rows, row, verify_column::reason);
         stored.upstream_committed = read_pg_bool(rows, row, verify_column::upstream_committed);
-        const auto step = std::visit(TransitionFor{&stored}, (*batch_)[place]);
-        if (step == Transition::write) {
-            // It lies in another generation than the one that was tried, or came there just now.
-            replan(task_of((*batch_)[place]), static_cast<PartitionId>(read_pg_number(rows, row, verify_column::slot)),
-                   place);
+        const auto transition = std::visit(TransitionFor{&stored}, (*batch_)[index]);
+        if (transition == Transition::write) {
+            // The record is in a different partition, or was moved while the write ran.
+            replan(initial_task((*batch_)[index]),
+                   static_cast<PartitionId>(read_pg_number(rows, row, verify_column::partition)), index);
         } else {
-            results_[place] = write_result(step);
+            results_[index] = write_result(transition);
         }
     });
-    for (const auto place : unmatched) {
-        const auto step = std::visit(TransitionFor{nullptr}, (*batch_)[place]);
-        results_[place] = write_result(step);
+    for (const auto index : unmatched) {
+        const auto transition = std::visit(TransitionFor{nullptr}, (*batch_)[index]);
+        results_[index] = write_result(transition);
     }
 }
 
-void PgBatch::take_lookups(const Job& job, const PgResult& rows) {
+void PgBatch::handle_lookups(const Job& job, const PgResult& rows) {
     if (snapshot_is_stale(job, rows)) return;
-    for (const auto place : job.places) results_[place] = std::optional<Record>();
-    match_rows(*batch_, job.places, rows, record_column::id, [&](std::size_t place, int row) {
-        const auto [stored, slot, now_ms] = read_record_row(rows, row);
+    for (const auto index : job.indexes) results_[index] = std::optional<Record>();
+    match_rows(*batch_, job.indexes, rows, record_column::id, [&](std::size_t index, int row) {
+        const auto [stored, partition, now_ms] = read_record_row(rows, row);
         const auto state = effective_state(stored, now_ms);
         if (!state) return;
         auto record = read_record(rows, row, stored, *state);
-        results_[place] =
+        results_[index] =
             record ? OperationResult(std::optional<Record>(std::move(*record))) : OperationResult(record.error());
     });
 }
 
-void PgBatch::take_chunks(const Job& job, const PgResult& rows) {
+void PgBatch::handle_chunks(const Job& job, const PgResult& rows) {
     if (snapshot_is_stale(job, rows)) return;
-    for (const auto place : job.places) results_[place] = std::optional<std::string>();
-    match_rows(*batch_, job.places, rows, chunk_column::id, [&](std::size_t place, int row) {
-        results_[place] = std::optional<std::string>(pg_bytes(rows, row, chunk_column::bytes));
+    for (const auto index : job.indexes) results_[index] = std::optional<std::string>();
+    match_rows(*batch_, job.indexes, rows, chunk_column::id, [&](std::size_t index, int row) {
+        results_[index] = std::optional<std::string>(pg_bytes(rows, row, chunk_column::bytes));
     });
 }
 
-/// A record that was carried from one generation to another in just that moment was not seen in either: hence the
-/// second look.
-void PgBatch::take_deleted(const Job& job, const PgResult& rows) {
-    const auto verify = [this](std::size_t place) { plan(Task::verify_deleted, view_->partitions.current, place); };
-    const auto unmatched = match_rows(*batch_, job.places, rows, delete_column::id, [&](std::size_t place, int row) {
+/// Schedules a verification for each deletion, because the statement misses a record that is concurrently moved between
+/// partitions.
+void PgBatch::handle_deleted(const Job& job, const PgResult& rows) {
+    const auto verify = [this](std::size_t index) { plan(Task::verify_deleted, snapshot_->partitions.current, index); };
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, delete_column::id, [&](std::size_t index, int row) {
         if (pg_is_null(rows, row, delete_column::at)) {
-            results_[place] = WriteResult::stale;  // its request is still to be sent
+            results_[index] = WriteResult::stale;  // The stored request still awaits delivery.
             return;
         }
-        deleted_at_[place] = read_pg_ms(rows, row, delete_column::at);
-        verify(place);
+        deleted_at_[index] = read_pg_ms(rows, row, delete_column::at);
+        verify(index);
     });
-    for (const auto place : unmatched) verify(place);
+    for (const auto index : unmatched) verify(index);
 }
 
-void PgBatch::take_verified_deleted(const Job& job, const PgResult& rows) {
+void PgBatch::handle_verified_deleted(const Job& job, const PgResult& rows) {
     if (snapshot_is_stale(job, rows)) return;
-    const auto unmatched = match_rows(*batch_, job.places, rows, record_column::id, [&](std::size_t place, int row) {
-        const auto [stored, slot, now_ms] = read_record_row(rows, row);
-        const auto step = transition_for(std::get<Delete>((*batch_)[place]), &stored, now_ms);
-        const bool noted = deleted_at_[place] != 0;
-        if (noted && stored.created_ms >= deleted_at_[place]) {
-            results_[place] = WriteResult::applied;  // a new life that began after the old one was taken away
-        } else if (step == Transition::stale) {
-            results_[place] = WriteResult::stale;
+    const auto unmatched = match_rows(*batch_, job.indexes, rows, record_column::id, [&](std::size_t index, int row) {
+        const auto [stored, partition, now_ms] = read_record_row(rows, row);
+        const auto transition = transition_for(std::get<Delete>((*batch_)[index]), &stored, now_ms);
+        const bool was_deleted = deleted_at_[index] != 0;
+        if (was_deleted && stored.created_ms >= deleted_at_[index]) {
+            results_[index] = WriteResult::applied;  // The key was claimed again after the deletion.
+        } else if (transition == Transition::stale) {
+            results_[index] = WriteResult::stale;
         } else {
-            plan_again(place);
+            restart(index);
         }
     });
-    for (const auto place : unmatched) {
-        if (deleted_at_[place] != 0) {
-            results_[place] = WriteResult::applied;
+    for (const auto index : unmatched) {
+        if (deleted_at_[index] != 0) {
+            results_[index] = WriteResult::applied;
         } else {
-            plan_again(place);  // it ran then, and is gone now
+            restart(index);  // The record was in flight during the deletion, so no invalidation was written.
         }
     }
 }
 
-void PgBatch::give_up(const StoreError& fault) {
-    for (const auto& job : sent_) fail(job, fault);
-    for (const auto& job : todo_) {
-        auto certain = fault;
+void PgBatch::fail_remaining(const StoreError& error) {
+    for (const auto& job : sent_) fail(job, error);
+    for (const auto& job : pending_) {
+        auto job_error = error;
         if (job.task != Task::verify && job.task != Task::verify_deleted)
-            certain.certainty = StoreError::Certainty::not_applied;
-        fail(job, certain);
+            job_error.certainty = StoreError::Certainty::not_applied;
+        fail(job, job_error);
     }
     sent_.clear();
-    todo_.clear();
+    pending_.clear();
 }
 
-void PgBatch::fail(const Job& job, StoreError fault) {
+void PgBatch::fail(const Job& job, StoreError error) {
     switch (job.task) {
-        case Task::drop_old_chunks: return;  // the claim itself is durable, and removal will find what is left
+        case Task::drop_old_chunks: return;  // The claim is already durable, and the reaper deletes leftover chunks.
         case Task::lookup:
         case Task::get_chunk:
-        case Task::find_existing: fault.certainty = StoreError::Certainty::not_applied; break;
+        case Task::find_existing: error.certainty = StoreError::Certainty::not_applied; break;
         case Task::claim:
-        case Task::take:
+        case Task::reclaim:
         case Task::complete:
         case Task::release:
         case Task::mark_unknown:
@@ -346,73 +349,77 @@ void PgBatch::fail(const Job& job, StoreError fault) {
         case Task::verify_deleted:
         case Task::verify: break;
     }
-    for (const auto place : job.places) results_[place] = fault;
+    for (const auto index : job.indexes) results_[index] = error;
 }
 
-/// Claims and completions come in every batch of a busy proxy: together they cost one commit instead of two. They are
-/// sent in one order always, so that two instances do not wait for each other.
+/// Returns whether the job runs in the shared transaction. Under load, every batch has both claims and completions, so
+/// combining them saves a commit. They are always sent in the same order to avoid deadlocks between instances.
 bool PgBatch::shares_commit(const Job& job) {
-    return (job.task == Task::claim || job.task == Task::complete) && job.tries == 0 && !job.alone;
+    return (job.task == Task::claim || job.task == Task::complete) && job.tries == 0 && !job.isolated;
 }
 
 std::vector<PgQuery> PgBatch::next_round() {
-    sent_ = std::exchange(todo_, {});
-    const auto place_of = [](const Job& job) { return std::tuple(job.task, job.slot, job.with_request); };
-    const auto in_order = [&](const Job& left, const Job& right) {
-        return shares_commit(left) && (!shares_commit(right) || place_of(left) < place_of(right));
+    sent_ = std::exchange(pending_, {});
+    const auto sort_key = [](const Job& job) { return std::tuple(job.task, job.partition, job.with_request); };
+    const auto precedes = [&](const Job& left, const Job& right) {
+        return shares_commit(left) && (!shares_commit(right) || sort_key(left) < sort_key(right));
     };
-    std::stable_sort(sent_.begin(), sent_.end(), in_order);
+    std::stable_sort(sent_.begin(), sent_.end(), precedes);
     std::vector<PgQuery> queries;
     queries.reserve(sent_.size());
     for (const auto& job : sent_) {
-        queries.push_back(query_of(job));
-        queries.back().joins = queries.size() > 1 && shares_commit(job);
+        queries.push_back(make_query(job));
+        queries.back().joins_previous = queries.size() > 1 && shares_commit(job);
     }
     return queries;
 }
 
 template <class Op>
-std::vector<const Op*> PgBatch::operations_of(const Job& job) const {
+std::vector<const Op*> PgBatch::job_operations(const Job& job) const {
     std::vector<const Op*> operations;
-    operations.reserve(job.places.size());
-    for (const auto place : job.places) operations.push_back(&std::get<Op>((*batch_)[place]));
+    operations.reserve(job.indexes.size());
+    for (const auto index : job.indexes) operations.push_back(&std::get<Op>((*batch_)[index]));
     return operations;
 }
 
-std::vector<RecordId> PgBatch::ids_of(const Job& job) const {
+std::vector<RecordId> PgBatch::job_ids(const Job& job) const {
     std::vector<RecordId> ids;
-    ids.reserve(job.places.size());
-    for (const auto place : job.places) ids.push_back(id_of((*batch_)[place]));
+    ids.reserve(job.indexes.size());
+    for (const auto index : job.indexes) ids.push_back(operation_id((*batch_)[index]));
     return ids;
 }
 
-PgQuery PgBatch::query_of(const Job& job) const {
-    const auto& all = *view_->statements;
-    const auto& here = all.slots.at(job.slot);
-    const auto number = view_->partitions.number;
-    const bool keeps = job.with_request == WithRequest::yes;
+PgQuery PgBatch::make_query(const Job& job) const {
+    const auto& statements = *snapshot_->statements;
+    const auto& per_partition = statements.by_partition.at(job.partition);
+    const auto number = snapshot_->partitions.number;
+    const bool with_request = job.with_request == WithRequest::yes;
     switch (job.task) {
         case Task::claim:
-            return claim_query(keeps ? all.claim_with_request : all.claim, operations_of<Claim>(job), number,
-                               job.with_request);
-        case Task::take:
-            return claim_query(keeps ? here.take_with_request : here.take, operations_of<Claim>(job), number,
-                               job.with_request);
+            return claim_query(with_request ? statements.claim_with_request : statements.claim,
+                               job_operations<Claim>(job), number, job.with_request);
+        case Task::reclaim:
+            return claim_query(with_request ? per_partition.reclaim_with_request : per_partition.reclaim,
+                               job_operations<Claim>(job), number, job.with_request);
         case Task::complete:
-            return complete_query(keeps ? here.complete_with_request : here.complete, operations_of<Complete>(job),
-                                  number);
+            return complete_query(with_request ? per_partition.complete_with_request : per_partition.complete,
+                                  job_operations<Complete>(job), number);
         case Task::release:
-            return release_query(keeps ? here.release_with_request : here.release, operations_of<Release>(job));
-        case Task::mark_unknown: return mark_unknown_query(here.mark_unknown, operations_of<MarkUnknown>(job), number);
-        case Task::renew: return renew_query(here.renew, operations_of<Renew>(job), number);
-        case Task::put_chunk: return put_chunk_query(here.put_chunk, operations_of<PutChunk>(job));
-        case Task::get_chunk: return get_chunk_query(all.get_chunk, operations_of<GetChunk>(job));
-        case Task::delete_record: return delete_record_query(all.delete_record, operations_of<Delete>(job), number);
-        case Task::drop_old_chunks: return drop_old_chunks_query(all.drop_old_chunks, operations_of<Claim>(job));
+            return release_query(with_request ? per_partition.release_with_request : per_partition.release,
+                                 job_operations<Release>(job));
+        case Task::mark_unknown:
+            return mark_unknown_query(per_partition.mark_unknown, job_operations<MarkUnknown>(job), number);
+        case Task::renew: return renew_query(per_partition.renew, job_operations<Renew>(job), number);
+        case Task::put_chunk: return put_chunk_query(per_partition.put_chunk, job_operations<PutChunk>(job));
+        case Task::get_chunk: return get_chunk_query(statements.get_chunk, job_operations<GetChunk>(job));
+        case Task::delete_record:
+            return delete_record_query(statements.delete_record, job_operations<Delete>(job), number);
+        case Task::drop_old_chunks:
+            return drop_old_chunks_query(statements.drop_old_chunks, job_operations<Claim>(job));
         case Task::lookup:
         case Task::find_existing:
-        case Task::verify_deleted: return ids_query(all.lookup, ids_of(job));
-        case Task::verify: return ids_query(all.verify, ids_of(job));
+        case Task::verify_deleted: return ids_query(statements.lookup, job_ids(job));
+        case Task::verify: return ids_query(statements.verify, job_ids(job));
     }
     return {};
 }

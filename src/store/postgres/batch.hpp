@@ -1,7 +1,7 @@
 #pragma once
-// Carries a batch through its pipelines without doing any I/O: says which statements to send next, takes what came of
-// them, and in the end has a result for every operation. Most batches are done after one round; records that stood in
-// the way, changes that found their record elsewhere or moved on, and statements that failed need another.
+// The state machine that executes a batch on PostgreSQL. It performs no I/O: it produces the statements for each round
+// trip and consumes their replies until every operation has a result. Most batches need one round. Claims for existing
+// keys, writes that affect no rows and failed statements need more.
 
 #include <memory>
 #include <optional>
@@ -17,95 +17,96 @@ namespace oncegate::store {
 
 class PgBatch {
  public:
-    /// `batch` must outlive the object.
-    PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> view,
-            ClaimStrategy order = ClaimStrategy::try_first);
+    /// Plans the first round of statements for `batch`, which must outlive this object.
+    PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> snapshot,
+            ClaimStrategy strategy = ClaimStrategy::insert_first);
 
-    /// False when every operation has its result.
-    bool has_work() const { return !todo_.empty(); }
+    /// Returns whether another round is needed.
+    bool has_work() const { return !pending_.empty(); }
 
-    /// Whether the generations have moved on: use() must bring what they are now before the next round.
-    bool wants_view() const { return wants_view_; }
-    void use(std::shared_ptr<const PartitionSnapshot> view);
+    /// Returns whether the partitions have rotated. If so, call set_snapshot() before the next round.
+    bool needs_snapshot() const { return needs_snapshot_; }
+    void set_snapshot(std::shared_ptr<const PartitionSnapshot> snapshot);
 
-    /// The statements of the next round. Their replies go to take() before the next call.
+    /// Returns the statements for the next round. Pass their replies to handle_replies() before calling this again.
     std::vector<PgQuery> next_round();
 
-    /// What came of the last round. Replies may be missing at the end: their operations get `replies.broken`.
-    void take(const PgReplies& replies);
+    /// Processes the replies of the last round. Operations without a reply fail with `replies.connection_error`.
+    void handle_replies(const PgReplies& replies);
 
-    /// Nothing more can be sent: what has no result yet gets this fault, with the certainty that its progress allows.
-    void give_up(const StoreError& fault);
+    /// Fails all unfinished operations with `error`. Those that cannot have changed the store are reported as not
+    /// applied.
+    void fail_remaining(const StoreError& error);
 
-    /// Whether a reply said that this server should be left.
-    bool wants_reconnect() const { return wants_reconnect_; }
+    /// Returns whether a reply showed that the server is no longer usable.
+    bool needs_reconnect() const { return needs_reconnect_; }
 
     std::vector<OperationResult> results() { return std::move(results_); }
 
  private:
     enum class Task : std::uint8_t {
         claim,
-        find_existing,  ///< claims that took nothing, or look first: what stands?
-        take,           ///< claims of a record that is there
+        find_existing,  ///< reads the record for a claim that inserted nothing, or for lookup_first
+        reclaim,        ///< claims an expired record or takes over an unknown one
         complete,
         release,
         mark_unknown,
         renew,
         put_chunk,
-        verify,  ///< changes that changed nothing: elsewhere, a repeat, or stale?
+        verify,  ///< determines why a write affected no rows
         lookup,
         get_chunk,
         delete_record,
-        verify_deleted,   ///< withdrawals: is the record gone wherever it lay?
-        drop_old_chunks,  ///< claims that began a new life or took over
+        verify_deleted,   ///< checks that a deleted record is absent from all partitions
+        drop_old_chunks,  ///< deletes the chunks of previous owners after a reclaim
     };
 
-    /// One statement to send: a task and the operations (places in the batch) it works on, in one slot where the task
-    /// is a slot's.
+    /// One statement to send. `indexes` selects its operations from the batch. `partition` applies only to tasks that
+    /// have per-partition statements.
     struct Job {
         Task task;
-        PartitionId slot = 0;
+        PartitionId partition = 0;
         WithRequest with_request = WithRequest::no;
-        std::vector<std::size_t> places;
+        std::vector<std::size_t> indexes;
         unsigned tries = 0;
-        bool alone = false;  ///< what it was sent with failed: no other operations, and a transaction of its own
+        bool isolated = false;  ///< set after a shared statement or transaction failed; the job then runs separately
     };
 
-    static Task task_of(const Operation& operation);
+    static Task initial_task(const Operation& operation);
     static bool shares_commit(const Job& job);
-    void plan(Task task, PartitionId slot, std::size_t place);
-    void replan(Task task, PartitionId slot, std::size_t place);
-    void plan_again(std::size_t place);
-    PgQuery query_of(const Job& job) const;
+    void plan(Task task, PartitionId partition, std::size_t index);
+    void replan(Task task, PartitionId partition, std::size_t index);
+    void restart(std::size_t index);
+    PgQuery make_query(const Job& job) const;
     template <class Op>
-    std::vector<const Op*> operations_of(const Job& job) const;
-    std::vector<RecordId> ids_of(const Job& job) const;
+    std::vector<const Op*> job_operations(const Job& job) const;
+    std::vector<RecordId> job_ids(const Job& job) const;
 
-    void take_reply(Job& job, const PgReply& reply);
-    void take_error(Job& job, const PgError& error);
-    void take_rows(const Job& job, const PgResult& rows);
-    void take_claims(const Job& job, const PgResult& rows);
-    void take_existing(const Job& job, const PgResult& rows);
-    void take_changes(const Job& job, const PgResult& rows);
-    void take_verified(const Job& job, const PgResult& rows);
-    void take_lookups(const Job& job, const PgResult& rows);
-    void take_chunks(const Job& job, const PgResult& rows);
-    void take_deleted(const Job& job, const PgResult& rows);
-    void take_verified_deleted(const Job& job, const PgResult& rows);
+    void handle_reply(Job& job, const PgReply& reply);
+    void handle_error(Job& job, const PgError& error);
+    void handle_rows(const Job& job, const PgResult& rows);
+    void handle_claims(const Job& job, const PgResult& rows);
+    void handle_existing(const Job& job, const PgResult& rows);
+    void handle_writes(const Job& job, const PgResult& rows);
+    void handle_verified(const Job& job, const PgResult& rows);
+    void handle_lookups(const Job& job, const PgResult& rows);
+    void handle_chunks(const Job& job, const PgResult& rows);
+    void handle_deleted(const Job& job, const PgResult& rows);
+    void handle_verified_deleted(const Job& job, const PgResult& rows);
 
-    void resolve_claim(std::size_t place, const PgResult& rows, int row);
+    void resolve_claim(std::size_t index, const PgResult& rows, int row);
     bool snapshot_is_stale(const Job& job, const PgResult& rows);
-    void fail(const Job& job, StoreError fault);
+    void fail(const Job& job, StoreError error);
 
     const Batch* batch_;
-    std::shared_ptr<const PartitionSnapshot> view_;
-    std::vector<Job> todo_;
+    std::shared_ptr<const PartitionSnapshot> snapshot_;
+    std::vector<Job> pending_;
     std::vector<Job> sent_;
     std::vector<OperationResult> results_;
-    std::vector<unsigned> rounds_;          ///< how often each operation had to begin again
-    std::vector<std::int64_t> deleted_at_;  ///< when the note of each withdrawal was left; 0: none
-    bool wants_view_ = false;
-    bool wants_reconnect_ = false;
+    std::vector<unsigned> rounds_;          ///< the number of restarts of each operation
+    std::vector<std::int64_t> deleted_at_;  ///< the invalidation time of each Delete, or 0 if none was written
+    bool needs_snapshot_ = false;
+    bool needs_reconnect_ = false;
 };
 
 }  // namespace oncegate::store

@@ -5,22 +5,22 @@
 namespace oncegate::store {
 namespace {
 
-/// Fewer claims than this in one batch are no storm.
+/// The minimum number of claims in a batch for it to indicate a retry storm.
 constexpr std::size_t storm_claims_min = 4;
 
 }  // namespace
 
-ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy before) {
+ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy previous) {
     std::size_t claims = 0;
-    std::size_t met_records = 0;
+    std::size_t existing = 0;
     for (const auto& result : results) {
         const auto* outcome = std::get_if<ClaimOutcome>(&result);
         if (outcome == nullptr) continue;
         ++claims;
-        if (std::holds_alternative<Record>(*outcome)) ++met_records;
+        if (std::holds_alternative<Record>(*outcome)) ++existing;
     }
-    if (met_records * 4 < claims * 3) return ClaimStrategy::try_first;
-    return claims < storm_claims_min ? before : ClaimStrategy::look_first;
+    if (existing * 4 < claims * 3) return ClaimStrategy::insert_first;
+    return claims < storm_claims_min ? previous : ClaimStrategy::lookup_first;
 }
 
 }  // namespace oncegate::store

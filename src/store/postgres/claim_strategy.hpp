@@ -1,7 +1,6 @@
 #pragma once
-// Whether the claims of a batch are tried at once, or looked up first. Both come to the same result: a claim that finds
-// a record in its way looks what stands there, and one that looked and found nothing is tried. Which is cheaper depends
-// on what most of them meet.
+// Chooses whether the claims of a batch start with an insert or a lookup. The result is the same, because a failed
+// insert is followed by a lookup and an empty lookup by an insert. The cheaper order depends on how many keys exist.
 
 #include <cstdint>
 #include <vector>
@@ -10,10 +9,10 @@
 
 namespace oncegate::store {
 
-enum class ClaimStrategy : std::uint8_t { try_first, look_first };
+enum class ClaimStrategy : std::uint8_t { insert_first, lookup_first };
 
-/// For the batch after the one that had these results. In a storm of retries, as after an outage, nearly every claim
-/// meets a record: to look first is then half the work.
-ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy before);
+/// Returns the strategy for the next batch, given the results of the last one. In a retry storm, for example after an
+/// outage, nearly all keys exist and starting with the lookup halves the work.
+ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy previous);
 
 }  // namespace oncegate::store

@@ -12,7 +12,7 @@
 namespace oncegate::store {
 namespace {
 
-/// Beyond every time in a record, and within what the database can hold: the year 9999.
+/// A time in the year 9999, which is later than any stored time but within the database's range.
 constexpr std::int64_t far_future_ms = 253'370'764'800'000;
 
 WriteResult applied_if_any_row(const PgReply& reply) {
@@ -66,99 +66,100 @@ std::optional<Item> first_row(const PgReply& reply) {
     return PQntuples(reply.rows.get()) > 0 ? std::optional(read(reply, 0)) : std::nullopt;
 }
 
-/// One command. Lives as long as it takes.
+/// Executes one command. The object must outlive the task that run() returns.
 class PgCommand {
  public:
-    PgCommand(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view)
-        : database_(database), view_(std::move(view)) {}
+    PgCommand(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot)
+        : database_(database), snapshot_(std::move(snapshot)) {}
 
     Task<StoreResult<CommandResult>> run(const DequeueDue& command) {
-        const auto except = between_lines(command.except);
+        const auto excluded_routes = join_with_newlines(command.excluded_routes);
         const auto until_ms = command.until_ms.value_or(far_future_ms);
-        auto query = query_of(sql().dequeue_due, {static_cast<std::int64_t>(command.limit), command.hold_for,
-                                                  PgValue::text(except), command.from_ms, until_ms});
+        auto query =
+            make_query(sql().dequeue_due, {static_cast<std::int64_t>(command.limit), command.visibility_timeout,
+                                           PgValue::text(excluded_routes), command.from_ms, until_ms});
         return fetch(std::move(query), all_rows<DueRequest, read_due>);
     }
 
     Task<StoreResult<CommandResult>> run(const FindScanBound& command) {
-        auto query = query_of(sql().find_scan_bound, {command.from_ms, static_cast<std::int64_t>(command.places)});
+        auto query = make_query(sql().find_scan_bound, {command.from_ms, static_cast<std::int64_t>(command.offset)});
         return fetch(std::move(query), first_row<std::int64_t, read_time>);
     }
 
     Task<StoreResult<CommandResult>> run(const Reschedule& command) {
         const std::int64_t after_ms = command.after ? command.after->count() : -1;
-        const std::int64_t anew = command.tries == Reschedule::RetryCount::reset ? 1 : 0;
+        const std::int64_t reset_tries = command.tries == Reschedule::RetryCount::reset ? 1 : 0;
         const std::int64_t unless_dead_lettered = command.unless_dead_lettered ? 1 : 0;
-        auto query = query_of(sql().reschedule,
-                              {command.id, command.created_ms, after_ms, PgValue::text(stored_reason(command)), anew,
-                               std::int64_t{command.attempt}, unless_dead_lettered,
-                               std::int64_t{command.maybe_executed}, std::int64_t{command.missing_route_count}});
+        auto query = make_query(sql().reschedule,
+                                {command.id, command.created_ms, after_ms, PgValue::text(stored_reason(command)),
+                                 reset_tries, std::int64_t{command.attempt}, unless_dead_lettered,
+                                 std::int64_t{command.maybe_executed}, std::int64_t{command.missing_route_count}});
         return fetch(std::move(query), applied_if_any_row);
     }
 
     Task<StoreResult<CommandResult>> run(const DropRequest& command) {
-        auto query = query_of(sql().drop_request, {command.id, command.created_ms});
+        auto query = make_query(sql().drop_request, {command.id, command.created_ms});
         return fetch(std::move(query), [](const PgReply&) { return WriteResult::applied; });
     }
 
     Task<StoreResult<CommandResult>> run(const FindRequest& command) {
-        auto query = query_of(sql().find_request, {command.id});
+        auto query = make_query(sql().find_request, {command.id});
         return fetch(std::move(query), first_row<DeliveryStatus, read_status>);
     }
 
     Task<StoreResult<CommandResult>> run(const ListDeadLetters& command) {
         const auto after = command.after ? std::string(command.after->begin(), command.after->end()) : std::string();
         auto query =
-            query_of(sql().list_dead_letters, {PgValue::blob(after), static_cast<std::int64_t>(command.limit)});
+            make_query(sql().list_dead_letters, {PgValue::blob(after), static_cast<std::int64_t>(command.limit)});
         return fetch(std::move(query), all_rows<DeliveryStatus, read_status>);
     }
 
-    /// Looks who has the turn, whether that one is still at it, and puts our name in its place: the last step fails
-    /// when somebody was quicker, so no lock is held between them.
+    /// Reads the current holder, checks that it is no longer in flight, and replaces it. The last step is a
+    /// compare-and-swap, so no database lock is needed between the statements.
     Task<StoreResult<CommandResult>> run(LockEntity command) {
-        auto question = query_of(sql().get_entity_lock, {command.entity});
-        const auto turn = co_await database_.execute(std::move(question));
-        if (!turn) co_return turn.error();
+        auto lock_query = make_query(sql().get_entity_lock, {command.entity});
+        const auto lock = co_await database_.execute(std::move(lock_query));
+        if (!lock) co_return lock.error();
         std::string holder;
-        if (PQntuples(turn->rows.get()) > 0) {
-            if (blob(*turn, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
-            holder = blob(*turn, 0, 1);
+        if (PQntuples(lock->rows.get()) > 0) {
+            if (blob(*lock, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
+            holder = blob(*lock, 0, 1);
         }
-        const std::string ours(command.id.begin(), command.id.end());
-        if (!holder.empty() && holder != ours) {
-            auto query = query_of(sql().is_running, {PgValue::blob(holder)});
+        const std::string own_id(command.id.begin(), command.id.end());
+        if (!holder.empty() && holder != own_id) {
+            auto query = make_query(sql().is_running, {PgValue::blob(holder)});
             const auto running = co_await database_.execute(std::move(query));
             if (!running) co_return running.error();
             if (read_pg_bool(running->rows, 0, 0)) co_return CommandResult(LockEntity::Status::busy);
         }
-        auto query = query_of(sql().lock_entity, {command.entity, PgValue::blob(command.sequence), command.id,
-                                                  PgValue::blob(holder), command.remember});
-        const auto taken = co_await database_.execute(std::move(query));
-        if (!taken) co_return taken.error();
-        const bool ours_now = PQntuples(taken->rows.get()) > 0;
-        co_return CommandResult(ours_now ? LockEntity::Status::taken : LockEntity::Status::busy);
+        auto query = make_query(sql().lock_entity, {command.entity, PgValue::blob(command.sequence), command.id,
+                                                    PgValue::blob(holder), command.retention});
+        const auto reply = co_await database_.execute(std::move(query));
+        if (!reply) co_return reply.error();
+        const bool is_acquired = PQntuples(reply->rows.get()) > 0;
+        co_return CommandResult(is_acquired ? LockEntity::Status::acquired : LockEntity::Status::busy);
     }
 
     Task<StoreResult<CommandResult>> run(const AdvanceSequence& command) {
         auto query =
-            query_of(sql().advance_sequence, {command.entity, PgValue::blob(command.sequence), command.remember});
+            make_query(sql().advance_sequence, {command.entity, PgValue::blob(command.sequence), command.retention});
         return fetch(std::move(query), applied_if_any_row);
     }
 
     Task<StoreResult<CommandResult>> run(const PutCheckpoint& command) {
-        auto query = query_of(sql().put_checkpoint,
-                              {command.token.id, command.token.owner, std::int64_t{command.token.attempt},
-                               PgValue::text(command.checkpoint.name), PgValue::text(command.checkpoint.state)});
+        auto query = make_query(sql().put_checkpoint,
+                                {command.token.id, command.token.owner, std::int64_t{command.token.attempt},
+                                 PgValue::text(command.checkpoint.name), PgValue::text(command.checkpoint.state)});
         return fetch(std::move(query), applied_if_any_row);
     }
 
     Task<StoreResult<CommandResult>> run(const GetCheckpoint& command) {
-        auto query = query_of(sql().get_checkpoint, {command.id, command.created_ms});
+        auto query = make_query(sql().get_checkpoint, {command.id, command.created_ms});
         return fetch(std::move(query), first_row<Checkpoint, read_checkpoint>);
     }
 
     Task<StoreResult<CommandResult>> run(ListRecords command) {
-        auto page = co_await list_records(database_, *view_, std::move(command));
+        auto page = co_await list_records(database_, *snapshot_, std::move(command));
         if (!page) co_return page.error();
         co_return CommandResult(std::move(*page));
     }
@@ -172,18 +173,18 @@ class PgCommand {
         co_return CommandResult(read(*reply));
     }
 
-    const PgCommandStatements& sql() const { return view_->statements->commands; }
+    const PgCommandStatements& sql() const { return snapshot_->statements->commands; }
 
     QueryRunner& database_;
-    std::shared_ptr<const PartitionSnapshot> view_;
+    std::shared_ptr<const PartitionSnapshot> snapshot_;
 };
 
 }  // namespace
 
-Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view,
+Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot,
                                              Command command) {
-    PgCommand one(database, std::move(view));
-    auto work = std::visit([&one](auto& what) { return one.run(std::move(what)); }, command);
+    PgCommand runner(database, std::move(snapshot));
+    auto work = std::visit([&runner](auto& alternative) { return runner.run(std::move(alternative)); }, command);
     co_return co_await std::move(work);
 }
 

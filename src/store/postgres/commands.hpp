@@ -1,6 +1,6 @@
 #pragma once
-// Carries out commands (store/command.hpp): each is one statement, or a few whose order is the point. Nothing here is
-// on the data path.
+// The PostgreSQL implementation of store/command.hpp. Each command is one statement or a short sequence of statements
+// and runs outside of batches.
 
 #include <memory>
 
@@ -11,8 +11,8 @@
 
 namespace oncegate::store {
 
-/// `view`: the generations as this process knows them; they are looked up anew where that matters.
-Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view,
+/// Runs `command` with the statements of `snapshot`, the latest partition snapshot known to this process.
+Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot,
                                              Command command);
 
 }  // namespace oncegate::store

@@ -18,7 +18,7 @@
 namespace oncegate::store {
 namespace {
 
-/// Any number that no other program locks by; serialises migrations of several processes (never used on the data path).
+/// Serializes migrations across processes. The lock key is arbitrary. Request processing never uses advisory locks.
 constexpr const char* migration_lock_sql = "SELECT pg_advisory_xact_lock(7236832098130573)";
 
 constexpr const char* versions_sql =
@@ -32,28 +32,28 @@ std::string search_path_sql(const std::string& schema) {
     return "SET LOCAL search_path TO " + pg_identifier(schema) + ";\n";
 }
 
-/// A step that waits for a table stops every claim behind it: so it does not wait long, and is tried again.
+/// A migration that waits for a table lock blocks all claims behind it, so it times out quickly and is retried.
 constexpr const char* lock_timeout_sql = "SET LOCAL lock_timeout = '100ms';\n";
 constexpr int tries_max = 20;
 constexpr const char* pause_sql = "SELECT pg_sleep(0.5)";
-/// How long a step itself may take: it may have many records to change.
-constexpr std::chrono::hours step_limit{1};
+/// The time limit for one migration, which may have to rewrite many records.
+constexpr std::chrono::hours migration_timeout{1};
 
-std::string record_step_sql(const Migration& step) {
-    return "INSERT INTO schema_migrations (version, name) VALUES (" + std::to_string(step.version) + ", '" +
-           std::string(step.name) + "');\n";
+std::string record_migration_sql(const Migration& migration) {
+    return "INSERT INTO schema_migrations (version, name) VALUES (" + std::to_string(migration.version) + ", '" +
+           std::string(migration.name) + "');\n";
 }
 
 void ignore_notice(void*, const PGresult*) {}
 
-/// A blocking connection, for start-up and migrations only. A server that does not answer in time is given up: a
-/// program must be able to start, and to end, whatever its database does.
+/// A blocking connection for startup and migrations. Every call has a timeout, so that an unresponsive database cannot
+/// prevent the process from starting or exiting.
 class BlockingPg {
  public:
     BlockingPg(const PgKeywords& keywords, milliseconds timeout) : timeout_(timeout) {
         const auto seconds = std::to_string(std::max<std::int64_t>(2, timeout.count() / 1000));
         std::vector<const char*> names = {"connect_timeout"};
-        std::vector<const char*> values = {seconds.c_str()};  // a later value, from the URL, wins
+        std::vector<const char*> values = {seconds.c_str()};  // A connect_timeout in the URL overrides this value.
         for (const auto& [name, value] : keywords) {
             names.push_back(name.c_str());
             values.push_back(value.c_str());
@@ -63,7 +63,7 @@ class BlockingPg {
         handle_.reset(PQconnectdbParams(names.data(), values.data(), 0));
         if (handle_) PQsetNoticeReceiver(handle_.get(), ignore_notice, nullptr);
         if (PQstatus(handle_.get()) != CONNECTION_OK)
-            first_error_ = "the database cannot be reached: " + pg_message(PQerrorMessage(handle_.get()));
+            first_error_ = "cannot connect to the database: " + pg_message(PQerrorMessage(handle_.get()));
     }
 
     /// Returns the first error, including a failure to connect. After an error, all statements are skipped.
@@ -75,8 +75,8 @@ class BlockingPg {
     void run(const std::string& sql) { run(sql, timeout_); }
     void run(const std::string& sql, milliseconds limit) { query(sql, nullptr, limit); }
 
-    /// The number that a query with one parameter gives; -1 when there is none.
-    int number(const std::string& sql, const std::string& parameter) {
+    /// Runs a query with one parameter and returns its integer result, or -1 on error or if there is no row.
+    int query_int(const std::string& sql, const std::string& parameter) {
         const auto result = query(sql, parameter.c_str(), timeout_);
         if (!result || PQntuples(result.get()) == 0) return -1;
         const std::string_view text(PQgetvalue(result.get(), 0, 0));
@@ -85,14 +85,14 @@ class BlockingPg {
         return value;
     }
 
-    /// What a query gives; empty when that is nothing.
-    std::string text(const std::string& sql) {
+    /// Runs a query and returns its text result, or an empty string on error or if there is no row.
+    std::string query_text(const std::string& sql) {
         const auto result = query(sql, nullptr, timeout_);
         if (!result || PQntuples(result.get()) == 0) return {};
         return PQgetvalue(result.get(), 0, 0);
     }
 
-    /// Whether that was somebody else's lock.
+    /// Returns whether the first error was a lock timeout or a deadlock.
     bool is_lock_error() const { return first_state_ == "55P03" || first_state_ == "40P01"; }
 
     void clear_error() {
@@ -107,42 +107,43 @@ class BlockingPg {
         const bool sent = parameter == nullptr ? PQsendQuery(handle_.get(), sql.c_str()) == 1
                                                : PQsendQueryParams(handle_.get(), sql.c_str(), 1, nullptr, &parameter,
                                                                    nullptr, nullptr, 0) == 1;
-        const auto until = std::chrono::steady_clock::now() + limit;
+        const auto deadline = std::chrono::steady_clock::now() + limit;
         PgResult last;
         bool failed = !sent;
         while (sent) {
-            if (!wait_for_result(until)) return {};
+            if (!wait_for_result(deadline)) return {};
             PgResult next(PQgetResult(handle_.get()));
             if (!next) break;
             const auto status = PQresultStatus(next.get());
             failed = failed || (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK);
-            if (failed) note_error(next);
+            if (failed) record_error(next);
             last = std::move(next);
         }
-        if (failed) note_error(last);
+        if (failed) record_error(last);
         return failed ? PgResult() : std::move(last);
     }
 
-    /// False when there is none in time: then the connection is of no use any more.
-    bool wait_for_result(std::chrono::steady_clock::time_point until) {
+    /// Waits until a result is available. On timeout, closes the connection and returns false.
+    bool wait_for_result(std::chrono::steady_clock::time_point deadline) {
         while (PQisBusy(handle_.get()) == 1) {
-            const auto left = std::chrono::ceil<milliseconds>(until - std::chrono::steady_clock::now());
+            const auto remaining = std::chrono::ceil<milliseconds>(deadline - std::chrono::steady_clock::now());
             pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
-            const int ready =
-                left.count() > 0 ? ::poll(&socket, 1, static_cast<int>(std::min(left, longest_wait).count())) : 0;
+            const int ready = remaining.count() > 0
+                                  ? ::poll(&socket, 1, static_cast<int>(std::min(remaining, poll_timeout_max).count()))
+                                  : 0;
             if (ready < 0 && errno == EINTR) continue;
-            if (ready == 0 && std::chrono::steady_clock::now() < until) continue;
+            if (ready == 0 && std::chrono::steady_clock::now() < deadline) continue;
             if (ready <= 0) {
-                if (first_error_.empty()) first_error_ = "the database did not answer in time";
+                if (first_error_.empty()) first_error_ = "timed out waiting for the database";
                 handle_.reset();
                 return false;
             }
-            if (PQconsumeInput(handle_.get()) != 1) return true;  // PQgetResult says what is wrong
+            if (PQconsumeInput(handle_.get()) != 1) return true;  // PQgetResult reports the error.
         }
         return true;
     }
 
-    void note_error(const PgResult& result) {
+    void record_error(const PgResult& result) {
         if (!first_error_.empty()) return;
         first_error_ = pg_message(PQerrorMessage(handle_.get()));
         if (first_error_.empty()) first_error_ = "the statement failed";
@@ -150,54 +151,54 @@ class BlockingPg {
         first_state_ = state == nullptr ? "" : state;
     }
 
-    static constexpr milliseconds longest_wait{1'000'000};  ///< what poll() takes
+    static constexpr milliseconds poll_timeout_max{1'000'000};  ///< fits in the int parameter of poll()
 
     milliseconds timeout_;
-    PgConn handle_;  ///< null once the server was given up: libpq then fails whatever is asked
+    PgConn handle_;  ///< null after a timeout, which makes all further libpq calls fail
     std::string first_error_;
     std::string first_state_;
 };
 
-/// 0 when there is no schema.
+/// Returns the schema version, or 0 if there is no schema.
 int read_version(BlockingPg& database, const std::string& schema) {
-    const int tables = database.number(
+    const int tables = database.query_int(
         "SELECT count(*) FROM pg_catalog.pg_tables WHERE schemaname = $1 AND tablename = 'schema_migrations'", schema);
     if (tables < 1) return 0;
     const auto sql =
         "SELECT coalesce(max(version), 0) FROM " + pg_identifier(schema) + ".schema_migrations WHERE version > $1::int";
-    return std::max(0, database.number(sql, "0"));
+    return std::max(0, database.query_int(sql, "0"));
 }
 
-/// What a session starts with. A statement that waited must see what was committed meanwhile (PgSql::gated_clock), so a
-/// role or a database that asks for more isolation cannot be used.
+/// Rejects a default isolation level above read committed. A statement that waits for a partition rotation must see the
+/// result of that rotation (see PgSql::rotation_guard_clock).
 Result<void, Error> check_isolation(BlockingPg& database, const std::string& schema) {
-    const auto slots = "SELECT count(*) FROM " + pg_identifier(schema) + ".generations WHERE $1 <> ''";
-    if (database.number(slots, "any") < 2) return {};  // they never turn
+    const auto partition_count_sql = "SELECT count(*) FROM " + pg_identifier(schema) + ".generations WHERE $1 <> ''";
+    if (database.query_int(partition_count_sql, "any") < 2) return {};  // A single partition never rotates.
 
-    constexpr const char* wrong =
+    constexpr const char* unsupported_isolation_sql =
         "SELECT count(*) FROM pg_catalog.pg_settings WHERE name = 'default_transaction_isolation' AND setting NOT IN"
         " ('read committed', 'read uncommitted') AND $1 <> ''";
-    if (database.number(wrong, "any") < 1) return {};
-    return Error{"the database's default_transaction_isolation must be 'read committed' for the role of store.url"};
+    if (database.query_int(unsupported_isolation_sql, "any") < 1) return {};
+    return Error{"default_transaction_isolation must be 'read committed' for the database role in store.url"};
 }
 
-/// The steps that are missing, inside a transaction that keeps other migrations out.
-Result<void, Error> run_steps(BlockingPg& database, const std::string& schema) {
+/// Applies the missing migrations in one transaction, under the migration lock.
+Result<void, Error> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
     // IF NOT EXISTS would require the CREATE privilege even when the schema exists.
-    if (database.number("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
+    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
         database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));
     const int found = read_version(database, schema);
     const auto known = static_cast<int>(postgres_migrations().size());
     if (found < known) database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
     if (!database.status()) return database.status();
-    for (const auto& step : postgres_migrations()) {
-        if (step.version <= found) continue;
-        database.run(std::string(step.sql) + record_step_sql(step), step_limit);
-        if (!database.status()) return Error{fmt::format("{}: {}", step.name, database.status().error().message)};
+    for (const auto& migration : postgres_migrations()) {
+        if (migration.version <= found) continue;
+        database.run(std::string(migration.sql) + record_migration_sql(migration), migration_timeout);
+        if (!database.status()) return Error{fmt::format("{}: {}", migration.name, database.status().error().message)};
     }
     database.run("COMMIT");
     return found > known ? check_schema_version(found, known) : database.status();
@@ -214,20 +215,20 @@ class PgDatabase final : public Database {
 
     std::unique_ptr<Backend> connect(Executor) override { return make_pg_backend(setup_); }
 
-    /// One: the threads' connections already overlap each other's commits, and a second one each would halve the
-    /// batches, which costs more than it gains (measured: 83 us of database CPU a request with one, 138 with two, fewer
-    /// requests a second).
+    /// Returns 1. Commits from different threads already overlap, and a second connection per thread would halve the
+    /// batch size. In measurements, it raised database CPU time per request from 83 us to 138 us and lowered
+    /// throughput.
     std::size_t connections_per_thread() const override { return 1; }
 
     Result<void, Error> migrate() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
         for (int tries = 1;; ++tries) {
-            auto result = run_steps(database, options_.schema);
+            auto result = run_migrations(database, options_.schema);
             if (result) return check_isolation(database, options_.schema);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
                 return Error{result.error().message +
-                             " (somebody else is at these tables: another migration, or a backup)"};
+                             " (another session, such as a migration or backup, holds a lock; try again later)"};
             database.clear_error();
             database.run("ROLLBACK");
             database.run(pause_sql, options_.timeout + std::chrono::seconds(1));
@@ -237,7 +238,8 @@ class PgDatabase final : public Database {
     std::string migration_sql() const override {
         std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
                           search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
-        for (const auto& step : postgres_migrations()) sql.append(step.sql).append(record_step_sql(step)).append("\n");
+        for (const auto& migration : postgres_migrations())
+            sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
         return sql + "COMMIT;\n";
     }
 
@@ -252,7 +254,7 @@ class PgDatabase final : public Database {
 
     std::string log_secret() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
-        return database.text("SELECT secret FROM " + pg_identifier(options_.schema) + ".log_secret");
+        return database.query_text("SELECT secret FROM " + pg_identifier(options_.schema) + ".log_secret");
     }
 
  private:

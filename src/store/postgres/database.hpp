@@ -1,5 +1,5 @@
 #pragma once
-// PostgreSQL as a store: its schema, and backends that each hold one connection.
+// The PostgreSQL store. It manages the schema and creates backends with one connection each.
 
 #include <memory>
 #include <string>
@@ -9,14 +9,14 @@
 namespace oncegate::store {
 
 struct PostgresOptions {
-    std::string url;  ///< anything libpq takes, several hosts included
+    std::string url;  ///< any libpq connection string, which may list several hosts
     std::string schema = "oncegate";
     milliseconds timeout{2000};
-    /// The SQL expression that tells the time. Only tests set another one, to move the store's clock.
+    /// The SQL expression for the current time. Tests override it to advance the store's clock.
     std::string clock_sql = "clock_timestamp()";
 };
 
-/// Throws std::invalid_argument when the URL cannot be parsed.
+/// Creates the database object without connecting. Throws std::invalid_argument if the URL is invalid.
 std::unique_ptr<Database> open_postgres_database(PostgresOptions options);
 
 }  // namespace oncegate::store

@@ -1,7 +1,7 @@
 #pragma once
-// Walks through records for people who look for some: the youngest generation first, each from its end, so many pages
-// at a time. One scope's records lie together in the index and are read from there; so are all of a schema with one
-// slot, whose database may have no pages to speak of.
+// The PostgreSQL implementation of ListRecords. It scans the partitions from newest to oldest, reading each one
+// backwards in ranges of heap pages. It uses the ID index instead if the command has an ID prefix, or if the schema has
+// a single partition, because distributed databases may not have heap pages.
 
 #include "async/task.hpp"
 #include "store/command.hpp"
@@ -10,7 +10,7 @@
 
 namespace oncegate::store {
 
-Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const PartitionSnapshot& view,
+Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const PartitionSnapshot& snapshot,
                                                   ListRecords command);
 
 }  // namespace oncegate::store

@@ -1,7 +1,6 @@
 #pragma once
-// Looks after the generations of one database, a bounded step at a time: turns them, walks through those whose records
-// have mostly expired, empties them, and counts what is in them. One instance at a time does so, and one step at a time
-// in it. Thread-safe.
+// Maintains the partitions in bounded steps: it rotates them, moves the live records out of mostly expired ones,
+// truncates those, and counts records. Only the leader instance does this, one step at a time. Thread-safe.
 
 #include <atomic>
 #include <chrono>
@@ -22,7 +21,7 @@ class QueryRunner {
  public:
     virtual ~QueryRunner() = default;
     virtual Task<StoreResult<PgReply>> execute(PgQuery query) = 0;
-    /// Reads what the generations are now.
+    /// Reads the current partition layout from the database.
     virtual Task<StoreResult<std::shared_ptr<const PartitionSnapshot>>> refresh_snapshot() = 0;
 };
 
@@ -30,47 +29,49 @@ class Maintenance {
  public:
     Maintenance();
 
-    /// The next step, if there is one for us to take. While we are the keeper each says what was counted last.
-    Task<StoreResult<Reaped>> step(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> view);
+    /// Runs the next maintenance step, if one is due and this instance is the leader. The leader's result includes the
+    /// latest record counts.
+    Task<StoreResult<Reaped>> step(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot);
 
  private:
-    /// A walk under way: the page to go on from, and how many at a time.
+    /// The progress of a scan that moves live records out of a partition.
     struct Scan {
-        ScanPartition of;
+        ScanPartition target;
         std::int64_t next_page = 0;
         std::int64_t step_pages = 1;
     };
-    /// A count of the open records under way, in the pages that there were when it began. The oldest generation comes
-    /// first: what moves meanwhile moves to the end of the current one, so that hardly anything is met twice.
+    /// The progress of a count of in-flight and `unknown` records. It covers the pages that existed at its start,
+    /// oldest partition first. Records that move during the count go to the end of the current partition, so they are
+    /// rarely counted twice.
     struct Count {
-        std::vector<PartitionSample> slots;
-        std::size_t next_slot = 0;
+        std::vector<PartitionSample> samples;
+        std::size_t next_sample = 0;
         std::int64_t next_page = 0;
         std::int64_t step_pages = sample_pages;
         PgOpenRecords found;
-        std::chrono::nanoseconds spent{0};
+        std::chrono::nanoseconds query_time{0};
     };
     struct State {
         std::optional<Scan> scan;
-        std::int64_t sample_at_ms = 0;  ///< not before this, by the store's clock
+        std::int64_t sample_at_ms = 0;  ///< the earliest store time for the next sample
         std::optional<Count> count;
-        std::int64_t count_at_ms = 0;       ///< likewise
-        std::optional<PgOpenRecords> open;  ///< as the last count found them
+        std::int64_t count_at_ms = 0;       ///< the earliest store time for the next count
+        std::optional<PgOpenRecords> open;  ///< the result of the last count
         std::optional<RecordCounts> counts;
-        /// When the locks for turning or emptying could not be had: not again before this, and how long the pause was.
+        /// The earliest retry time and the current backoff after a rotation or truncation failed to get its lock.
         std::int64_t lock_at_ms = 0;
-        std::int64_t lock_pause_ms = 0;
+        std::int64_t lock_backoff_ms = 0;
     };
 
-    Task<StoreResult<Reaped>> take_step(QueryRunner& database, const PartitionSnapshot& view, State& state);
-    Task<StoreResult<Reaped>> sample(QueryRunner& database, const PartitionSnapshot& view, State& state,
+    Task<StoreResult<Reaped>> run_step(QueryRunner& database, const PartitionSnapshot& snapshot, State& state);
+    Task<StoreResult<Reaped>> sample(QueryRunner& database, const PartitionSnapshot& snapshot, State& state,
                                      std::int64_t now_ms);
-    static Task<StoreResult<Reaped>> continue_count(QueryRunner& database, const PartitionSnapshot& view, State& state,
-                                                    std::int64_t now_ms);
+    static Task<StoreResult<Reaped>> continue_count(QueryRunner& database, const PartitionSnapshot& snapshot,
+                                                    State& state, std::int64_t now_ms);
     static void end_count(State& state, std::int64_t now_ms);
-    static Task<StoreResult<Reaped>> continue_scan(QueryRunner& database, const PartitionSnapshot& view, State& state,
-                                                   std::int64_t now_ms);
-    /// Turning or emptying: a statement that needs a table for itself.
+    static Task<StoreResult<Reaped>> continue_scan(QueryRunner& database, const PartitionSnapshot& snapshot,
+                                                   State& state, std::int64_t now_ms);
+    /// Runs a rotation or truncation statement, which needs an exclusive table lock.
     static Task<StoreResult<Reaped>> change_partitions(QueryRunner& database, PgQuery query, State& state,
                                                        std::int64_t now_ms);
 

@@ -8,32 +8,33 @@
 namespace oncegate::store {
 namespace {
 
-/// A generation takes a quarter of its records' life: then four or five hold what is alive, a claim looks into that
-/// many indexes, and a quarter at most of what lies on the disk is dead.
-constexpr std::int64_t generations_in_a_life = 4;
+/// A partition receives new records for a quarter of their TTL. Live records then span four or five partitions, which
+/// is the number of indexes that a claim searches, and at most a quarter of the stored rows are expired.
+constexpr std::int64_t partitions_per_ttl = 4;
 
-/// Not more often than this, whatever the records' life: a turn makes claims wait for each other once.
-constexpr std::int64_t turn_pause_ms = 1000;
+/// The minimum time between rotations, regardless of the TTL. Each rotation briefly blocks claims.
+constexpr std::int64_t rotation_interval_min_ms = 1000;
 
-/// An index of this many random keys is still cached and written over and over between two checkpoints; a greater one
-/// costs a whole page of WAL a key.
+/// The partition size that triggers a rotation. Up to this size, an index of random keys stays cached and each page is
+/// updated many times between checkpoints. In a larger index, nearly every insert writes a full page to the WAL.
 constexpr double records_max = 2e6;
 
-/// Slots that turning by size leaves for turning by time.
-constexpr std::size_t slots_kept_free = 3;
+/// Size-based rotation requires this many free partitions, so that some remain for time-based rotation.
+constexpr std::size_t reserved_partitions = 3;
 
-/// A generation is emptied when this share of it is left. Carrying a record costs about what claiming it did.
-constexpr double share_carried = 0.1;
+/// A partition is scanned and truncated when at most this fraction of its records is live. Moving a record costs about
+/// as much as claiming it.
+constexpr double live_fraction_max = 0.1;
 
-/// The same when no slot is free and the next turn is overdue.
-constexpr double share_carried_in_need = 0.5;
+/// Replaces live_fraction_max when no partition is free and a rotation is overdue.
+constexpr double live_fraction_max_when_full = 0.5;
 
-double share_alive(const PartitionSample& sample) {
+double live_fraction(const PartitionSample& sample) {
     return sample.rows() == 0 ? 0 : static_cast<double>(sample.alive()) / static_cast<double>(sample.rows());
 }
 
-ScanPartition walk_through(const PartitionSample& sample) {
-    return ScanPartition{sample.slot, sample.number, sample.pages};
+ScanPartition make_scan(const PartitionSample& sample) {
+    return ScanPartition{sample.partition, sample.number, sample.pages};
 }
 
 }  // namespace
@@ -48,7 +49,7 @@ double PartitionSample::scale() const {
     return std::max(1.0, static_cast<double>(pages) / static_cast<double>(sample_pages));
 }
 
-MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t slots) {
+MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t partition_count) {
     if (samples.empty()) return std::monostate{};
     auto by_age = samples;
     std::sort(by_age.begin(), by_age.end(),
@@ -56,30 +57,30 @@ MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& sample
     const auto current = by_age.back();
     by_age.pop_back();
     for (const auto& older : by_age)
-        if (share_alive(older) <= share_carried) return walk_through(older);
+        if (live_fraction(older) <= live_fraction_max) return make_scan(older);
 
-    const auto free = slots - samples.size();
-    const auto due_ms = std::max(turn_pause_ms, current.life_ms / generations_in_a_life);
+    const auto free = partition_count - samples.size();
+    const auto due_ms = std::max(rotation_interval_min_ms, current.ttl_ms / partitions_per_ttl);
     const bool is_due = current.rows() > 0 && current.age_ms >= due_ms;
     const bool is_large = static_cast<double>(current.rows()) * current.scale() >= records_max;
-    if ((is_due && free > 0) || (is_large && free >= slots_kept_free && current.age_ms >= turn_pause_ms))
+    if ((is_due && free > 0) || (is_large && free >= reserved_partitions && current.age_ms >= rotation_interval_min_ms))
         return RotatePartitions{};
 
     const bool is_overdue = is_due && free == 0 && current.age_ms >= 2 * due_ms;
     if (!is_overdue || by_age.empty()) return std::monostate{};
     const auto emptiest = std::min_element(by_age.begin(), by_age.end(), [](const auto& left, const auto& right) {
-        return share_alive(left) < share_alive(right);
+        return live_fraction(left) < live_fraction(right);
     });
-    if (share_alive(*emptiest) > share_carried_in_need) return std::monostate{};
-    return walk_through(*emptiest);
+    if (live_fraction(*emptiest) > live_fraction_max_when_full) return std::monostate{};
+    return make_scan(*emptiest);
 }
 
 milliseconds sample_interval(const std::vector<PartitionSample>& samples) {
-    constexpr milliseconds longest{30'000};
-    auto pause = longest;
+    constexpr milliseconds interval_max{30'000};
+    auto interval = interval_max;
     for (const auto& sample : samples)
-        if (sample.rows() > 0) pause = std::min(pause, milliseconds(sample.life_ms / (4 * generations_in_a_life)));
-    return pause;
+        if (sample.rows() > 0) interval = std::min(interval, milliseconds(sample.ttl_ms / (4 * partitions_per_ttl)));
+    return interval;
 }
 
 RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const PgOpenRecords& open) {
@@ -97,9 +98,9 @@ RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const 
     return counts;
 }
 
-milliseconds count_pause(std::chrono::nanoseconds took) {
-    constexpr int times = 100;
-    return std::chrono::ceil<milliseconds>(took * times);
+milliseconds count_pause(std::chrono::nanoseconds elapsed) {
+    constexpr int factor = 100;
+    return std::chrono::ceil<milliseconds>(elapsed * factor);
 }
 
 }  // namespace oncegate::store

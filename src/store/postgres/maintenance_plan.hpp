@@ -1,6 +1,6 @@
 #pragma once
-// When the generations turn and which older one is emptied (pure). The rules are about the bulk of the records: what
-// outlives its neighbours is carried over, so no long-lived record holds a generation.
+// Decides when to rotate the partitions and which one to truncate. A partition is truncated once most of its records
+// have expired. The remaining live records are first moved to the current partition.
 
 #include <cstdint>
 #include <optional>
@@ -12,53 +12,52 @@
 
 namespace oncegate::store {
 
-/// What a survey says of one slot that holds a generation. The counts are of the pages that were drawn.
+/// Statistics for one partition in use. The record counts cover only the sampled pages.
 struct PartitionSample {
     std::int64_t number = 0;
-    PartitionId slot = 0;
-    std::int64_t age_ms = 0;   ///< since the generation began
-    std::int64_t pages = 0;    ///< of the table of records
-    std::int64_t life_ms = 0;  ///< how long nine in ten of the records are to live
+    PartitionId partition = 0;
+    std::int64_t age_ms = 0;  ///< time since the partition became current
+    std::int64_t pages = 0;   ///< the size of the record table
+    std::int64_t ttl_ms = 0;  ///< the 90th percentile of the record TTLs
     RecordCounts sampled;
-    std::uint64_t dead = 0;  ///< expired, and not to be remembered
+    std::uint64_t dead = 0;  ///< expired records that need no tombstone
 
     std::uint64_t alive() const;
     std::uint64_t rows() const;
-    /// By how much more there is than what was drawn.
+    /// Returns the factor that extrapolates the sampled counts to the whole partition.
     double scale() const;
 };
 
-/// The next generation begins.
+/// Makes a free partition the current one.
 struct RotatePartitions {};
 
-/// The slot is walked through from end to end: what is alive is carried to the current generation, and then it is
-/// emptied.
+/// Scans a whole partition, moves its live records to the current partition, and then truncates it.
 struct ScanPartition {
-    PartitionId slot = 0;
+    PartitionId partition = 0;
     std::int64_t number = 0;
-    std::int64_t pages = 0;  ///< how many there are, now that nothing is inserted any more
+    std::int64_t pages = 0;  ///< the table size, which is final because the partition no longer receives inserts
 };
 
 using MaintenanceStep = std::variant<std::monostate, RotatePartitions, ScanPartition>;
 
-/// What to do next, if anything. `slots`: how many there are in all.
-MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t slots);
+/// Returns the next step, or monostate if none is due. `partition_count` includes free partitions.
+MaintenanceStep next_maintenance_step(const std::vector<PartitionSample>& samples, std::size_t partition_count);
 
-/// How long the next survey can wait when this one led to nothing.
+/// Returns the delay until the next sample when no step is due.
 milliseconds sample_interval(const std::vector<PartitionSample>& samples);
 
-/// The records of all slots whose outcome is open. They are counted one by one: a few unknown outcomes among millions
-/// of completed records are what an operator must hear of, and no sample finds them.
+/// The number of unfinished records in all partitions. They are counted by a full scan, because sampling would miss a
+/// few unknown outcomes among millions of completed records, and operators need to know about those.
 struct PgOpenRecords {
     std::uint64_t in_flight = 0;
     std::uint64_t unknown = 0;
 };
 
-/// The records of all slots by their state; those that `open` does not say, as far as the drawn pages tell.
+/// Returns the record counts for all partitions. States that `open` does not cover are estimated from the samples.
 RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const PgOpenRecords& open);
 
-/// How long the next count waits at least after one that took so long. A count reads whole tables: no index tells a
-/// record's state, for then completing one could not leave the indexes alone.
-milliseconds count_pause(std::chrono::nanoseconds took);
+/// Returns the minimum delay after a count that took `elapsed`. Counts are throttled because they scan whole tables. An
+/// index on the state would avoid that, but would prevent HOT updates when records complete.
+milliseconds count_pause(std::chrono::nanoseconds elapsed);
 
 }  // namespace oncegate::store

@@ -1,4 +1,4 @@
--- Run with the store's schema first in search_path. Times are the database's clock, cut to milliseconds.
+-- Run with the store's schema first in search_path. Times use the database clock, truncated to milliseconds.
 CREATE TABLE records (
     id               bytea       NOT NULL PRIMARY KEY,
     route            text        NOT NULL,
@@ -20,14 +20,14 @@ CREATE TABLE records (
     body             bytea
 );
 COMMENT ON COLUMN records.id IS 'SHA-256 over the length-prefixed scope parts and the key';
-COMMENT ON COLUMN records.state IS '0 in flight (unknown once lease_until has passed), 1 unknown, 2 completed, 3 not replayable, 4 tombstone';
-COMMENT ON COLUMN records.claim_rules IS 'how the last claim was made: 1 refuse a tombstone, 2 take over an unknown attempt; 4 it replaced an expired record';
-COMMENT ON COLUMN records.due_at IS 'when removal looks at the record next: its expiry, and after that the end of its tombstone';
+COMMENT ON COLUMN records.state IS '0 in flight (unknown after lease_until), 1 unknown, 2 completed, 3 not replayable, 4 tombstone';
+COMMENT ON COLUMN records.claim_rules IS 'flags of the last claim: 1 reject tombstones, 2 take over unknown attempts, 4 replaced an expired record';
+COMMENT ON COLUMN records.due_at IS 'when the reaper next checks the record: at expiry, then when the tombstone expires';
 
--- Compressing bodies costs four times what storing them does; most are compressed already.
+-- Compression is disabled. It costs four times as much as storing a body, and most bodies are already compressed.
 ALTER TABLE records ALTER COLUMN body SET STORAGE EXTERNAL;
 
--- Inserts are nearly in order of this column, so the index costs little: the same few pages are always the hot ones.
+-- This index is cheap to maintain, because rows arrive roughly in due_at order and touch the same few pages.
 CREATE INDEX records_due ON records (due_at);
 
 CREATE TABLE chunks (
@@ -37,5 +37,5 @@ CREATE TABLE chunks (
     bytes bytea   NOT NULL,
     PRIMARY KEY (id, owner, piece)
 );
-COMMENT ON TABLE chunks IS 'pieces of large response bodies, by the claim that wrote them';
+COMMENT ON TABLE chunks IS 'chunks of large response bodies, keyed by the claim that wrote them';
 ALTER TABLE chunks ALTER COLUMN bytes SET STORAGE EXTERNAL;

@@ -1,5 +1,6 @@
--- Times are milliseconds since 1970 by the store's clock. States: 0 in flight, 1 unknown, 2 completed, 3 not replayable, 4 tombstone.
--- The large columns come last, so that a claim that looks at a row does not walk over them.
+-- Times are milliseconds since the Unix epoch on the store's clock.
+-- States: 0 in flight, 1 unknown, 2 completed, 3 not replayable, 4 tombstone.
+-- The large columns come last, so that a claim can read the others without loading them.
 CREATE TABLE records (
     id               BLOB    NOT NULL PRIMARY KEY,
     route            TEXT    NOT NULL,
@@ -20,10 +21,10 @@ CREATE TABLE records (
     body             BLOB
 ) STRICT;
 
--- When removal looks at a record next: its expiry, and after that the end of its tombstone.
+-- due_at is when the reaper next checks a record: at expiry, and again when its tombstone expires.
 CREATE INDEX records_due ON records (due_at);
 
--- Pieces of large response bodies, by the claim that wrote them.
+-- Chunks of large response bodies, keyed by the claim that wrote them.
 CREATE TABLE chunks (
     id    BLOB    NOT NULL,
     owner BLOB    NOT NULL,

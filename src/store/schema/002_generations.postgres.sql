@@ -1,19 +1,20 @@
--- Records in generations (store/README.md). A generation is a slot: a table of small records and one of
--- their responses. New keys are inserted into the current generation only, so that the index they touch stays small and
--- cached however many records there are, and a generation whose records have expired is emptied by TRUNCATE. A key has
--- at most one record over all slots.
+-- Partitions the records by time (see store/README.md). Each partition has a record table and a response table. New
+-- keys go only into the current partition, so the index that receives inserts stays small and cached. An expired
+-- partition is truncated. A key has at most one record across all partitions.
+--
+-- The `generations` table lists the partitions, and its `slot` column is the partition ID.
 CREATE TABLE generations (
     slot      smallint    NOT NULL PRIMARY KEY,
     number    bigint      NOT NULL,
     opened_at timestamptz NOT NULL,
     closed_at timestamptz
 );
-COMMENT ON TABLE generations IS 'which generation each slot holds; claims share a lock on this table, turning takes it alone';
-COMMENT ON COLUMN generations.number IS '0: the slot is empty; the greatest number is the current generation''s';
+COMMENT ON TABLE generations IS 'one row per partition; claims take a shared table lock and rotation an exclusive one';
+COMMENT ON COLUMN generations.number IS 'sequence number: highest for the current partition, 0 for a free partition';
 
--- Completing a record changes its row in place (HOT) where the page has room: hence the fillfactor. What is in a slot
--- goes by TRUNCATE, so nothing is to be gained from vacuuming it after inserts; statistics are kept fresh all the same.
--- Compressing responses costs four times what storing them does; most are compressed already.
+-- The low fillfactor leaves space for a HOT update when a record completes. Insert-triggered vacuum is disabled because
+-- partitions are truncated, but automatic analyze still runs. Compression is disabled because it costs four times as
+-- much as storing a response, and most responses are already compressed.
 DO $tables$
 BEGIN
     FOR slot IN 0..7 LOOP
@@ -48,8 +49,8 @@ BEGIN
 END
 $tables$;
 COMMENT ON COLUMN records_0.id IS 'SHA-256 over the length-prefixed scope parts and the key';
-COMMENT ON COLUMN records_0.state IS '0 in flight (unknown once lease_until has passed), 1 unknown, 2 completed, 3 not replayable, 4 tombstone';
-COMMENT ON COLUMN responses_0.owner IS 'the claim that was completed; begins with its time, so that the index grows at its end';
+COMMENT ON COLUMN records_0.state IS '0 in flight (unknown after lease_until), 1 unknown, 2 completed, 3 not replayable, 4 tombstone';
+COMMENT ON COLUMN responses_0.owner IS 'owner token of the claim; starts with a timestamp, so inserts append to the index';
 
 INSERT INTO records_0
 SELECT created_at, lease_until, expires_at, remembered_until, due_at, completed_at, body_bytes, attempt, chunks, state, id,
@@ -59,10 +60,10 @@ INSERT INTO responses_0 SELECT owner, id, head, coalesce(body, '') FROM records 
 ALTER TABLE chunks ADD COLUMN due_at timestamptz NOT NULL DEFAULT 'epoch';
 UPDATE chunks c SET due_at = r.expires_at FROM records r WHERE r.id = c.id;
 CREATE INDEX chunks_due ON chunks (due_at);
-COMMENT ON COLUMN chunks.due_at IS 'when removal takes the piece: nothing reads it after its record''s expiry';
+COMMENT ON COLUMN chunks.due_at IS 'the earliest time at which the reaper may delete the chunk';
 DROP TABLE records;
 
--- Which records operators have taken away lately: other instances drop them from their memory.
+-- Invalidations for recently deleted records. Each instance polls this table to update its cache.
 CREATE TABLE withdrawn (
     id     bytea       NOT NULL PRIMARY KEY,
     at     timestamptz NOT NULL,
@@ -70,7 +71,7 @@ CREATE TABLE withdrawn (
 );
 CREATE INDEX withdrawn_at ON withdrawn (at);
 
--- Who looks after the generations: one instance at a time, for as long as it says so.
+-- The lease of the maintenance leader. Only one instance at a time maintains the partitions.
 CREATE TABLE keeper (
     one   boolean     NOT NULL PRIMARY KEY CHECK (one),
     name  text        NOT NULL,
@@ -78,7 +79,7 @@ CREATE TABLE keeper (
 );
 INSERT INTO keeper VALUES (true, '', 'epoch');
 
--- For people and their tools; the data path names its tables.
+-- These views are for operators and tools. The proxy queries the partition tables directly.
 DO $views$
 BEGIN
     EXECUTE (SELECT 'CREATE VIEW records AS ' || string_agg(format('SELECT %1$s::smallint AS slot, * FROM records_%1$s', slot), ' UNION ALL ' ORDER BY slot) FROM generations);
@@ -86,9 +87,9 @@ BEGIN
 END
 $views$;
 
--- Begins the generation after `expected` in an empty slot. Waits for the claims under way and lets none begin meanwhile:
--- whatever they inserted is there for every claim that sees the new generation. False when somebody else was first or no
--- slot is empty.
+-- Makes a free partition current, with sequence number `expected` + 1. The lock waits for running claims and blocks new
+-- ones, so a claim that sees the new partition also sees all earlier inserts. Returns false if another instance has
+-- already rotated or no partition is free.
 CREATE FUNCTION turn_generation(expected bigint, at timestamptz) RETURNS boolean
 LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '100ms' AS $turn$
 DECLARE
@@ -105,8 +106,8 @@ BEGIN
 END
 $turn$;
 
--- Empties the slot of an older generation, which the caller has walked through from end to end after it was closed: what
--- was alive has been carried to the current generation, and nothing in an older one changes but by leaving it.
+-- Truncates an older partition. The caller must first scan all of it and move its live records to the current
+-- partition. One scan is enough, because records in an older partition are never updated in place.
 CREATE FUNCTION empty_generation(which smallint, expected bigint) RETURNS boolean
 LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '100ms' AS $empty$
 BEGIN

@@ -1,5 +1,5 @@
--- Records that an operator took away lately: replicas that keep them in memory must hear of it. Removal takes notes that
--- are older than the window within which they are asked for.
+-- Invalidations for recently deleted records, which the response cache polls. The reaper deletes rows that are older
+-- than the invalidation window.
 CREATE TABLE withdrawn (
     id     BLOB    NOT NULL PRIMARY KEY,
     at     INTEGER NOT NULL,

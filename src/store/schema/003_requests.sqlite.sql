@@ -1,6 +1,5 @@
--- Requests that are kept beside their records until the outcome is known (`completer`, `delivery: async`), how far attempts
--- have come, and whose turn an entity's messages are at. Requests and checkpoints belong to one life of a key, which its
--- record's created_at names, and go with it: the triggers below see to that, whoever ends it and how.
+-- Adds stored requests (`completer`, `delivery: async`), checkpoints, and entity locks for ordered delivery. A request
+-- or checkpoint belongs to the record with the same id and created_at. The triggers below delete it with that record.
 CREATE TABLE requests (
     id         BLOB    NOT NULL PRIMARY KEY,
     created_at INTEGER NOT NULL,
@@ -14,7 +13,7 @@ CREATE TABLE requests (
 CREATE INDEX requests_due ON requests (due_at) WHERE given_up = 0;
 CREATE INDEX requests_given_up ON requests (id) WHERE given_up = 1;
 
--- By itself, because changing a row writes all of it anew.
+-- The head and body are in a separate table, because SQLite rewrites the whole row on every update.
 CREATE TABLE request_contents (
     id   BLOB NOT NULL PRIMARY KEY,
     head BLOB NOT NULL,
@@ -44,8 +43,8 @@ CREATE TRIGGER record_gone AFTER DELETE ON records BEGIN
     DELETE FROM checkpoints WHERE id = old.id;
 END;
 
--- `sequence`: of the newest message about the entity that was delivered. `holder`: the record whose message is being
--- delivered, for as long as that is in flight.
+-- Entity locks. `sequence` is the sort key of the newest message delivered for the entity. `holder` is the ID of the
+-- record that holds the lock while it is in flight.
 CREATE TABLE turns (
     entity     BLOB    NOT NULL PRIMARY KEY,
     sequence   BLOB    NOT NULL,

@@ -1,4 +1,4 @@
--- Of the request that was forwarded last: the way to it when the proxy did not live to write a line about it.
+-- The trace ID of the latest attempt. It lets an operator find the request if the proxy crashed before logging it.
 DO $traces$
 BEGIN
     FOR slot IN 0..7 LOOP
@@ -8,12 +8,12 @@ BEGIN
 END
 $traces$;
 
--- By it logs name records, on every instance and after every start alike (core/log_names).
+-- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
 CREATE TABLE log_secret (
     one    boolean NOT NULL PRIMARY KEY CHECK (one),
     secret text    NOT NULL
 );
 INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text);
 
--- Of whose request the sender was told that it will be delivered: while it waits its record does not expire.
+-- Whether the proxy acknowledged the request to its sender. If so, the record does not expire while it awaits delivery.
 ALTER TABLE requests ADD COLUMN acknowledged boolean NOT NULL DEFAULT false;

@@ -1,12 +1,12 @@
--- Of the request that was forwarded last: the way to it when the proxy did not live to write a line about it.
+-- The trace ID of the latest attempt. It lets an operator find the request if the proxy crashed before logging it.
 ALTER TABLE records ADD COLUMN trace_id TEXT NOT NULL DEFAULT '';
 
--- By it logs name records, on every instance and after every start alike (core/log_names).
+-- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
 CREATE TABLE log_secret (
     one    INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
     secret TEXT    NOT NULL
 ) STRICT;
 INSERT INTO log_secret VALUES (1, hex(randomblob(32)));
 
--- Of whose request the sender was told that it will be delivered: while it waits its record does not expire.
+-- Whether the proxy acknowledged the request to its sender. If so, the record does not expire while it awaits delivery.
 ALTER TABLE requests ADD COLUMN acknowledged INTEGER NOT NULL DEFAULT 0;

@@ -1,5 +1,5 @@
-# Turns the migrations beside this file into a source of oncegate_store, so that the program carries its schema.
-# A file is NNN_name.DIALECT.sql; NNN counts from 001 without gaps within a dialect.
+# Generates a source file that embeds the migrations from this directory in oncegate_store.
+# Files are named NNN_name.DIALECT.sql and numbered consecutively from 001 within each dialect.
 
 file(GLOB migration_files CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.sql)
 list(SORT migration_files)
@@ -12,13 +12,13 @@ endforeach()
 foreach(file ${migration_files})
   get_filename_component(base ${file} NAME)
   if(NOT base MATCHES "^0*([1-9][0-9]*)_([a-z0-9_]+)\\.(postgres|sqlite)\\.sql$")
-    message(FATAL_ERROR "${base}: a migration is called NNN_name.postgres.sql or NNN_name.sqlite.sql")
+    message(FATAL_ERROR "${base}: a migration must be named NNN_name.postgres.sql or NNN_name.sqlite.sql")
   endif()
   set(version ${CMAKE_MATCH_1})
   set(name ${CMAKE_MATCH_2})
   set(dialect ${CMAKE_MATCH_3})
   if(NOT version EQUAL expected_${dialect})
-    message(FATAL_ERROR "${base}: the next ${dialect} migration is number ${expected_${dialect}}")
+    message(FATAL_ERROR "${base}: expected ${dialect} migration number ${expected_${dialect}}")
   endif()
   math(EXPR expected_${dialect} "${version} + 1")
   file(READ ${file} sql)

@@ -11,16 +11,16 @@
 namespace oncegate::store {
 namespace {
 
-/// Of bodies in one answer, after which it ends (the one that reaches the bound is still taken): what waits for longer
-/// than this comes with the next one.
+/// The limit on body bytes per DequeueDue result. The last request may exceed it. Any remaining requests are left for
+/// the next call.
 constexpr std::size_t due_bytes_max = 16U << 20;
 
-/// The columns of `due`, in their order.
+/// The result columns of `due`.
 namespace dequeue_column {
 enum : int { id, created_at, route, tries, entity, sequence, head, body };
 }
 
-/// The columns of `find_request` and `list_dead_letters`, in their order.
+/// The result columns of `find_request` and `list_dead_letters`.
 namespace status_column {
 enum : int { id, created_at, route, tries, dead_lettered, due_at, reason, maybe_executed, missing_route_count };
 }
@@ -64,13 +64,14 @@ StoreResult<CommandResult> applied_if_changed(const StoreResult<std::size_t>& ro
     return CommandResult(*rows > 0 ? WriteResult::applied : WriteResult::stale);
 }
 
-/// A request with its record, which is open for as long as there is one.
-constexpr std::string_view kept = " FROM requests q JOIN records r ON r.id = q.id AND r.created_at = q.created_at";
+/// Joins each stored request `q` to its record `r`. A record with a stored request is always in flight or unknown.
+constexpr std::string_view from_requests =
+    " FROM requests q JOIN records r ON r.id = q.id AND r.created_at = q.created_at";
 
-/// When the record stops counting, and its request with it: transitions' expiry().
+/// The expiry time of the record and its request. This mirrors expiry() in store/transitions.
 constexpr std::string_view expiry = "max(r.expires_at, r.lease_until + (r.expires_at - r.created_at))";
 
-/// Whether the record `r` has an owner at work at ?1.
+/// True if the record `r` is in flight under a valid lease at time ?1.
 constexpr std::string_view is_running = "r.state = 0 AND r.lease_until > ?1";
 
 std::string join(std::initializer_list<std::string_view> parts) {
@@ -79,34 +80,35 @@ std::string join(std::initializer_list<std::string_view> parts) {
     return text;
 }
 
-/// Whether both still count at ?1.
-std::string still_count() { return join({"(", expiry, " > ?1 OR (q.acknowledged = 1 AND q.given_up = 0))"}); }
+/// Returns a condition that is true if the record and its request have not expired at time ?1.
+std::string is_unexpired() { return join({"(", expiry, " > ?1 OR (q.acknowledged = 1 AND q.given_up = 0))"}); }
 
 std::string due_requests_sql() {
-    return join({"SELECT q.id, q.created_at, r.route, q.tries + 1, q.entity, q.sequence, c.head, c.body", kept,
+    return join({"SELECT q.id, q.created_at, r.route, q.tries + 1, q.entity, q.sequence, c.head, c.body", from_requests,
                  " JOIN request_contents c ON c.id = q.id WHERE q.given_up = 0 AND q.due_at BETWEEN ?4 AND ?5 AND ",
-                 still_count(), " AND instr(?3, char(10) || r.route || char(10)) = 0 ORDER BY q.due_at LIMIT ?2"});
+                 is_unexpired(), " AND instr(?3, char(10) || r.route || char(10)) = 0 ORDER BY q.due_at LIMIT ?2"});
 }
 
 constexpr std::string_view find_scan_bound_sql =
     "SELECT due_at FROM requests WHERE given_up = 0 AND due_at BETWEEN ?2 AND ?1 ORDER BY due_at LIMIT 1 OFFSET ?3";
 
-constexpr std::string_view mark_taken_sql = "UPDATE requests SET tries = tries + 1, due_at = ?2 WHERE id = ?1";
+constexpr std::string_view mark_dequeued_sql = "UPDATE requests SET tries = tries + 1, due_at = ?2 WHERE id = ?1";
 
 std::string reschedule_sql() {
     return join(
         {"UPDATE requests SET due_at = ?4, given_up = ?5, reason = ?6, tries = CASE ?7 WHEN 1 THEN 0 ELSE tries"
          " END, maybe_executed = ?10, missing_route_count = ?11 WHERE id = (SELECT q.id",
-         kept, " WHERE q.id = ?2 AND ?3 IN (0, q.created_at) AND ?8 IN (0, r.attempt) AND NOT (?9 AND q.given_up) AND ",
-         still_count(), ")"});
+         from_requests,
+         " WHERE q.id = ?2 AND ?3 IN (0, q.created_at) AND ?8 IN (0, r.attempt) AND NOT (?9 AND q.given_up) AND ",
+         is_unexpired(), ")"});
 }
 
 constexpr std::string_view drop_request_sql = "DELETE FROM requests WHERE id = ?1 AND created_at = ?2";
 
-std::string status_sql(std::string_view wanted) {
+std::string status_sql(std::string_view condition) {
     return join({"SELECT q.id, q.created_at, r.route, q.tries, q.given_up, CASE q.given_up WHEN 0 THEN q.due_at ELSE ",
-                 expiry, " END, q.reason, q.maybe_executed, q.missing_route_count", kept, " WHERE ", still_count(),
-                 " AND ", wanted});
+                 expiry, " END, q.reason, q.maybe_executed, q.missing_route_count", from_requests, " WHERE ",
+                 is_unexpired(), " AND ", condition});
 }
 
 std::string get_entity_lock_sql() {
@@ -116,7 +118,7 @@ std::string get_entity_lock_sql() {
          is_running, ") FROM turns t WHERE t.entity = ?2"});
 }
 
-/// What was delivered too long ago is forgotten then, whether removal has been there or not.
+/// Acquires an entity lock. Also resets an expired sequence, because the reaper may not have deleted the row yet.
 constexpr std::string_view lock_entity_sql =
     "INSERT INTO turns (entity, sequence, holder, expires_at) VALUES (?1, x'', ?2, ?3) ON CONFLICT (entity) DO UPDATE"
     " SET holder = excluded.holder, sequence = CASE WHEN expires_at > ?4 THEN sequence ELSE x'' END,"
@@ -150,35 +152,35 @@ StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const Command& command, std::int64_t now_ms) {
-    return std::visit([&](const auto& what) { return run(what, now_ms); }, command);
+    return std::visit([&](const auto& alternative) { return run(alternative, now_ms); }, command);
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const DequeueDue& command, std::int64_t now_ms) {
-    std::vector<DueRequest> taken;
+    std::vector<DueRequest> requests;
     {
-        const auto except = between_lines(command.except);
+        const auto excluded_routes = join_with_newlines(command.excluded_routes);
         const auto until_ms = std::min(now_ms, command.until_ms.value_or(now_ms));
-        const StatementUse use(sql_.due, now_ms, static_cast<std::int64_t>(command.limit), except, command.from_ms,
-                               until_ms);
+        const StatementUse use(sql_.due, now_ms, static_cast<std::int64_t>(command.limit), excluded_routes,
+                               command.from_ms, until_ms);
         std::size_t bytes = 0;
         int code = SQLITE_ROW;
         while (bytes < due_bytes_max && (code = sql_.due.step()) == SQLITE_ROW) {
-            taken.push_back(read_due(sql_.due));
-            bytes += taken.back().request.body.size();
+            requests.push_back(read_due(sql_.due));
+            bytes += requests.back().request.body.size();
         }
         if (code != SQLITE_ROW && code != SQLITE_DONE) return db_->error(code);
     }
-    for (const auto& due : taken) {
-        const auto marked = db_->execute(sql_.mark_taken, due.id, now_ms + command.hold_for.count());
+    for (const auto& due : requests) {
+        const auto marked = db_->execute(sql_.mark_dequeued, due.id, now_ms + command.visibility_timeout.count());
         if (!marked) return marked.error();
     }
-    return CommandResult(std::move(taken));
+    return CommandResult(std::move(requests));
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const FindScanBound& command, std::int64_t now_ms) {
     const auto read = [](const SqliteStatement& row) { return row.integer(0); };
     return command_result(
-        db_->query_one(sql_.find_scan_bound, read, now_ms, command.from_ms, static_cast<std::int64_t>(command.places)));
+        db_->query_one(sql_.find_scan_bound, read, now_ms, command.from_ms, static_cast<std::int64_t>(command.offset)));
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
@@ -210,21 +212,21 @@ StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::i
     using LockStatus = LockEntity::Status;
     const auto read = [](const SqliteStatement& row) {
         if (row.integer(0) != 0) return LockStatus::superseded;
-        return row.integer(1) != 0 ? LockStatus::busy : LockStatus::taken;
+        return row.integer(1) != 0 ? LockStatus::busy : LockStatus::acquired;
     };
     const auto state =
         db_->query_one(sql_.get_entity_lock, read, now_ms, command.entity, Blob{command.sequence}, command.id);
     if (!state) return state.error();
-    if (*state && **state != LockStatus::taken) return CommandResult(**state);
+    if (*state && **state != LockStatus::acquired) return CommandResult(**state);
     const auto locked =
-        db_->execute(sql_.lock_entity, command.entity, command.id, now_ms + command.remember.count(), now_ms);
+        db_->execute(sql_.lock_entity, command.entity, command.id, now_ms + command.retention.count(), now_ms);
     if (!locked) return locked.error();
-    return CommandResult(LockStatus::taken);
+    return CommandResult(LockStatus::acquired);
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {
-    return applied_if_changed(
-        db_->execute(sql_.advance_sequence, command.entity, Blob{command.sequence}, now_ms + command.remember.count()));
+    return applied_if_changed(db_->execute(sql_.advance_sequence, command.entity, Blob{command.sequence},
+                                           now_ms + command.retention.count()));
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const PutCheckpoint& command, std::int64_t) {
@@ -249,24 +251,24 @@ StoreResult<std::size_t> SqliteCommands::purge_entity_locks(std::size_t limit, s
 }
 
 StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConnection& connection) {
-    SqliteCommandStatements all;
+    SqliteCommandStatements statements;
     const auto prepared = connection.prepare_all({
-        {&all.due, due_requests_sql()},
-        {&all.find_scan_bound, find_scan_bound_sql},
-        {&all.mark_taken, mark_taken_sql},
-        {&all.reschedule, reschedule_sql()},
-        {&all.drop_request, drop_request_sql},
-        {&all.find_request, status_sql("q.id = ?2")},
-        {&all.list_dead_letters, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
-        {&all.get_entity_lock, get_entity_lock_sql()},
-        {&all.lock_entity, lock_entity_sql},
-        {&all.advance_sequence, advance_sequence_sql},
-        {&all.purge_entity_locks, purge_entity_locks_sql()},
-        {&all.put_checkpoint, put_checkpoint_sql},
-        {&all.get_checkpoint, get_checkpoint_sql},
+        {&statements.due, due_requests_sql()},
+        {&statements.find_scan_bound, find_scan_bound_sql},
+        {&statements.mark_dequeued, mark_dequeued_sql},
+        {&statements.reschedule, reschedule_sql()},
+        {&statements.drop_request, drop_request_sql},
+        {&statements.find_request, status_sql("q.id = ?2")},
+        {&statements.list_dead_letters, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
+        {&statements.get_entity_lock, get_entity_lock_sql()},
+        {&statements.lock_entity, lock_entity_sql},
+        {&statements.advance_sequence, advance_sequence_sql},
+        {&statements.purge_entity_locks, purge_entity_locks_sql()},
+        {&statements.put_checkpoint, put_checkpoint_sql},
+        {&statements.get_checkpoint, get_checkpoint_sql},
     });
     if (!prepared) return prepared.error();
-    return all;
+    return statements;
 }
 
 }  // namespace oncegate::store

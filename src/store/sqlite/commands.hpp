@@ -1,7 +1,6 @@
 #pragma once
-// Commands on an SQLite file (store/command.hpp): kept requests, turns, checkpoints and the listing of records. Inside
-// a transaction that the caller holds, as SqliteRecords is. Requests and checkpoints go with their records by the
-// schema's triggers, so they expire when those do.
+// The SQLite implementation of store/command.hpp. Commands run inside the caller's transaction. Triggers delete stored
+// requests and checkpoints together with their record, so they need no separate expiry.
 
 #include <cstddef>
 #include <cstdint>
@@ -14,34 +13,34 @@
 namespace oncegate::store {
 
 struct SqliteCommandStatements {
-    /// A fault when the schema is not there.
+    /// Prepares all statements. Fails if the schema is missing.
     static StoreResult<SqliteCommandStatements> prepare(SqliteConnection& connection);
 
-    SqliteStatement due;  ///< requests, the longest due first
+    SqliteStatement due;  ///< selects due requests, most overdue first
     SqliteStatement find_scan_bound;
-    SqliteStatement mark_taken;
+    SqliteStatement mark_dequeued;
     SqliteStatement reschedule;
     SqliteStatement drop_request;
     SqliteStatement find_request;
     SqliteStatement list_dead_letters;
-    SqliteStatement get_entity_lock;  ///< whether something newer was delivered, and whether another record is at it
+    SqliteStatement get_entity_lock;  ///< selects whether the message is superseded and whether the lock is busy
     SqliteStatement lock_entity;
     SqliteStatement advance_sequence;
-    SqliteStatement purge_entity_locks;  ///< a number of those that have expired and nobody has
+    SqliteStatement purge_entity_locks;  ///< deletes a limited number of expired locks that are not held
     SqliteStatement put_checkpoint;
     SqliteStatement get_checkpoint;
 };
 
 class SqliteCommands {
  public:
-    /// Prepares every statement; a fault when the schema is not there. `connection` must outlive the object.
+    /// Prepares all statements. Fails if the schema is missing. `connection` must outlive the object.
     static StoreResult<SqliteCommands> prepare(SqliteConnection& connection);
 
-    /// A fault of kind `refused` concerns this command alone and has changed nothing; after any other, the transaction
-    /// must be rolled back.
+    /// Runs a command. A `rejected` error affects only this command and changes nothing. After any other error, the
+    /// caller must roll back the transaction.
     StoreResult<CommandResult> run(const Command& command, std::int64_t now_ms);
 
-    /// Removes at most `limit` turns that have expired and that nobody has; how many there were.
+    /// Deletes up to `limit` expired entity locks that are not held. Returns the number deleted.
     StoreResult<std::size_t> purge_entity_locks(std::size_t limit, std::int64_t now_ms);
 
  private:

@@ -7,9 +7,9 @@
 namespace oncegate::store {
 namespace {
 
-/// A new file becomes WAL by an upgrade of a lock, for which SQLite does not wait when several processes try it at
-/// once.
-int use_settings(SqliteConnection& connection, std::chrono::steady_clock::time_point until) {
+/// Configures the connection, retrying until `deadline`. Switching a new file to WAL mode upgrades a lock, and SQLite
+/// ignores the busy timeout when several processes attempt that concurrently.
+int apply_pragmas(SqliteConnection& connection, std::chrono::steady_clock::time_point deadline) {
     constexpr int pause_ms = 2;
     for (;;) {
         const int code = connection.run(
@@ -17,7 +17,7 @@ int use_settings(SqliteConnection& connection, std::chrono::steady_clock::time_p
             "PRAGMA synchronous = FULL;"
             "PRAGMA cache_size = -16384;"
             "PRAGMA journal_size_limit = 67108864;");
-        if ((code & 0xFF) != SQLITE_BUSY || std::chrono::steady_clock::now() >= until) return code;
+        if ((code & 0xFF) != SQLITE_BUSY || std::chrono::steady_clock::now() >= deadline) return code;
         sqlite3_sleep(pause_ms);
     }
 }
@@ -25,29 +25,29 @@ int use_settings(SqliteConnection& connection, std::chrono::steady_clock::time_p
 }  // namespace
 
 ErrorClass classify_sqlite_error(int code) {
-    if (code == SQLITE_IOERR_WRITE) return ErrorClass::unwritable;  // a quota, a limit of the process
+    if (code == SQLITE_IOERR_WRITE) return ErrorClass::unwritable;  // a disk quota or file size limit
     switch (code & 0xFF) {
         case SQLITE_OK:
         case SQLITE_ROW:
         case SQLITE_DONE: return ErrorClass::none;
         case SQLITE_TOOBIG:
         case SQLITE_CONSTRAINT:
-        case SQLITE_MISMATCH: return ErrorClass::alone;
+        case SQLITE_MISMATCH: return ErrorClass::operation;
         case SQLITE_BUSY:
         case SQLITE_LOCKED: return ErrorClass::busy;
         case SQLITE_FULL:
         case SQLITE_READONLY: return ErrorClass::unwritable;
-        default: return ErrorClass::broken;
+        default: return ErrorClass::fatal;
     }
 }
 
 StoreError sqlite_error(int code, std::string detail) {
     switch (classify_sqlite_error(code)) {
-        case ErrorClass::alone: return not_applied(StoreError::Kind::refused, std::move(detail));
+        case ErrorClass::operation: return not_applied(StoreError::Kind::rejected, std::move(detail));
         case ErrorClass::busy: return not_applied(StoreError::Kind::timeout, std::move(detail));
         case ErrorClass::none:
         case ErrorClass::unwritable:
-        case ErrorClass::broken: break;
+        case ErrorClass::fatal: break;
     }
     return not_applied(StoreError::Kind::unreachable, std::move(detail));
 }
@@ -58,7 +58,7 @@ void SqliteStatement::bind(int parameter, std::string_view value) {
 }
 
 void SqliteStatement::bind(int parameter, Blob value) {
-    // A null pointer would bind NULL, which is not the same as no bytes.
+    // A null pointer would bind NULL instead of an empty blob.
     const char* data = value.bytes.empty() ? "" : value.bytes.data();
     sqlite3_bind_blob64(statement_.get(), parameter, data, value.bytes.size(), SQLITE_STATIC);
 }
@@ -69,29 +69,28 @@ std::string_view SqliteStatement::bytes(int column) const {
     return data == nullptr ? std::string_view() : std::string_view(data, static_cast<std::size_t>(size));
 }
 
-StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, milliseconds busy) {
+StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, milliseconds busy_timeout) {
     sqlite3* handle = nullptr;
     const int code = sqlite3_open_v2(path.c_str(), &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
     SqliteConnection connection(handle, path);
     if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
-    if (const auto result = connection.set_up(busy); !result) return result.error();
+    if (const auto result = connection.set_up(busy_timeout); !result) return result.error();
     return connection;
 }
 
-StoreResult<void> SqliteConnection::set_up(milliseconds busy) {
+StoreResult<void> SqliteConnection::set_up(milliseconds busy_timeout) {
     sqlite3_extended_result_codes(handle_.get(), 1);
-    set_busy_timeout(busy);
-    // SQLite falls back to reading where it may not write.
+    set_busy_timeout(busy_timeout);
+    // SQLite silently opens the file read-only if it lacks write permission.
     if (sqlite3_db_readonly(handle_.get(), "main") == 1)
-        return sqlite_error(SQLITE_READONLY, fmt::format("cannot use {}: this process may not write it", path_));
-    const int set = use_settings(*this, std::chrono::steady_clock::now() + busy);
-    if (set != SQLITE_OK) return sqlite_error(set, "cannot use " + message());
+        return sqlite_error(SQLITE_READONLY, fmt::format("cannot use {}: no write permission", path_));
+    const int code = apply_pragmas(*this, std::chrono::steady_clock::now() + busy_timeout);
+    if (code != SQLITE_OK) return sqlite_error(code, "cannot use " + message());
     auto mode = prepare("PRAGMA journal_mode");
     if (!mode) return mode.error();
     if (mode->step() != SQLITE_ROW || mode->bytes(0) != "wal")
-        return sqlite_error(
-            SQLITE_CANTOPEN,
-            fmt::format("cannot use {}: no write-ahead log is possible there (a network file system?)", path_));
+        return sqlite_error(SQLITE_CANTOPEN,
+                            fmt::format("cannot use {}: WAL mode is unavailable; use a local file system", path_));
     return {};
 }
 
@@ -104,8 +103,8 @@ StoreResult<SqliteStatement> SqliteConnection::prepare(std::string_view sql) {
 }
 
 StoreResult<void> SqliteConnection::prepare_all(
-    std::initializer_list<std::pair<SqliteStatement*, std::string_view>> wanted) {
-    for (const auto& [statement, sql] : wanted) {
+    std::initializer_list<std::pair<SqliteStatement*, std::string_view>> statements) {
+    for (const auto& [statement, sql] : statements) {
         auto prepared = prepare(sql);
         if (!prepared) return prepared.error();
         *statement = std::move(*prepared);

@@ -1,6 +1,6 @@
 #pragma once
-// One SQLite connection and its prepared statements, as owning values. Knows no table; the thread that opened it is the
-// one that uses it.
+// RAII wrappers for an SQLite connection and its prepared statements, independent of the schema. Use a connection only
+// on the thread that opened it.
 
 #include <sqlite3.h>
 
@@ -19,18 +19,17 @@
 
 namespace oncegate::store {
 
-/// What an SQLite result code says about the file, for whoever has to go on with it.
+/// The category of an SQLite result code, which determines how the caller recovers.
 enum class ErrorClass : std::uint8_t {
     none,
-    alone,       ///< of this one operation: too large, a constraint
+    operation,   ///< only this operation failed, for example because of a size limit or a constraint
     busy,        ///< another process is writing
-    unwritable,  ///< nothing can be written: a full disk, a quota, a file system that became read-only. Reading goes on
-    broken,      ///< the connection is of no use any more
+    unwritable,  ///< only reads are possible, for example on a full disk or a read-only file system
+    fatal,       ///< the connection must be closed
 };
 ErrorClass classify_sqlite_error(int code);
 
-/// What an SQLite result code means for the operation that met it. The transaction it was part of is the caller's to
-/// end.
+/// Converts an SQLite result code to a StoreError. The caller remains responsible for ending the transaction.
 StoreError sqlite_error(int code, std::string detail);
 
 /// Marks a statement parameter as binary data. A plain string is bound as text.
@@ -38,8 +37,8 @@ struct Blob {
     std::string_view bytes;
 };
 
-/// A prepared statement that is run many times. Parameters count from 1, columns from 0. Bound texts and blobs are not
-/// copied: they must stay until the statement has been reset.
+/// A reusable prepared statement. Parameters are numbered from 1 and columns from 0. Bound strings and blobs are not
+/// copied and must remain valid until the statement is reset.
 class SqliteStatement {
  public:
     SqliteStatement() = default;
@@ -54,7 +53,7 @@ class SqliteStatement {
         sqlite3_bind_blob(statement_.get(), parameter, value.data(), static_cast<int>(size), SQLITE_STATIC);
     }
 
-    /// SQLITE_ROW, SQLITE_DONE or an error code.
+    /// Advances to the next row. Returns SQLITE_ROW, SQLITE_DONE or an error code.
     int step() { return sqlite3_step(statement_.get()); }
     void reset() {
         sqlite3_reset(statement_.get());
@@ -63,7 +62,7 @@ class SqliteStatement {
 
     std::int64_t integer(int column) const { return sqlite3_column_int64(statement_.get(), column); }
     bool is_null(int column) const { return sqlite3_column_type(statement_.get(), column) == SQLITE_NULL; }
-    /// The bytes of a text or blob column; valid until the next step or reset.
+    /// Returns the bytes of a text or blob column. They are valid until the next step() or reset().
     std::string_view bytes(int column) const;
 
  private:
@@ -91,14 +90,14 @@ class StatementUse {
 
 class SqliteConnection {
  public:
-    /// Opens a file that is there (prepare_file makes it; its log and index files will have its mode) in WAL mode with
-    /// `synchronous=FULL`: what is committed survives a power cut. Waits at most `busy` for another process's
-    /// transaction.
-    static StoreResult<SqliteConnection> open(const std::string& path, milliseconds busy);
+    /// Opens an existing file (see prepare_file) in WAL mode with `synchronous=FULL`, so that commits survive a power
+    /// failure. The WAL and its index inherit the file's permissions. Waits up to `busy_timeout` for a transaction of
+    /// another process.
+    static StoreResult<SqliteConnection> open(const std::string& path, milliseconds busy_timeout);
 
     StoreResult<SqliteStatement> prepare(std::string_view sql);
-    /// Each statement from its text; the first fault, if any.
-    StoreResult<void> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> wanted);
+    /// Prepares each SQL string into the statement paired with it. Stops at the first error.
+    StoreResult<void> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> statements);
 
     /// Runs a statement that returns no rows. Returns the number of rows that it changed.
     template <class... Values>
@@ -129,19 +128,21 @@ class SqliteConnection {
         return rows;
     }
 
-    /// Runs a script whose rows, if any, do not matter.
+    /// Runs a script and discards any rows. Returns the SQLite result code.
     int run(const char* sql) { return sqlite3_exec(handle_.get(), sql, nullptr, nullptr, nullptr); }
 
-    /// How long another process's transaction is waited for from now on.
-    void set_busy_timeout(milliseconds busy) { sqlite3_busy_timeout(handle_.get(), static_cast<int>(busy.count())); }
+    /// Sets how long statements wait for a transaction of another process.
+    void set_busy_timeout(milliseconds busy_timeout) {
+        sqlite3_busy_timeout(handle_.get(), static_cast<int>(busy_timeout.count()));
+    }
 
-    /// The last error in words, with the file's name.
+    /// Returns the last error message, prefixed with the file path.
     std::string message() const { return path_ + ": " + sqlite3_errmsg(handle_.get()); }
     StoreError error(int code) {
         error_class_ = classify_sqlite_error(code);
         return sqlite_error(code, message());
     }
-    /// What the last fault said about the file.
+    /// Returns the category of the code that was last passed to error().
     ErrorClass error_class() const { return error_class_; }
     bool in_transaction() const { return sqlite3_get_autocommit(handle_.get()) == 0; }
 
@@ -150,7 +151,7 @@ class SqliteConnection {
         void operator()(sqlite3* handle) const { sqlite3_close_v2(handle); }
     };
     SqliteConnection(sqlite3* handle, std::string path) : handle_(handle), path_(std::move(path)) {}
-    StoreResult<void> set_up(milliseconds busy);
+    StoreResult<void> set_up(milliseconds busy_timeout);
 
     std::unique_ptr<sqlite3, Close> handle_;
     std::string path_;

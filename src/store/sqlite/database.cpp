@@ -20,14 +20,14 @@ constexpr const char* versions_sql =
     "    applied_at INTEGER NOT NULL\n"
     ") STRICT;\n";
 
-std::string record_step_sql(const Migration& step) {
-    return "INSERT INTO schema_migrations (version, name, applied_at) VALUES (" + std::to_string(step.version) + ", '" +
-           std::string(step.name) + "', strftime('%s', 'now') * 1000);\n";
+std::string record_migration_sql(const Migration& migration) {
+    return "INSERT INTO schema_migrations (version, name, applied_at) VALUES (" + std::to_string(migration.version) +
+           ", '" + std::string(migration.name) + "', strftime('%s', 'now') * 1000);\n";
 }
 
 int known_version() { return static_cast<int>(sqlite_migrations().size()); }
 
-/// 0 when there is no schema.
+/// Returns the schema version, or 0 if there is no schema.
 StoreResult<int> read_version(SqliteConnection& connection) {
     auto exists = connection.prepare("SELECT 1 FROM sqlite_master WHERE name = 'schema_migrations'");
     if (!exists) return exists.error();
@@ -40,18 +40,18 @@ StoreResult<int> read_version(SqliteConnection& connection) {
     return static_cast<int>(version->integer(0));
 }
 
-/// The steps that are missing, inside a transaction that keeps every other process out.
-Result<void, Error> run_steps(SqliteConnection& connection) {
+/// Applies the missing migrations. The caller must have started a write transaction.
+Result<void, Error> run_migrations(SqliteConnection& connection) {
     const auto found = read_version(connection);
     if (!found) return Error{found.error().detail};
     const int known = known_version();
     if (*found > known) return check_schema_version(*found, known);
     if (connection.run(versions_sql) != SQLITE_OK) return Error{connection.message()};
-    for (const auto& step : sqlite_migrations()) {
-        if (step.version <= *found) continue;
-        const auto sql = std::string(step.sql) + record_step_sql(step);
+    for (const auto& migration : sqlite_migrations()) {
+        if (migration.version <= *found) continue;
+        const auto sql = std::string(migration.sql) + record_migration_sql(migration);
         if (connection.run(sql.c_str()) != SQLITE_OK)
-            return Error{fmt::format("{}: {}", step.name, connection.message())};
+            return Error{fmt::format("{}: {}", migration.name, connection.message())};
     }
     return {};
 }
@@ -60,7 +60,9 @@ Result<void, Error> run_steps(SqliteConnection& connection) {
 class SqliteBackend final : public Backend {
  public:
     SqliteBackend(std::shared_ptr<Writer> writer, const Executor& executor)
-        : writer_(std::move(writer)), event_(std::make_shared<EventFd>()), listen_(executor, event_->duplicate()) {}
+        : writer_(std::move(writer)),
+          event_(std::make_shared<EventFd>()),
+          event_reader_(executor, event_->duplicate()) {}
 
     Task<std::vector<OperationResult>> apply(Batch batch) override {
         auto job = new_job(WriterJob::Kind::batch);
@@ -86,7 +88,7 @@ class SqliteBackend final : public Backend {
         auto job = new_job(WriterJob::Kind::command);
         job->command = std::move(command);
         co_await run(job);
-        co_return std::move(job->answer);
+        co_return std::move(job->command_result);
     }
 
     Task<StoreResult<Invalidations>> invalidations() override {
@@ -106,14 +108,14 @@ class SqliteBackend final : public Backend {
     Task<void> run(std::shared_ptr<WriterJob> job) {
         writer_->submit(job);
         while (!job->done.load(std::memory_order_acquire)) {
-            co_await listen_.async_wait(asio::posix::stream_descriptor::wait_read, as_result);
+            co_await event_reader_.async_wait(asio::posix::stream_descriptor::wait_read, as_result);
             event_->reset();
         }
     }
 
     std::shared_ptr<Writer> writer_;
     std::shared_ptr<EventFd> event_;
-    asio::posix::stream_descriptor listen_;
+    asio::posix::stream_descriptor event_reader_;
 };
 
 class SqliteDatabase final : public Database {
@@ -127,34 +129,35 @@ class SqliteDatabase final : public Database {
         return std::make_unique<SqliteBackend>(writer_, executor);
     }
 
-    /// The writer gathers by itself: a second backend would only make smaller batches.
+    /// Returns 1. The writer thread already groups work, so a second backend would only make batches smaller.
     std::size_t connections_per_thread() const override { return 1; }
 
     Result<void, Error> migrate() override {
-        if (auto result = file_->hold(timeout_); !result) return result;
+        if (auto result = file_->acquire(timeout_); !result) return result;
         auto connection = SqliteConnection::open(file_->path(), timeout_);
         if (!connection) return Error{connection.error().detail};
-        // The usual start takes no lock that somebody's backup could hold.
+        // Avoid the write lock if the schema is up to date, because a backup might be holding it.
         const auto found = read_version(*connection);
         if (found && *found == known_version()) return {};
         if (connection->run("BEGIN IMMEDIATE") != SQLITE_OK) return Error{connection->message()};
         // After an error, closing the connection rolls the transaction back.
-        if (auto result = run_steps(*connection); !result) return result;
+        if (auto result = run_migrations(*connection); !result) return result;
         if (connection->run("COMMIT") != SQLITE_OK) return Error{connection->message()};
-        if (found && *found == 0) begun_ = file_->path();
+        if (found && *found == 0) created_path_ = file_->path();
         return {};
     }
 
-    std::string begun() const override { return begun_; }
+    std::string created_path() const override { return created_path_; }
 
     std::string migration_sql() const override {
         std::string sql = "BEGIN IMMEDIATE;\n" + std::string(versions_sql) + "\n";
-        for (const auto& step : sqlite_migrations()) sql.append(step.sql).append(record_step_sql(step)).append("\n");
+        for (const auto& migration : sqlite_migrations())
+            sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
         return sql + "COMMIT;\n";
     }
 
     Result<void, Error> check() override {
-        if (auto result = file_->hold(timeout_); !result) return result;
+        if (auto result = file_->acquire(timeout_); !result) return result;
         auto connection = SqliteConnection::open(file_->path(), timeout_);
         if (!connection) return Error{connection.error().detail};
         const auto found = read_version(*connection);
@@ -165,16 +168,16 @@ class SqliteDatabase final : public Database {
     std::string log_secret() override {
         auto connection = SqliteConnection::open(file_->path(), timeout_);
         if (!connection) return {};
-        auto question = connection->prepare("SELECT secret FROM log_secret");
-        if (!question || question->step() != SQLITE_ROW) return {};
-        return std::string(question->bytes(0));
+        auto query = connection->prepare("SELECT secret FROM log_secret");
+        if (!query || query->step() != SQLITE_ROW) return {};
+        return std::string(query->bytes(0));
     }
 
  private:
     std::shared_ptr<SqliteFile> file_;
     milliseconds timeout_;
     std::shared_ptr<Writer> writer_;
-    std::string begun_;
+    std::string created_path_;
 };
 
 }  // namespace

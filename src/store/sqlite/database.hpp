@@ -1,5 +1,5 @@
 #pragma once
-// The embedded default store: one SQLite file, its schema and its writer.
+// The default store, which is embedded in the process and uses one SQLite file.
 
 #include <cstdint>
 #include <functional>
@@ -10,12 +10,12 @@
 
 namespace oncegate::store {
 
-/// `now` is the store's clock in milliseconds since 1970; every process on the host must see the same one. Called on
-/// the writer's thread.
+/// Opens the database at `path`. `now` is the store's clock and returns milliseconds since the Unix epoch. It is called
+/// on the writer thread and must be consistent across all processes on the host.
 std::unique_ptr<Database> open_sqlite_database(std::string path, milliseconds timeout,
                                                std::function<std::int64_t()> now);
 
-/// The host's clock.
+/// Returns the system time in milliseconds since the Unix epoch.
 std::int64_t host_clock_ms();
 
 }  // namespace oncegate::store

@@ -1,7 +1,6 @@
 #pragma once
-// Tells an io_context's thread that another thread has finished something, through an eventfd. Unlike a post to the
-// executor, notify() is harmless when the io_context is already gone: only the descriptor is touched, and both sides
-// own one.
+// Wakes an io_context from another thread through an eventfd. Unlike posting to an executor, notify() is safe after the
+// io_context has been destroyed, because each side owns its own descriptor.
 
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -14,7 +13,7 @@ namespace oncegate::store {
 
 class EventFd {
  public:
-    /// Throws std::system_error when the process has no descriptor left.
+    /// Creates the eventfd. Throws std::system_error on failure, for example at the file descriptor limit.
     EventFd() : descriptor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
         if (descriptor_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
     }
@@ -22,7 +21,7 @@ class EventFd {
     EventFd(const EventFd&) = delete;
     EventFd& operator=(const EventFd&) = delete;
 
-    /// Any thread.
+    /// Makes the descriptor readable. Thread-safe.
     void notify() noexcept {
         const std::uint64_t one = 1;
         [[maybe_unused]] const auto written = ::write(descriptor_, &one, sizeof one);
@@ -34,7 +33,7 @@ class EventFd {
         [[maybe_unused]] const auto read = ::read(descriptor_, &count, sizeof count);
     }
 
-    /// A second descriptor of the same eventfd, which the caller owns.
+    /// Returns a duplicate of the descriptor. The caller must close it.
     int duplicate() const {
         const int copy = ::dup(descriptor_);
         if (copy < 0) throw std::system_error(errno, std::generic_category(), "dup");

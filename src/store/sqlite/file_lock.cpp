@@ -20,36 +20,37 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 constexpr mode_t owner_only = 0600;
-constexpr std::chrono::milliseconds lock_pause{20};
+constexpr std::chrono::milliseconds lock_retry_delay{20};
 
-/// Without links: SQLite follows them too, and two names of one file must not be two locks. From the root, so that
-/// whoever reads the name finds the file.
-std::string resolved(std::string path) {
-    std::error_code failed;
-    auto whole = std::filesystem::absolute(path, failed);
-    if (!failed) whole = std::filesystem::weakly_canonical(whole, failed);
-    return failed ? path : whole.string();
+/// Resolves symbolic links, as SQLite does, so that all paths to a file use the same lock. The result is absolute,
+/// which makes it unambiguous in messages.
+std::string canonical_path(std::string path) {
+    std::error_code error;
+    auto absolute_path = std::filesystem::absolute(path, error);
+    if (!error) absolute_path = std::filesystem::weakly_canonical(absolute_path, error);
+    return error ? path : absolute_path.string();
 }
 
 Error file_error(std::string_view action, const std::string& path, int code) {
-    const auto folder = std::filesystem::path(path).parent_path();
+    const auto directory = std::filesystem::path(path).parent_path();
     std::error_code ignored;
-    if (code == ENOENT && !folder.empty() && !std::filesystem::exists(folder, ignored))
-        return {fmt::format("cannot {} {}: the folder {} does not exist", action, path, folder.string())};
+    if (code == ENOENT && !directory.empty() && !std::filesystem::exists(directory, ignored))
+        return {fmt::format("cannot {} {}: directory {} does not exist", action, path, directory.string())};
     return {fmt::format("cannot {} {}: {}", action, path, std::strerror(code))};
 }
 
-/// What a holder says of itself: its process id and the host, which in a container is another name for it.
+/// Writes the process ID and host name to the lock file. The host name identifies the process if it runs in a
+/// container.
 void write_holder(int lock) {
     std::array<char, 256> host{};
     if (::gethostname(host.data(), host.size() - 1) != 0) host[0] = '\0';
     const auto text = fmt::format("{} on {}\n", ::getpid(), host.data());
-    // A full disk keeps nobody from holding the file: the name is for people only.
+    // The text is only informational, so write errors such as a full disk are ignored.
     if (::ftruncate(lock, 0) == 0) [[maybe_unused]]
         const auto written = ::pwrite(lock, text.data(), text.size(), 0);
 }
 
-std::string holder_of(int lock) {
+std::string read_holder(int lock) {
     std::array<char, 512> text{};
     const auto size = ::pread(lock, text.data(), text.size(), 0);
     std::string_view name(text.data(), size > 0 ? static_cast<std::size_t>(size) : 0);
@@ -59,67 +60,68 @@ std::string holder_of(int lock) {
 
 }  // namespace
 
-std::optional<FileIdentity> identity_of(const std::string& path) {
+std::optional<FileIdentity> file_identity(const std::string& path) {
     struct stat status {};
     if (::stat(path.c_str(), &status) != 0) return std::nullopt;
     return FileIdentity{status.st_dev, status.st_ino};
 }
 
 Result<void, Error> prepare_file(const std::string& path) {
-    // O_EXCL: a file that is there already may be open in this process, and closing another descriptor of it would drop
-    // SQLite's locks (POSIX).
-    const int made = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, owner_only);
-    if (made >= 0) {
-        ::close(made);
+    // O_EXCL avoids opening an existing file. SQLite may already have it open, and closing a second descriptor would
+    // release SQLite's POSIX locks.
+    const int descriptor = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, owner_only);
+    if (descriptor >= 0) {
+        ::close(descriptor);
         return {};
     }
     if (errno != EEXIST) return file_error("create", path, errno);
     struct stat status {};
     if (::stat(path.c_str(), &status) != 0) return file_error("use", path, errno);
     if (!S_ISREG(status.st_mode))
-        return Error{fmt::format("cannot use {}: it is {}", path, S_ISDIR(status.st_mode) ? "a folder" : "not a file")};
+        return Error{fmt::format("the SQLite database path {} is {}; set store.url to the path of a regular file", path,
+                                 S_ISDIR(status.st_mode) ? "a directory" : "a device, pipe or socket")};
     if ((status.st_mode & S_IRWXO) == 0) return {};
     return Error{fmt::format(
-        "cannot use {}: everybody may read or write it (mode {:04o}), and records hold responses; `chmod 0600` it",
+        "cannot use {}: mode {:04o} gives all users access to the recorded responses; run `chmod 0600` on the file",
         path, status.st_mode & 07777U)};
 }
 
-SqliteFile::SqliteFile(std::string path) : path_(resolved(std::move(path))) {}
+SqliteFile::SqliteFile(std::string path) : path_(canonical_path(std::move(path))) {}
 
 SqliteFile::~SqliteFile() {
     if (lock_ >= 0) ::close(lock_);
 }
 
-Result<void, Error> SqliteFile::hold(std::chrono::milliseconds wait) {
+Result<void, Error> SqliteFile::acquire(std::chrono::milliseconds timeout) {
     {
         const std::lock_guard guard(mutex_);
         if (lock_ < 0) {
-            if (auto result = take_lock(wait); !result) return result;
+            if (auto result = lock_file(timeout); !result) return result;
         }
-        if (!held_) {
+        if (!identity_) {
             if (auto result = prepare_file(path_); !result) return result;
-            held_ = identity_of(path_);
+            identity_ = file_identity(path_);
         }
     }
     return check_identity();
 }
 
-Result<void, Error> SqliteFile::take_lock(std::chrono::milliseconds wait) {
+Result<void, Error> SqliteFile::lock_file(std::chrono::milliseconds timeout) {
     const auto name = path_ + "-lock";
     const int lock = ::open(name.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, owner_only);
     if (lock < 0) return file_error("create", name, errno);
-    const auto until = Clock::now() + wait;
+    const auto deadline = Clock::now() + timeout;
     while (::flock(lock, LOCK_EX | LOCK_NB) != 0) {
         const int code = errno;
         if (code == EINTR) continue;
-        if (code == EWOULDBLOCK && Clock::now() < until) {
-            std::this_thread::sleep_for(lock_pause);
+        if (code == EWOULDBLOCK && Clock::now() < deadline) {
+            std::this_thread::sleep_for(lock_retry_delay);
             continue;
         }
-        const auto holder = holder_of(lock);
+        const auto holder = read_holder(lock);
         ::close(lock);
         if (code != EWOULDBLOCK) return file_error("lock", name, code);
-        return Error{fmt::format("{} is in use by {}; an SQLite store serves one process at a time", path_, holder)};
+        return Error{fmt::format("{} is in use by {}; only one process can use an SQLite store", path_, holder)};
     }
     write_holder(lock);
     lock_ = lock;
@@ -128,8 +130,10 @@ Result<void, Error> SqliteFile::take_lock(std::chrono::milliseconds wait) {
 
 Result<void, Error> SqliteFile::check_identity() const {
     const std::lock_guard guard(mutex_);
-    if (!held_ || identity_of(path_) == held_) return {};
-    return Error{path_ + " was removed or replaced while in use: put it back, or restart to begin with what is there"};
+    if (!identity_ || file_identity(path_) == identity_) return {};
+    return Error{
+        path_ +
+        " was removed or replaced while in use; restore the original file, or restart to continue without its records"};
 }
 
 }  // namespace oncegate::store

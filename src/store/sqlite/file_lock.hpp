@@ -1,6 +1,6 @@
 #pragma once
-// The database file as the operating system sees it: created for its owner alone, held by one process at a time, and
-// known again, so that nothing is recorded in a file that was taken away. What is in it is SQLite's business.
+// File-level protection for an SQLite database. This module creates the file with owner-only permissions, restricts it
+// to one process at a time, and detects when it is removed or replaced.
 
 #include <sys/types.h>
 
@@ -13,22 +13,22 @@
 
 namespace oncegate::store {
 
-/// Which file a path means, whatever the path's spelling.
+/// Identifies a file independently of its path.
 struct FileIdentity {
     dev_t device = 0;
-    ino_t number = 0;
+    ino_t inode = 0;
     friend bool operator==(const FileIdentity&, const FileIdentity&) = default;
 };
 
-/// Nothing when there is no file.
-std::optional<FileIdentity> identity_of(const std::string& path);
+/// Returns the identity of the file at `path`, or nullopt if the file does not exist.
+std::optional<FileIdentity> file_identity(const std::string& path);
 
 /// Creates the file with mode 0600 if it does not exist. Fails if the directory is missing, the path is not a regular
 /// file, or the file is accessible to all users.
 Result<void, Error> prepare_file(const std::string& path);
 
-/// One process's hold on a database file, through `PATH-lock` beside it: an open-file lock, which ends with the process
-/// however that dies. A file of its own, because closing any descriptor of the database would drop SQLite's locks.
+/// An exclusive lock on a database file, implemented with flock on `PATH-lock`. The kernel releases it if the process
+/// dies. The lock uses a separate file because closing any descriptor of the database would release SQLite's locks.
 /// Thread-safe.
 class SqliteFile {
  public:
@@ -39,21 +39,20 @@ class SqliteFile {
 
     const std::string& path() const { return path_; }
 
-    /// Locks and prepares the file, waiting at most `wait` for another process to release it. Also fails if the file
-    /// was
-    /// replaced after the first call, because continuing would lose the stored keys.
-    Result<void, Error> hold(std::chrono::milliseconds wait);
+    /// Locks and prepares the file, waiting up to `timeout` for another process to release it. Also fails if the file
+    /// was replaced after the first call, because continuing would lose the stored keys.
+    Result<void, Error> acquire(std::chrono::milliseconds timeout);
 
     /// Fails if the path no longer names the locked file. Costs one stat call.
     Result<void, Error> check_identity() const;
 
  private:
-    Result<void, Error> take_lock(std::chrono::milliseconds wait);
+    Result<void, Error> lock_file(std::chrono::milliseconds timeout);
 
     const std::string path_;
     mutable std::mutex mutex_;
     int lock_ = -1;
-    std::optional<FileIdentity> held_;
+    std::optional<FileIdentity> identity_;
 };
 
 }  // namespace oncegate::store

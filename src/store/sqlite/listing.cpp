@@ -12,30 +12,30 @@
 namespace oncegate::store {
 namespace {
 
-/// Some milliseconds' work.
-constexpr std::int64_t rows_a_page = 2000;
+/// The maximum number of rows scanned for one page, which takes a few milliseconds.
+constexpr std::int64_t rows_per_page = 2000;
 
-/// Where a page begins. A cursor is the place of the last record that was looked at: its rowid, or its id where the
-/// walk goes by ids, because the record itself may be gone by then.
+/// The start position of a page. The cursor holds the sort key (rowid or ID) of the last row scanned, so it stays valid
+/// if that row is deleted.
 struct RowCursor {
     std::int64_t before_rowid = std::numeric_limits<std::int64_t>::max();
-    RecordId behind_id{};
+    RecordId after_id{};
     RecordId last_id{};
 };
 
 RowCursor parse_row_cursor(const ListRecords& command) {
-    RowCursor place;
+    RowCursor position;
     const std::string_view cursor = command.cursor;
-    if (command.beginning.empty()) {
-        std::from_chars(cursor.data(), cursor.data() + cursor.size(), place.before_rowid);
-        return place;
+    if (command.id_prefix.empty()) {
+        std::from_chars(cursor.data(), cursor.data() + cursor.size(), position.before_rowid);
+        return position;
     }
-    place.last_id.fill(0xFF);
-    std::copy(command.beginning.begin(), command.beginning.end(), place.behind_id.begin());
-    std::copy(command.beginning.begin(), command.beginning.end(), place.last_id.begin());
-    for (std::size_t i = 0; i < place.behind_id.size() && 2 * i + 2 <= cursor.size(); ++i)
-        std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, place.behind_id[i], 16);
-    return place;
+    position.last_id.fill(0xFF);
+    std::copy(command.id_prefix.begin(), command.id_prefix.end(), position.after_id.begin());
+    std::copy(command.id_prefix.begin(), command.id_prefix.end(), position.last_id.begin());
+    for (std::size_t i = 0; i < position.after_id.size() && 2 * i + 2 <= cursor.size(); ++i)
+        std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, position.after_id[i], 16);
+    return position;
 }
 
 }  // namespace
@@ -53,40 +53,41 @@ StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) 
 }
 
 StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, std::int64_t now_ms) {
-    const auto place = parse_row_cursor(command);
-    const bool by_id = !command.beginning.empty();
+    const auto position = parse_row_cursor(command);
+    const bool by_id = !command.id_prefix.empty();
     auto& rows = by_id ? by_id_ : by_age_;
     const StatementUse use(rows);
-    rows.bind(2, rows_a_page);
+    rows.bind(2, rows_per_page);
     if (by_id) {
-        rows.bind(1, place.behind_id);
-        rows.bind(3, place.last_id);
+        rows.bind(1, position.after_id);
+        rows.bind(3, position.last_id);
     } else {
-        rows.bind(1, place.before_rowid);
+        rows.bind(1, position.before_rowid);
     }
     ListRecords::Page page;
-    std::int64_t looked_at = 0;
+    std::int64_t scanned = 0;
     int code = SQLITE_ROW;
     while (page.records.size() < command.limit && (code = rows.step()) == SQLITE_ROW) {
         const auto row = read_row(rows);
-        ++looked_at;
+        ++scanned;
         page.next = by_id ? base::to_hex(row.id) : std::to_string(row.rowid);
-        auto record = wanted(command, row, now_ms);
+        auto record = read_if_matching(command, row, now_ms);
         if (!record) return record.error();
         if (*record) page.records.push_back(std::move(**record));
     }
     if (code != SQLITE_ROW && code != SQLITE_DONE) return connection_->error(code);
-    const bool is_last = code == SQLITE_DONE && looked_at < rows_a_page;
+    const bool is_last = code == SQLITE_DONE && scanned < rows_per_page;
     if (is_last) page.next.clear();
     return page;
 }
 
-StoreResult<std::optional<Record>> SqliteListing::wanted(const ListRecords& command, const SqliteRow& row,
-                                                         std::int64_t now_ms) {
+StoreResult<std::optional<Record>> SqliteListing::read_if_matching(const ListRecords& command, const SqliteRow& row,
+                                                                   std::int64_t now_ms) {
     const auto state = effective_state(row.record, now_ms);
-    const bool fits = state && command.wants(*state) && (command.route.empty() || row.record.route == command.route);
-    if (!fits) return std::optional<Record>();
-    auto record = record_of(row.id, row.record, *state);
+    const bool matches =
+        state && command.matches_state(*state) && (command.route.empty() || row.record.route == command.route);
+    if (!matches) return std::optional<Record>();
+    auto record = make_record(row.id, row.record, *state);
     if (!record) return std::optional<Record>();
     record->now_ms = now_ms;
     if (*state != core::State::completed) return record;

@@ -1,6 +1,6 @@
 #pragma once
-// Walks through the records of an SQLite file for people who look for some (ListRecords): all of them from the youngest
-// on, those of one scope by the index of ids, where they lie together.
+// The SQLite implementation of ListRecords. It scans the table from the newest row, or scans a range of the ID index if
+// the command has an ID prefix.
 
 #include <cstdint>
 #include <optional>
@@ -15,19 +15,20 @@ class SqliteListing {
  public:
     static StoreResult<SqliteListing> prepare(SqliteConnection& connection);
 
-    /// Inside a transaction; looks at a bounded number of records, because claims wait meanwhile.
+    /// Returns one page of records. Must run inside a transaction. The scan is limited because claims wait for it.
     StoreResult<ListRecords::Page> page(const ListRecords& command, std::int64_t now_ms);
 
  private:
     explicit SqliteListing(SqliteConnection& connection) : connection_(&connection) {}
 
-    /// Nothing when the row is none that is looked for.
-    StoreResult<std::optional<Record>> wanted(const ListRecords& command, const SqliteRow& row, std::int64_t now_ms);
+    /// Returns the record for `row`, or nullopt if it does not match the command's filters.
+    StoreResult<std::optional<Record>> read_if_matching(const ListRecords& command, const SqliteRow& row,
+                                                        std::int64_t now_ms);
 
     SqliteConnection* connection_;
-    SqliteStatement by_age_;  ///< from before a rowid down
-    SqliteStatement by_id_;   ///< from behind an id up to another
-    SqliteStatement head_;    ///< of the response, by rowid
+    SqliteStatement by_age_;  ///< selects rows below a rowid, in descending order
+    SqliteStatement by_id_;   ///< selects rows in an ID range, excluding the lower bound
+    SqliteStatement head_;    ///< selects a response head by rowid
 };
 
 }  // namespace oncegate::store

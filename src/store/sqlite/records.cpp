@@ -15,29 +15,29 @@ StoreResult<SqliteRecords> SqliteRecords::prepare(SqliteConnection& connection) 
 }
 
 OperationResult SqliteRecords::apply(const Operation& operation, std::int64_t now_ms) {
-    return std::visit([&](const auto& what) { return run(what, now_ms); }, operation);
+    return std::visit([&](const auto& alternative) { return run(alternative, now_ms); }, operation);
 }
 
 OperationResult SqliteRecords::run(const Claim& operation, std::int64_t now_ms) {
     auto found = find(operation.id);
     if (!found) return found.error();
     auto fingerprint = encode_fingerprint(operation.fingerprint);
-    const StoredRecord* before = *found ? &(*found)->record : nullptr;
-    const auto granted = decide_claim(before, operation, fingerprint, now_ms);
-    if (granted == ClaimDecision::existing) {
-        const auto state = effective_state(*before, now_ms).value_or(core::State::tombstone);
+    const StoredRecord* previous = *found ? &(*found)->record : nullptr;
+    const auto decision = decide_claim(previous, operation, fingerprint, now_ms);
+    if (decision == ClaimDecision::existing) {
+        const auto state = effective_state(*previous, now_ms).value_or(core::State::tombstone);
         auto record = read_record(operation.id, **found, state, now_ms);
         if (!record) return record.error();
         return ClaimOutcome(std::move(*record));
     }
-    if (granted == ClaimDecision::repeat) return ClaimOutcome(claimed_of(granted, *before));
-    const auto row = begin_attempt(before, granted, operation, std::move(fingerprint), now_ms);
+    if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
+    const auto row = begin_attempt(previous, decision, operation, std::move(fingerprint), now_ms);
     if (operation.request && row.attempt == 1) {
-        // Before the record: when the request is refused (too large), nothing has changed.
+        // Store the request first, so that the record is unchanged if the request is rejected as too large.
         if (const auto stored = store_request(operation, row.created_ms); !stored) return stored.error();
     }
     if (const auto stored = store_attempt(operation.id, row, *found); !stored) return stored.error();
-    return ClaimOutcome(claimed_of(granted, row));
+    return ClaimOutcome(make_claimed(decision, row));
 }
 
 StoreResult<std::size_t> SqliteRecords::store_request(const Claim& operation, std::int64_t created_ms) {
@@ -52,7 +52,8 @@ StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const 
                                                       const std::optional<SqliteRow>& previous) {
     const auto write = [&](SqliteStatement& statement, const auto& key) {
         return db_->execute(statement, row.route, row.attempt, row.owner, Blob{row.fingerprint}, row.created_ms,
-                            row.lease_until_ms, row.expires_ms, row.remembered_ms, row.due_ms, row.trace.trace(), key);
+                            row.lease_until_ms, row.expires_ms, row.tombstone_until_ms, row.due_ms, row.trace.trace(),
+                            key);
     };
     if (!previous) return write(sql_.insert, id);
     if (auto replaced = write(sql_.replace, previous->rowid); !replaced) return replaced;
@@ -63,8 +64,8 @@ template <class OwnerOperation, class Write>
 OperationResult SqliteRecords::fenced_write(const OwnerOperation& operation, Write write) {
     const auto found = find(operation.token.id);
     if (!found) return found.error();
-    const auto step = transition_for(operation, *found ? &(*found)->record : nullptr);
-    if (step != Transition::write) return write_result(step);
+    const auto transition = transition_for(operation, *found ? &(*found)->record : nullptr);
+    if (transition != Transition::write) return write_result(transition);
     if (const auto written = write(**found); !written) return written.error();
     return WriteResult::applied;
 }
@@ -72,7 +73,7 @@ OperationResult SqliteRecords::fenced_write(const OwnerOperation& operation, Wri
 OperationResult SqliteRecords::run(const Complete& operation, std::int64_t now_ms) {
     const bool replayable = operation.state == core::State::completed;
     if (replayable && !operation.response)
-        return not_applied(StoreError::Kind::refused, "a completed record needs its response");
+        return not_applied(StoreError::Kind::rejected, "a completed record requires a response");
     return fenced_write(operation, [&](const SqliteRow& row) {
         const auto write = [&](std::uint32_t chunks, std::uint64_t body_bytes, const auto& head, const auto& body) {
             return db_->execute(sql_.complete, row.rowid, static_cast<std::int64_t>(operation.state), now_ms,
@@ -130,14 +131,15 @@ OperationResult SqliteRecords::run(const GetChunk& operation, std::int64_t) {
 OperationResult SqliteRecords::run(const Delete& operation, std::int64_t now_ms) {
     const auto found = find(operation.id);
     if (!found) return found.error();
-    const auto step = transition_for(operation, *found ? &(*found)->record : nullptr, now_ms);
-    if (step == Transition::stale) return WriteResult::stale;
-    if (step == Transition::write) {
-        if (operation.spares_waiting) {
+    const auto transition = transition_for(operation, *found ? &(*found)->record : nullptr, now_ms);
+    if (transition == Transition::stale) return WriteResult::stale;
+    if (transition == Transition::write) {
+        if (operation.unless_delivery_pending) {
             const auto read = [](const SqliteStatement& row) { return row.integer(0); };
-            const auto waits = db_->query_one(sql_.request_waits, read, operation.id, (*found)->record.created_ms);
-            if (!waits) return waits.error();
-            if (waits->has_value()) return WriteResult::stale;
+            const auto pending =
+                db_->query_one(sql_.find_pending_request, read, operation.id, (*found)->record.created_ms);
+            if (!pending) return pending.error();
+            if (pending->has_value()) return WriteResult::stale;
         }
         if (const auto result = remove_with_chunks(**found); !result) return result.error();
     }
@@ -147,23 +149,23 @@ OperationResult SqliteRecords::run(const Delete& operation, std::int64_t now_ms)
 }
 
 StoreResult<Invalidations> SqliteRecords::invalidations(std::int64_t now_ms) {
-    Invalidations seen;
-    seen.now_ms = now_ms;
+    Invalidations result;
+    result.now_ms = now_ms;
     const StatementUse use(sql_.invalidations, now_ms - invalidation_window.count(),
                            static_cast<std::int64_t>(invalidations_listed_max + 1));
     int code = sql_.invalidations.step();
     for (; code == SQLITE_ROW; code = sql_.invalidations.step()) {
-        seen.schema_version = sql_.invalidations.integer(0);
-        if (sql_.invalidations.is_null(1)) continue;  // the row that is there for the version's sake
-        Invalidation note;
-        copy_into(note.id, sql_.invalidations.bytes(1));
-        note.at_ms = sql_.invalidations.integer(2);
-        seen.listed.push_back(note);
+        result.schema_version = sql_.invalidations.integer(0);
+        if (sql_.invalidations.is_null(1)) continue;  // This row carries only the schema version.
+        Invalidation invalidation;
+        copy_into(invalidation.id, sql_.invalidations.bytes(1));
+        invalidation.at_ms = sql_.invalidations.integer(2);
+        result.listed.push_back(invalidation);
     }
     if (code != SQLITE_DONE) return db_->error(code);
-    seen.too_many = seen.listed.size() > invalidations_listed_max;
-    if (seen.too_many) seen.listed.clear();
-    return seen;
+    result.too_many = result.listed.size() > invalidations_listed_max;
+    if (result.too_many) result.listed.clear();
+    return result;
 }
 
 StoreResult<Reaped> SqliteRecords::reap(std::size_t limit, std::int64_t now_ms) {
@@ -171,7 +173,7 @@ StoreResult<Reaped> SqliteRecords::reap(std::size_t limit, std::int64_t now_ms) 
         return result.error();
     struct Due {
         SqliteRow row;
-        std::uint64_t bytes;  ///< that go with the row itself
+        std::uint64_t bytes;  ///< body bytes that are deleted with the row, excluding chunks
     };
     const auto read = [](const SqliteStatement& statement) {
         Due next{read_row(statement), static_cast<std::uint64_t>(statement.integer(row_columns_count))};
@@ -184,26 +186,27 @@ StoreResult<Reaped> SqliteRecords::reap(std::size_t limit, std::int64_t now_ms) 
     reaped.more = due->size() == limit;
     std::size_t chunks_left = reap_chunks_max;
     std::uint64_t bytes = 0;
-    for (const auto& each : *due) {
-        const auto removal = removal_of(each.row.record, now_ms);
+    for (const auto& candidate : *due) {
+        const auto removal = decide_removal(candidate.row.record, now_ms);
         if (removal == Removal::keep) continue;
         if (bytes >= reap_bytes_max || chunks_left == 0) {
             reaped.more = true;
             break;
         }
-        const auto chunks = db_->execute(sql_.remove_some_chunks, each.row.id, static_cast<std::int64_t>(chunks_left));
+        const auto chunks =
+            db_->execute(sql_.remove_some_chunks, candidate.row.id, static_cast<std::int64_t>(chunks_left));
         if (!chunks) return chunks.error();
         chunks_left -= *chunks;
-        if (chunks_left == 0) {  // the record may have more of them
+        if (chunks_left == 0) {  // The record may have more chunks.
             reaped.more = true;
             break;
         }
-        const auto rowid = each.row.rowid;
+        const auto rowid = candidate.row.rowid;
         const auto removed = removal == Removal::remove
                                  ? db_->execute(sql_.remove, rowid)
-                                 : db_->execute(sql_.make_tombstone, rowid, purge_at(each.row.record));
+                                 : db_->execute(sql_.make_tombstone, rowid, purge_at(candidate.row.record));
         if (!removed) return removed.error();
-        bytes += each.bytes;
+        bytes += candidate.bytes;
         ++reaped.records;
     }
     return reaped;
@@ -215,14 +218,14 @@ StoreResult<std::optional<SqliteRow>> SqliteRecords::find(const RecordId& id) {
 
 StoreResult<Record> SqliteRecords::read_record(const RecordId& id, const SqliteRow& found, core::State state,
                                                std::int64_t now_ms) {
-    auto record = record_of(id, found.record, state);
-    if (!record) return not_applied(StoreError::Kind::unreadable, "the record's fingerprint cannot be read");
+    auto record = make_record(id, found.record, state);
+    if (!record) return not_applied(StoreError::Kind::unreadable, "cannot decode the record's fingerprint");
     record->now_ms = now_ms;
     if (state != core::State::completed) return std::move(*record);
     const StatementUse use(sql_.response, found.rowid);
     if (const int code = sql_.response.step(); code != SQLITE_ROW) return db_->error(code);
     auto response = decode_head(sql_.response.bytes(0));
-    if (!response) return not_applied(StoreError::Kind::unreadable, "the recorded response cannot be read");
+    if (!response) return not_applied(StoreError::Kind::unreadable, "cannot decode the recorded response");
     response->body = sql_.response.bytes(1);
     response->chunks = found.chunks;
     response->body_bytes = found.body_bytes;

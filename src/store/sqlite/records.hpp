@@ -1,7 +1,6 @@
 #pragma once
-// The record table of an SQLite file: applies one operation at a time inside a transaction that the caller holds. What
-// an operation means is transitions' business; this is where rows are read and written. What lies beside a record (its
-// request, its checkpoint) goes with it by the schema's triggers (003_requests).
+// Reads and writes the SQLite record table according to the rules in store/transitions. All functions run inside the
+// caller's transaction. Triggers delete a record's stored request and checkpoint with it (schema/003_requests).
 
 #include <cstddef>
 #include <cstdint>
@@ -18,17 +17,17 @@ namespace oncegate::store {
 
 class SqliteRecords {
  public:
-    /// Prepares every statement; a fault when the schema is not there. `connection` must outlive the object.
+    /// Prepares all statements. Fails if the schema is missing. `connection` must outlive the object.
     static StoreResult<SqliteRecords> prepare(SqliteConnection& connection);
 
-    /// Inside a transaction. A fault of kind `refused` concerns this operation alone and has changed nothing; after any
-    /// other, the transaction must be rolled back.
+    /// Applies one operation. A `rejected` or `unreadable` error affects only this operation and changes nothing. After
+    /// any other error, the caller must roll back the transaction.
     OperationResult apply(const Operation& operation, std::int64_t now_ms);
 
-    /// One bounded step of removal, inside a transaction.
+    /// Deletes up to `limit` expired records (see Backend::reap).
     StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
 
-    /// The notes of withdrawals within the window, inside a transaction.
+    /// Returns the invalidations within invalidation_window.
     StoreResult<Invalidations> invalidations(std::int64_t now_ms);
 
  private:

@@ -5,7 +5,7 @@
 namespace oncegate::store {
 namespace {
 
-/// In the order of row_columns.
+/// Column indexes, which must match the order of row_columns.
 namespace row_column {
 enum : int {
     rowid,
@@ -53,7 +53,7 @@ SqliteRow read_row(const SqliteStatement& statement) {
     record.created_ms = statement.integer(row_column::created_at);
     record.lease_until_ms = statement.integer(row_column::lease_until);
     record.expires_ms = statement.integer(row_column::expires_at);
-    record.remembered_ms = statement.integer(row_column::remembered_until);
+    record.tombstone_until_ms = statement.integer(row_column::remembered_until);
     record.due_ms = statement.integer(row_column::due_at);
     if (!statement.is_null(row_column::completed_at)) record.completed_ms = statement.integer(row_column::completed_at);
     record.reason = statement.bytes(row_column::reason);

@@ -1,6 +1,5 @@
 #pragma once
-// A row of the record table as it is read, without its response: what every statement gets that begins with
-// row_columns.
+// Decodes rows of the SQLite record table, without their responses.
 
 #include <algorithm>
 #include <array>
@@ -13,7 +12,7 @@
 
 namespace oncegate::store {
 
-/// The columns to select from `records`; behind them a statement may have more of its own.
+/// The select list that read_row() expects. A statement may append further columns.
 extern const std::string_view row_columns;
 inline constexpr int row_columns_count = 19;
 
@@ -27,7 +26,7 @@ struct SqliteRow {
 
 SqliteRow read_row(const SqliteStatement& statement);
 
-/// An id or a token from a column of bytes.
+/// Copies the value of a blob column into a fixed-size ID or token.
 template <std::size_t size>
 void copy_into(std::array<std::uint8_t, size>& to, std::string_view bytes) {
     std::transform(bytes.begin(), bytes.begin() + static_cast<std::ptrdiff_t>(std::min(size, bytes.size())), to.begin(),

@@ -29,8 +29,8 @@ constexpr std::string_view insert_request_sql =
 constexpr std::string_view insert_contents_sql =
     "INSERT OR REPLACE INTO request_contents (id, head, body) VALUES (?1, ?2, ?3)";
 
-/// Triggers take it away when the outcome is known.
-constexpr std::string_view request_waits_sql =
+/// This query need not check the record's state, because triggers delete the request once the outcome is known.
+constexpr std::string_view find_pending_request_sql =
     "SELECT 1 FROM requests WHERE id = ?1 AND created_at = ?2 AND given_up = 0";
 
 constexpr std::string_view insert_sql =
@@ -72,7 +72,7 @@ constexpr std::string_view make_tombstone_sql =
     "UPDATE records SET state = 4, due_at = ?2, remembered_until = ?2, completed_at = NULL, reason = '', chunks = 0,"
     " body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?1";
 
-/// Two invalidations of one ID never get the same timestamp.
+/// Records an invalidation. Repeated invalidations of one ID always get increasing timestamps.
 constexpr std::string_view add_invalidation_sql =
     "INSERT INTO withdrawn (id, at, reason) VALUES (?1, ?2, ?3)"
     " ON CONFLICT (id) DO UPDATE SET at = max(excluded.at, at + 1), reason = excluded.reason";
@@ -86,37 +86,37 @@ constexpr std::string_view purge_invalidations_sql = "DELETE FROM withdrawn WHER
 static_assert(static_cast<int>(core::State::in_flight) == 0 && static_cast<int>(core::State::unknown) == 1 &&
                   static_cast<int>(core::State::completed) == 2 && static_cast<int>(core::State::not_replayable) == 3 &&
                   static_cast<int>(core::State::tombstone) == 4,
-              "the states' numbers are part of the schema");
+              "the numeric state values are stored in the database");
 
 }  // namespace
 
 StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connection) {
-    SqliteStatements all;
+    SqliteStatements statements;
     const auto prepared = connection.prepare_all({
-        {&all.find, find_sql()},
-        {&all.due, due_sql()},
-        {&all.response, response_sql},
-        {&all.insert, insert_sql},
-        {&all.replace, replace_sql},
-        {&all.insert_request, insert_request_sql},
-        {&all.insert_contents, insert_contents_sql},
-        {&all.request_waits, request_waits_sql},
-        {&all.complete, complete_sql},
-        {&all.mark_unknown, mark_unknown_sql},
-        {&all.renew, renew_sql},
-        {&all.remove, remove_sql},
-        {&all.remove_chunks, remove_chunks_sql},
-        {&all.remove_some_chunks, remove_some_chunks_sql},
-        {&all.remove_other_chunks, remove_other_chunks_sql},
-        {&all.put_chunk, put_chunk_sql},
-        {&all.get_chunk, get_chunk_sql},
-        {&all.make_tombstone, make_tombstone_sql},
-        {&all.add_invalidation, add_invalidation_sql},
-        {&all.invalidations, invalidations_sql},
-        {&all.purge_invalidations, purge_invalidations_sql},
+        {&statements.find, find_sql()},
+        {&statements.due, due_sql()},
+        {&statements.response, response_sql},
+        {&statements.insert, insert_sql},
+        {&statements.replace, replace_sql},
+        {&statements.insert_request, insert_request_sql},
+        {&statements.insert_contents, insert_contents_sql},
+        {&statements.find_pending_request, find_pending_request_sql},
+        {&statements.complete, complete_sql},
+        {&statements.mark_unknown, mark_unknown_sql},
+        {&statements.renew, renew_sql},
+        {&statements.remove, remove_sql},
+        {&statements.remove_chunks, remove_chunks_sql},
+        {&statements.remove_some_chunks, remove_some_chunks_sql},
+        {&statements.remove_other_chunks, remove_other_chunks_sql},
+        {&statements.put_chunk, put_chunk_sql},
+        {&statements.get_chunk, get_chunk_sql},
+        {&statements.make_tombstone, make_tombstone_sql},
+        {&statements.add_invalidation, add_invalidation_sql},
+        {&statements.invalidations, invalidations_sql},
+        {&statements.purge_invalidations, purge_invalidations_sql},
     });
     if (!prepared) return prepared.error();
-    return all;
+    return statements;
 }
 
 }  // namespace oncegate::store

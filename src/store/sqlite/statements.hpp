@@ -1,37 +1,37 @@
 #pragma once
-// Every statement of the record table, prepared once for a connection. Texts and parameters only; what they are for is
-// SqliteRecords' business.
+// The prepared statements that SqliteRecords uses. They are prepared once per connection.
 
 #include "store/sqlite/connection.hpp"
 
 namespace oncegate::store {
 
 struct SqliteStatements {
-    /// A fault when the schema is not there.
+    /// Prepares all statements. Fails if the schema is missing.
     static StoreResult<SqliteStatements> prepare(SqliteConnection& connection);
 
-    SqliteStatement find;      ///< a row by id
-    SqliteStatement response;  ///< head and body by rowid
+    SqliteStatement find;      ///< selects a record by ID
+    SqliteStatement response;  ///< selects the response head and body by rowid
     SqliteStatement insert;
-    SqliteStatement replace;          ///< the same parameters as insert, with the rowid for the id
-    SqliteStatement insert_request;   ///< with its status, for a claim that begins a life
-    SqliteStatement insert_contents;  ///< of the same
-    SqliteStatement request_waits;    ///< a row when that of this life was not given up
+    SqliteStatement replace;               ///< has the same parameters as `insert`, but a rowid instead of the ID
+    SqliteStatement insert_request;        ///< inserts the delivery status of a stored request
+    SqliteStatement insert_contents;       ///< inserts the head and body of a stored request
+    SqliteStatement find_pending_request;  ///< returns a row if the stored request exists and is not a dead letter
     SqliteStatement complete;
     SqliteStatement mark_unknown;
     SqliteStatement renew;
     SqliteStatement remove;
-    SqliteStatement remove_chunks;        ///< of a record, whoever wrote them
-    SqliteStatement remove_some_chunks;   ///< of a record, a number of them
-    SqliteStatement remove_other_chunks;  ///< of a record, but for one owner's
+    SqliteStatement remove_chunks;        ///< deletes all chunks of a record
+    SqliteStatement remove_some_chunks;   ///< deletes a limited number of a record's chunks
+    SqliteStatement remove_other_chunks;  ///< deletes the chunks of a record that other owners wrote
     SqliteStatement put_chunk;
-    SqliteStatement get_chunk;  ///< of the attempt that completed
-    SqliteStatement due;  ///< rows that removal should look at, the longest due first; behind each its request's bytes
-    SqliteStatement make_tombstone;  ///< makes a tombstone
+    SqliteStatement get_chunk;  ///< selects a chunk of the completed attempt
+    SqliteStatement due;        ///< selects expired records and their request sizes, most overdue first
+    SqliteStatement make_tombstone;
     SqliteStatement add_invalidation;
-    SqliteStatement
-        invalidations;  ///< schema version and notes after a time; without notes one row with null for its id
-    SqliteStatement purge_invalidations;  ///< up to a time
+    /// Selects the schema version and the invalidations after a given time. Returns one row with a null ID if there are
+    /// no invalidations.
+    SqliteStatement invalidations;
+    SqliteStatement purge_invalidations;  ///< deletes invalidations up to a given time
 };
 
 }  // namespace oncegate::store

@@ -6,32 +6,33 @@
 namespace oncegate::store {
 namespace {
 
-/// Enough to make an fsync cheap, few enough that the first of a group does not wait long for the last.
+/// The number of operations at which a transaction stops accepting jobs. It is large enough to amortize an fsync and
+/// small enough to keep latency low.
 constexpr std::size_t group_operations_max = 512;
 
-struct Reads {
+struct IsReadOnly {
     bool operator()(const Lookup&) const { return true; }
     bool operator()(const GetChunk&) const { return true; }
     bool operator()(const FindRequest&) const { return true; }
     bool operator()(const ListDeadLetters&) const { return true; }
     bool operator()(const GetCheckpoint&) const { return true; }
     bool operator()(const ListRecords&) const { return true; }
-    template <class Changes>
-    bool operator()(const Changes&) const {
+    template <class Write>
+    bool operator()(const Write&) const {
         return false;
     }
 };
 
-bool only_reads(const WriterJob& job) {
+bool is_read_only(const WriterJob& job) {
     if (job.kind == WriterJob::Kind::reap) return false;
-    if (job.command && !std::visit(Reads{}, *job.command)) return false;
+    if (job.command && !std::visit(IsReadOnly{}, *job.command)) return false;
     return std::all_of(job.batch.begin(), job.batch.end(),
-                       [](const Operation& operation) { return std::visit(Reads{}, operation); });
+                       [](const Operation& operation) { return std::visit(IsReadOnly{}, operation); });
 }
 
 void fail(WriterJob& job, const StoreError& error) {
     job.results.assign(job.batch.size(), OperationResult(error));
-    job.answer = error;
+    job.command_result = error;
     job.reaped = error;
     job.invalidations = error;
     job.status = error;
@@ -75,7 +76,7 @@ void Writer::run() {
             if (stopping_) return shut_down();
             group = take_group();
         }
-        drop_late(group);
+        fail_timed_out(group);
         if (group.empty()) continue;
         serve(group);
         for (const auto& job : group) finish(*job);
@@ -86,51 +87,52 @@ void Writer::serve(Group& group) {
     auto result = ensure_open();
     if (result) result = run_transaction(group);
     if (result) {
-        const auto present = check_identity();
-        if (present) return;
+        const auto identity = check_identity();
+        if (identity) return;
         // A commit to an unlinked file is not durable.
-        result = maybe_applied(StoreError::Kind::unreachable, present.error().message);
+        result = maybe_applied(StoreError::Kind::unreachable, identity.error().message);
         close();
-    } else if (connection_ && connection_->error_class() == ErrorClass::broken) {
+    } else if (connection_ && connection_->error_class() == ErrorClass::fatal) {
         close();
     }
     for (const auto& job : group) fail(*job, result.error());
 }
 
-/// The jobs of the next transaction; under the lock. A step of removal has one to itself: its failure is not that of
-/// claims that happen to wait beside it.
+/// Dequeues the jobs for the next transaction. The caller must hold the mutex. A reap job gets its own transaction, so
+/// that its failure cannot affect claims.
 Writer::Group Writer::take_group() {
     std::size_t operations = 0;
     auto last = waiting_.begin();
     while (last != waiting_.end() && operations < group_operations_max) {
-        const bool alone = (*last)->kind == WriterJob::Kind::reap;
-        if (alone && last != waiting_.begin()) break;
+        const bool runs_alone = (*last)->kind == WriterJob::Kind::reap;
+        if (runs_alone && last != waiting_.begin()) break;
         operations += (*last++)->batch.size() + 1;
-        if (alone) break;
+        if (runs_alone) break;
     }
     Group group(std::make_move_iterator(waiting_.begin()), std::make_move_iterator(last));
     waiting_.erase(waiting_.begin(), last);
     return group;
 }
 
-/// Under the lock.
+/// Fails all waiting jobs. The caller must hold the mutex.
 void Writer::shut_down() {
-    const StoreError gone{StoreError::Kind::unreachable, StoreError::Certainty::not_applied, "the store is shut down"};
+    const StoreError error{StoreError::Kind::unreachable, StoreError::Certainty::not_applied, "the store is shut down"};
     for (const auto& job : waiting_) {
-        fail(*job, gone);
+        fail(*job, error);
         finish(*job);
     }
     waiting_.clear();
 }
 
-/// Who waits that long has given up: a claim granted now would block its key for nobody.
-void Writer::drop_late(Group& group) const {
+/// Fails the jobs that have timed out. Their callers are no longer waiting, so a claim granted now would block its key
+/// without ever being used.
+void Writer::fail_timed_out(Group& group) const {
     const auto now = std::chrono::steady_clock::now();
-    const StoreError late{StoreError::Kind::timeout, StoreError::Certainty::not_applied,
-                          "store.timeout passed while waiting for the file"};
+    const StoreError error{StoreError::Kind::timeout, StoreError::Certainty::not_applied,
+                           "store.timeout expired while waiting for the SQLite writer"};
     std::erase_if(group, [&](const auto& job) {
         if (now - job->submitted_at < timeout_) return false;
-        fail(*job, late);
+        fail(*job, error);
         finish(*job);
         return true;
     });
@@ -138,7 +140,7 @@ void Writer::drop_late(Group& group) const {
 
 StoreResult<void> Writer::ensure_open() {
     if (connection_) return {};
-    if (const auto locked = file_->hold(milliseconds(0)); !locked)
+    if (const auto locked = file_->acquire(milliseconds(0)); !locked)
         return sqlite_error(SQLITE_CANTOPEN, locked.error().message);
     auto opened = SqliteConnection::open(file_->path(), timeout_);
     if (!opened) return opened.error();
@@ -146,7 +148,7 @@ StoreResult<void> Writer::ensure_open() {
     auto prepared = SqliteRecords::prepare(*connection);
     if (!prepared) {
         auto error = prepared.error();
-        error.detail += " (has `oncegate migrate` been run?)";
+        error.detail += "; run `oncegate migrate` if the schema is missing or outdated";
         return error;
     }
     auto commands = SqliteCommands::prepare(*connection);
@@ -157,26 +159,26 @@ StoreResult<void> Writer::ensure_open() {
     return {};
 }
 
-/// The last connection to go brings what is in the log into the database, also when the log has lost its name.
+/// Closes the connection. Closing the last connection checkpoints the WAL, even if the WAL file has been unlinked.
 void Writer::close() {
     records_.reset();
     commands_.reset();
     connection_.reset();
-    log_.reset();
+    wal_identity_.reset();
 }
 
 Result<void, Error> Writer::check_identity() const {
-    if (auto present = file_->check_identity(); !present) return present;
-    if (!log_ || identity_of(file_->path() + "-wal") == log_) return {};
+    if (auto identity = file_->check_identity(); !identity) return identity;
+    if (!wal_identity_ || file_identity(file_->path() + "-wal") == wal_identity_) return {};
     return Error{file_->path() + "-wal was removed or replaced while in use"};
 }
 
 StoreResult<void> Writer::run_transaction(Group& group) {
-    const bool reading = std::all_of(group.begin(), group.end(), [](const auto& job) { return only_reads(*job); });
-    if (reading) {
+    const bool read_only = std::all_of(group.begin(), group.end(), [](const auto& job) { return is_read_only(*job); });
+    if (read_only) {
         if (const int code = connection_->run("BEGIN"); code != SQLITE_OK) return connection_->error(code);
-    } else if (auto begun = begin_writing(group); !begun) {
-        return serve_reads(group, begun.error()) == Answered::none ? begun : StoreResult<void>();
+    } else if (auto started = begin_writing(group); !started) {
+        return serve_reads(group, started.error()) == Served::none ? started : StoreResult<void>();
     }
     // The clock is read under the lock, so that timestamps follow the order of transactions.
     auto result = run_jobs(group, now_());
@@ -186,61 +188,62 @@ StoreResult<void> Writer::run_transaction(Group& group) {
         connection_->run("ROLLBACK");
     }
     if (result) {
-        if (!log_) log_ = identity_of(file_->path() + "-wal");
+        if (!wal_identity_) wal_identity_ = file_identity(file_->path() + "-wal");
         return {};
     }
-    const bool can_read = !reading && connection_->error_class() == ErrorClass::unwritable;
-    return can_read && serve_reads(group, result.error()) != Answered::none ? StoreResult<void>() : result;
+    const bool can_read = !read_only && connection_->error_class() == ErrorClass::unwritable;
+    return can_read && serve_reads(group, result.error()) != Served::none ? StoreResult<void>() : result;
 }
 
-/// IMMEDIATE takes the write lock at once: a transaction that read first and wrote later could fail in the middle.
-/// While another process has it, replays need not wait.
+/// Starts a write transaction. BEGIN IMMEDIATE takes the write lock up front, because a later lock upgrade could fail.
+/// If another process holds the lock, a group that needs no writes, such as replays, is served without waiting.
 StoreResult<void> Writer::begin_writing(Group& group) {
     connection_->set_busy_timeout(milliseconds(0));
     int code = connection_->run("BEGIN IMMEDIATE");
     connection_->set_busy_timeout(timeout_);
     if (code == SQLITE_OK) return {};
     auto error = connection_->error(code);
-    if (connection_->error_class() != ErrorClass::busy || serve_reads(group, error) == Answered::all) return error;
-    connection_->set_busy_timeout(patience(group));
+    if (connection_->error_class() != ErrorClass::busy || serve_reads(group, error) == Served::all) return error;
+    connection_->set_busy_timeout(lock_timeout(group));
     code = connection_->run("BEGIN IMMEDIATE");
     connection_->set_busy_timeout(timeout_);
     return code == SQLITE_OK ? StoreResult<void>() : connection_->error(code);
 }
 
-/// How long a group may wait for another process: the answer must be there before its operations are given up.
-milliseconds Writer::patience(const Group& group) const {
+/// Returns how long the group can wait for the write lock and still finish before its oldest job times out.
+milliseconds Writer::lock_timeout(const Group& group) const {
     auto oldest = group.front()->submitted_at;
     for (const auto& job : group) oldest = std::min(oldest, job->submitted_at);
     const auto age = std::chrono::steady_clock::now() - oldest;
     return std::max(milliseconds(0), std::chrono::duration_cast<milliseconds>(timeout_ * 3 / 4 - age));
 }
 
-/// Nothing can be written. What needs no writing (replays, look-ups) is answered all the same; the rest gets `fault`.
-Writer::Answered Writer::serve_reads(Group& group, const StoreError& error) {
+/// Runs the group read-only when writing is impossible. Replays and lookups succeed, and the remaining work fails with
+/// `error`.
+Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
     const auto error_class = connection_->error_class();
-    if (error_class != ErrorClass::busy && error_class != ErrorClass::unwritable) return Answered::none;
-    const bool begun = connection_->run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
+    if (error_class != ErrorClass::busy && error_class != ErrorClass::unwritable) return Served::none;
+    const bool started = connection_->run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
     const auto now_ms = now_();
-    std::size_t answered = 0;
-    std::size_t refused = 0;
+    std::size_t served = 0;
+    std::size_t failed = 0;
     for (const auto& job : group) {
         fail(*job, error);
-        if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::command) ++refused;
-        for (std::size_t index = 0; begun && index < job->batch.size(); ++index) {
+        if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::command) ++failed;
+        for (std::size_t index = 0; started && index < job->batch.size(); ++index) {
             auto result = records_->apply(job->batch[index], now_ms);
             const bool is_error = std::holds_alternative<StoreError>(result);
-            ++(is_error ? refused : answered);
+            ++(is_error ? failed : served);
             if (!is_error) job->results[index] = std::move(result);
         }
-        if (!begun || !job->command) continue;
-        auto answer = commands_->run(*job->command, now_ms);
-        ++(answer ? answered : refused);
-        if (answer) job->answer = std::move(answer);
+        if (!started || !job->command) continue;
+        auto command_result = commands_->run(*job->command, now_ms);
+        ++(command_result ? served : failed);
+        if (command_result) job->command_result = std::move(command_result);
     }
-    if (begun) connection_->run("ROLLBACK");
+    if (started) connection_->run("ROLLBACK");
     connection_->run("PRAGMA query_only = 0");
-    return refused == 0 ? Answered::all : answered == 0 ? Answered::none : Answered::some;
+    return failed == 0 ? Served::all : served == 0 ? Served::none : Served::some;
 }
 
 StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
@@ -255,8 +258,9 @@ StoreResult<void> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
     switch (job.kind) {
         case WriterJob::Kind::batch: return run_batch(job, now_ms);
         case WriterJob::Kind::command:
-            job.answer = commands_->run(*job.command, now_ms);
-            if (!job.answer && aborts_transaction(job.answer.error())) return job.answer.error();
+            job.command_result = commands_->run(*job.command, now_ms);
+            if (!job.command_result && aborts_transaction(job.command_result.error()))
+                return job.command_result.error();
             return {};
         case WriterJob::Kind::invalidations:
             job.invalidations = records_->invalidations(now_ms);
@@ -282,18 +286,19 @@ StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     return {};
 }
 
-/// Whether the transaction cannot go on after this fault.
+/// Returns whether `error` requires the transaction to be rolled back.
 bool Writer::aborts_transaction(const StoreError& error) const {
-    const bool of_one = error.kind == StoreError::Kind::refused || error.kind == StoreError::Kind::unreadable;
-    return !of_one || !connection_->in_transaction();
+    const bool is_operation_error =
+        error.kind == StoreError::Kind::rejected || error.kind == StoreError::Kind::unreadable;
+    return !is_operation_error || !connection_->in_transaction();
 }
 
 StoreResult<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
     auto reaped = records_->reap(limit, now_ms);
     if (!reaped) return reaped;
-    const auto turns = commands_->purge_entity_locks(limit, now_ms);
-    if (!turns) return turns.error();
-    reaped->more = reaped->more || *turns == limit;
+    const auto purged = commands_->purge_entity_locks(limit, now_ms);
+    if (!purged) return purged.error();
+    reaped->more = reaped->more || *purged == limit;
     return reaped;
 }
 
@@ -301,7 +306,7 @@ StoreResult<void> Writer::commit() {
     const int code = connection_->run("COMMIT");
     if (code == SQLITE_OK) return {};
     auto error = connection_->error(code);
-    // A write or fsync of the log that failed may have reached the disk all the same.
+    // The commit may have reached the disk even though the WAL write or fsync failed.
     if (error.kind != StoreError::Kind::timeout) error.certainty = StoreError::Certainty::uncertain;
     if (connection_->in_transaction()) connection_->run("ROLLBACK");
     return error;

@@ -1,6 +1,6 @@
 #pragma once
-// The one thread that talks to an SQLite file. What several io_contexts hand in while a transaction is being committed
-// becomes the next transaction together (group commit); a command too, since it either does all it says or nothing.
+// The thread that runs all store operations on an SQLite file. Jobs that arrive from any io_context during a commit are
+// combined into the next transaction (group commit). Commands can share that transaction because each one is atomic.
 
 #include <atomic>
 #include <chrono>
@@ -22,7 +22,7 @@
 
 namespace oncegate::store {
 
-/// What a backend wants done. Filled in by the backend, answered by the writer; `done` says whose turn it is.
+/// A unit of work for the writer thread. After submitting a job, the backend must not access it until `done` is set.
 struct WriterJob {
     enum class Kind : std::uint8_t { batch, command, reap, probe, invalidations };
 
@@ -30,28 +30,28 @@ struct WriterJob {
     Batch batch;
     std::optional<Command> command;
     std::size_t limit = 0;
-    std::vector<OperationResult> results;  ///< batch: one for each operation
-    StoreResult<CommandResult> answer = CommandResult();
+    std::vector<OperationResult> results;  ///< one result per operation in `batch`
+    StoreResult<CommandResult> command_result = CommandResult();
     StoreResult<Reaped> reaped = Reaped();
     StoreResult<Invalidations> invalidations = Invalidations();
     StoreResult<void> status;  ///< the result of a probe
     std::shared_ptr<EventFd> finished;
     std::chrono::steady_clock::time_point submitted_at;
-    std::atomic<bool> done = false;  ///< after it is set the writer touches the job no more
+    std::atomic<bool> done = false;  ///< the writer does not access the job after setting this
 };
 
 class Writer {
  public:
-    /// `now` is the store's clock: milliseconds since 1970.
+    /// Starts the thread. `now` is the store's clock and returns milliseconds since the Unix epoch.
     Writer(std::shared_ptr<SqliteFile> file, milliseconds timeout, std::function<std::int64_t()> now);
 
-    /// Ends after the transaction under way; jobs that did not begin get a fault.
+    /// Waits for the current transaction and fails all jobs that have not started.
     ~Writer();
     Writer(const Writer&) = delete;
     Writer& operator=(const Writer&) = delete;
 
-    /// Any thread. The job's doorbell rings when it is done. A job that waits for its turn longer than the timeout gets
-    /// a fault instead of being run.
+    /// Queues a job and notifies `job->finished` when it is done. A job that stays queued for longer than the timeout
+    /// fails without running. Thread-safe.
     void submit(std::shared_ptr<WriterJob> job);
 
  private:
@@ -60,7 +60,7 @@ class Writer {
     void run();
     Group take_group();
     void shut_down();
-    void drop_late(Group& group) const;
+    void fail_timed_out(Group& group) const;
     void serve(Group& group);
     StoreResult<void> ensure_open();
     void close();
@@ -72,20 +72,20 @@ class Writer {
     StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
     bool aborts_transaction(const StoreError& error) const;
     StoreResult<void> commit();
-    enum class Answered : std::uint8_t { all, some, none };
-    Answered serve_reads(Group& group, const StoreError& error);
-    milliseconds patience(const Group& group) const;
+    enum class Served : std::uint8_t { all, some, none };
+    Served serve_reads(Group& group, const StoreError& error);
+    milliseconds lock_timeout(const Group& group) const;
     Result<void, Error> check_identity() const;
 
     const std::shared_ptr<SqliteFile> file_;
     const milliseconds timeout_;
     const std::function<std::int64_t()> now_;
 
-    // Only the writer's thread. What has statements must go before the connection.
+    // Only the writer thread uses these members. Prepared statements must be destroyed before the connection.
     std::unique_ptr<SqliteConnection> connection_;
     std::optional<SqliteRecords> records_;
     std::optional<SqliteCommands> commands_;
-    std::optional<FileIdentity> log_;  ///< the log that transactions of this connection are in
+    std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to
 
     std::mutex mutex_;
     std::condition_variable wake_;

@@ -20,21 +20,21 @@ namespace {
 constexpr milliseconds export_interval{200};
 constexpr milliseconds export_backoff_min{1'000};
 constexpr milliseconds export_backoff_max{15'000};
-constexpr std::chrono::seconds export_retry_timeout{60};  ///< with one batch
-constexpr milliseconds connect_limit{5'000};
+constexpr std::chrono::seconds export_retry_timeout{60};  ///< The total retry time for one batch.
+constexpr milliseconds export_connect_timeout{5'000};
 constexpr codec::FetchLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
 
-/// Not all instances at the same moment.
-milliseconds with_jitter(milliseconds pause) {
+/// Returns a random 50% to 100% of `delay`, so that instances do not retry simultaneously.
+milliseconds with_jitter(milliseconds delay) {
     thread_local std::mt19937 generator{std::random_device{}()};
-    return milliseconds(std::uniform_int_distribution<milliseconds::rep>(pause.count() / 2, pause.count())(generator));
+    return milliseconds(std::uniform_int_distribution<milliseconds::rep>(delay.count() / 2, delay.count())(generator));
 }
 
-/// A collector may take the request and not all of its spans: `{"partialSuccess": {"rejectedSpans": "5"}}`.
-bool rejects_some(std::string_view body) {
-    boost::system::error_code malformed;
-    const auto response = json::parse(json::string_view(body.data(), body.size()), malformed);
-    if (malformed || !response.is_object()) return false;
+/// Returns true if the response reports a partial success, such as `{"partialSuccess": {"rejectedSpans": "5"}}`.
+bool has_rejected_spans(std::string_view body) {
+    boost::system::error_code error;
+    const auto response = json::parse(json::string_view(body.data(), body.size()), error);
+    if (error || !response.is_object()) return false;
     const auto* partial = response.as_object().if_contains("partialSuccess");
     if (partial == nullptr || !partial->is_object()) return false;
     const auto* rejected = partial->as_object().if_contains("rejectedSpans");
@@ -70,20 +70,20 @@ Task<void> SpanExporter::run() {
     ended_.cancel();
 }
 
-Task<void> SpanExporter::finish(milliseconds limit) {
+Task<void> SpanExporter::finish(milliseconds timeout) {
     stopping_ = true;
     wake_.cancel();
     if (stopped_) co_return;
-    ended_.expires_after(limit);
+    ended_.expires_after(timeout);
     co_await ended_.async_wait(as_result);
-    if (!stopped_) log_.warning("tracing: the last spans could not be sent in time");
+    if (!stopped_) log_.warning("tracing: timed out exporting the remaining spans at shutdown");
 }
 
 Task<void> SpanExporter::serve(config::Tracing collector) {
     last_error_.clear();
     upstream::PoolOptions options;
     options.servers.push_back(collector.server);
-    options.connect = connect_limit;
+    options.connect = export_connect_timeout;
     options.max_connections = 1;
     if (collector.server.scheme == base::Endpoint::Scheme::https) {
         auto tls = net::TlsClient::load({});
@@ -104,15 +104,15 @@ Task<void> SpanExporter::serve(config::Tracing collector) {
 
 Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
-    const auto until = steady_clock::now() + export_retry_timeout;
-    auto sent = SendResult::retry;
-    for (auto next = export_backoff_min;; next = std::min(next * 2, export_backoff_max)) {
-        sent = co_await send(pool, collector, body);
-        const auto wait = std::max<milliseconds>(with_jitter(next), retry_after_);
-        if (sent != SendResult::retry || !is_current(collector) || steady_clock::now() + wait > until) break;
+    const auto deadline = steady_clock::now() + export_retry_timeout;
+    auto result = SendResult::retry;
+    for (auto backoff = export_backoff_min;; backoff = std::min(backoff * 2, export_backoff_max)) {
+        result = co_await send(pool, collector, body);
+        const auto wait = std::max<milliseconds>(with_jitter(backoff), retry_after_);
+        if (result != SendResult::retry || !is_current(collector) || steady_clock::now() + wait > deadline) break;
         co_await pause(wait);
     }
-    (sent == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
+    (result == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
 }
 
 Task<SpanExporter::SendResult> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
@@ -130,8 +130,9 @@ Task<SpanExporter::SendResult> SpanExporter::send(upstream::Pool& pool, const co
     }
     const auto status = response->head.status;
     if (status < 300) {
-        log_status(rejects_some(response->body) ? fmt::format("{}: it rejects some spans", collector.server.authority)
-                                                : "");
+        log_status(has_rejected_spans(response->body)
+                       ? fmt::format("{}: some spans were rejected", collector.server.authority)
+                       : "");
         co_return SendResult::accepted;
     }
     log_status(fmt::format("{}: status {}", collector.server.authority, status));
@@ -144,8 +145,8 @@ Task<SpanExporter::SendResult> SpanExporter::send(upstream::Pool& pool, const co
 void SpanExporter::log_status(const std::string& error) {
     if (error == last_error_) return;
     last_error_ = error;
-    if (error.empty()) return log_.info("tracing: the collector takes spans again");
-    log_.warn_throttled("tracing", fmt::format("the collector {}; what it does not take is dropped", error));
+    if (error.empty()) return log_.info("tracing: span export recovered");
+    log_.warn_throttled("tracing", fmt::format("export to collector failed: {}; spans may be dropped", error));
 }
 
 }  // namespace oncegate::telemetry

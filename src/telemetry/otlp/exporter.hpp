@@ -1,6 +1,6 @@
 #pragma once
-// Sends spans to a collector, as OTLP over HTTP: what came together goes together, a few times a second. A collector
-// that is away is asked again with growing pauses, and spans are dropped meanwhile.
+// Exports spans to an OTLP/HTTP collector in batches, several times per second. If the collector is unavailable, the
+// exporter retries with exponential backoff, and new spans are dropped once the buffer is full.
 
 #include <chrono>
 #include <memory>
@@ -16,29 +16,29 @@
 
 namespace oncegate::telemetry {
 
-/// On the executor's thread only. What it is made of must outlive it.
+/// Sends buffered spans to the collector. Use it only on the executor's thread. The buffer, the metrics and the logger
+/// must outlive the exporter.
 class SpanExporter {
  public:
     SpanExporter(Executor executor, SpanBuffer& spans, Metrics& metrics, Logger& log, Resource source);
 
-    /// From now on spans go there; nothing: nowhere. What was made before still goes where it was meant for.
+    /// Sets the collector, or disables export if it is nullopt. Buffered spans still go to the previous collector.
     void send_to(const std::optional<config::Tracing>& collector);
 
-    /// Ends after finish().
+    /// Runs the export loop until finish() is called.
     Task<void> run();
 
-    /// No more spans come: what is there is sent once, and what cannot be is dropped. Returns when that is done, or
-    /// after `limit`.
-    Task<void> finish(std::chrono::milliseconds limit);
+    /// Makes a final attempt to send the buffered spans and stops the export loop. Waits for at most `timeout`.
+    Task<void> finish(std::chrono::milliseconds timeout);
 
  private:
     enum class SendResult : std::uint8_t { accepted, rejected, retry };
 
-    /// Serves one collector until another is wanted.
+    /// Exports to `collector` until the configuration changes or finish() is called.
     Task<void> serve(config::Tracing collector);
     Task<void> deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch);
     Task<SendResult> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
-    /// Tells the operator of a change alone. `error` begins with the collector's name; empty: there is none.
+    /// Logs the result of an export if it differs from the previous result. An empty `error` means success.
     void log_status(const std::string& error);
     Task<void> pause(std::chrono::milliseconds time);
     bool is_current(const config::Tracing& collector) const { return !stopping_ && collector_ == collector; }
@@ -50,8 +50,8 @@ class SpanExporter {
     std::optional<config::Tracing> collector_;
     Timer wake_;
     Timer ended_;
-    std::string last_error_;              ///< about the present collector; empty: it takes spans
-    std::chrono::seconds retry_after_{};  ///< by its last answer
+    std::string last_error_;              ///< The current collector's last error, or empty after a success.
+    std::chrono::seconds retry_after_{};  ///< The Retry-After value of the last response.
     bool stopping_ = false;
     bool stopped_ = true;
 };

@@ -1,7 +1,7 @@
 #pragma once
-// The spans of one request, made of its report once it is over, by OpenTelemetry's conventions for HTTP and databases:
-// one for the request, and below it one for each wait for the store, an upstream and the authorisation service. Of what
-// clients send they hold method, path, host and agent; never a query, key, credential or body.
+// Builds the spans of a finished request, following the OpenTelemetry conventions for HTTP and databases. The request
+// has a server span, with a child span for each call to the store, an upstream or the authorization service. Spans
+// include the method, path, host and user agent, but never the query, key, credentials or body.
 
 #include <chrono>
 #include <cstddef>
@@ -13,21 +13,22 @@
 
 namespace oncegate::telemetry {
 
-/// What a report does not say of its request.
+/// The data that spans need in addition to RequestInfo.
 struct SpanInput {
     const http::RequestHead& head;
-    std::string_view scheme;  ///< by which the client came: http or https
+    std::string_view scheme;  ///< The client's scheme: "http" or "https".
     const config::Config& config;
     std::chrono::steady_clock::time_point start;
-    std::chrono::nanoseconds epoch{};  ///< from 1970 to the zero of the steady clock
+    std::chrono::nanoseconds epoch{};  ///< The result of steady_epoch().
 };
 
-/// The zero of the steady clock as of now.
+/// Returns the current offset that converts a steady clock time to Unix time.
 std::chrono::nanoseconds steady_epoch();
 
+/// Returns the number of spans that append_spans() writes for the request.
 std::size_t span_count(const RequestInfo& info);
 
-/// Appends them to a text of spans (SpanEncoder).
+/// Appends the request's spans to the comma-separated list in `out`.
 void append_spans(std::string& out, const RequestInfo& info, const SpanInput& input);
 
 }  // namespace oncegate::telemetry

@@ -1,6 +1,6 @@
 #pragma once
-// Spans between the requests that they tell of and whoever sends them to a collector. Bounded: what finds no room is
-// dropped, and costs nothing but the look.
+// Buffers encoded spans until the exporter sends them. While the buffer is full, callers drop spans without encoding
+// them.
 
 #include <atomic>
 #include <cstddef>
@@ -11,18 +11,18 @@
 
 namespace oncegate::telemetry {
 
-/// Any thread.
+/// Collects the encoded spans of all workers. Thread-safe.
 class SpanBuffer {
  public:
     static constexpr std::size_t bytes_max = 8U << 20;
 
     struct Batch {
-        std::string text;  ///< see SpanEncoder
+        std::string text;  ///< Comma-separated JSON objects written by SpanEncoder.
         std::size_t spans = 0;
     };
 
-    /// Whether it is worth making spans.
-    bool has_room() const { return bytes_.load(std::memory_order_relaxed) < bytes_max; }
+    /// Returns false if the buffer is full. The caller must check this first, because put() does not enforce the limit.
+    bool has_capacity() const { return bytes_.load(std::memory_order_relaxed) < bytes_max; }
 
     void put(std::string_view spans, std::size_t count) {
         const std::lock_guard lock(mutex_);
@@ -32,7 +32,7 @@ class SpanBuffer {
         bytes_.store(batch_.text.size(), std::memory_order_relaxed);
     }
 
-    /// Everything that is there.
+    /// Removes and returns all buffered spans.
     Batch take() {
         const std::lock_guard lock(mutex_);
         bytes_.store(0, std::memory_order_relaxed);

@@ -1,5 +1,4 @@
-// Requests that are kept beside their records and were given up: a state of its own for operators, who find them, have
-// them sent again, or take them away.
+// Tests listing, redelivering and deleting dead letters through the admin API.
 
 #include "admin/fixture.hpp"
 #include "core/record/retry_schedule.hpp"
@@ -9,16 +8,16 @@ namespace records_dead_letter_test {
 
 using namespace oncegate;
 using namespace std::chrono_literals;
-using test::Desk;
-using test::id_of;
+using test::AdminFixture;
+using test::hex_id;
 
 namespace {
 
-std::vector<std::string> listed(Desk& desk, const std::string& query) {
+std::vector<std::string> list_states(AdminFixture& fixture, const std::string& query) {
     std::vector<std::string> states;
     std::string cursor;
     do {
-        const auto page = desk.get("/v1/records?" + query + "&cursor=" + cursor);
+        const auto page = fixture.get("/v1/records?" + query + "&cursor=" + cursor);
         for (const auto& record : page.at("records").as_array())
             states.emplace_back(record.at("state").as_string().c_str());
         cursor = page.at("next").is_null() ? "" : page.at("next").as_string().c_str();
@@ -26,92 +25,94 @@ std::vector<std::string> listed(Desk& desk, const std::string& query) {
     return states;
 }
 
-void give_up(Desk& desk, const store::FencingToken& token, std::string reason = "refused five times",
-             bool maybe_executed = false) {
-    desk.proxy.lose(token);
-    store::Reschedule end{token.id, token.created_ms, std::nullopt, std::move(reason),
-                          store::Reschedule::RetryCount::keep};
-    end.maybe_executed = maybe_executed;
-    const auto ended = test::run(desk.proxy.io, desk.proxy.store->execute(std::move(end)));
-    REQUIRE(*ended == store::WriteResult::applied);
+void make_dead_letter(AdminFixture& fixture, const store::FencingToken& token,
+                      std::string reason = "rejected five times", bool maybe_executed = false) {
+    fixture.proxy.mark_unknown(token);
+    store::Reschedule command{token.id, token.created_ms, std::nullopt, std::move(reason),
+                              store::Reschedule::RetryCount::keep};
+    command.maybe_executed = maybe_executed;
+    const auto result = test::run(fixture.proxy.io, fixture.proxy.store->execute(std::move(command)));
+    REQUIRE(*result == store::WriteResult::applied);
 }
 
-std::size_t due(Desk& desk) { return test::run(desk.proxy.io, desk.proxy.store->execute(store::DequeueDue{}))->size(); }
+std::size_t dequeue_due(AdminFixture& fixture) {
+    return test::run(fixture.proxy.io, fixture.proxy.store->execute(store::DequeueDue{}))->size();
+}
 
 }  // namespace
 
-TEST_CASE("a request that was given up is listed as undelivered, and not as unknown", "[R67]") {
-    Desk desk;
-    for (std::uint8_t key = 1; key <= 5; ++key) give_up(desk, desk.proxy.claim_with_request(key));
-    desk.proxy.lose(desk.proxy.claim_with_request(6));
-    desk.proxy.claim(7);
-    CHECK(listed(desk, "state=undelivered&limit=2") == std::vector<std::string>(5, "undelivered"));
-    CHECK(listed(desk, "state=unknown&limit=2").empty());
-    CHECK(listed(desk, "state=undelivered&route=other").empty());
-    CHECK(listed(desk, "limit=3").size() == 7);
-    const auto record = desk.get("/v1/records/" + id_of(1));
+TEST_CASE("a dead letter is listed as undelivered instead of unknown", "[R67]") {
+    AdminFixture fixture;
+    for (std::uint8_t key = 1; key <= 5; ++key) make_dead_letter(fixture, fixture.proxy.claim_with_request(key));
+    fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(6));
+    fixture.proxy.claim(7);
+    CHECK(list_states(fixture, "state=undelivered&limit=2") == std::vector<std::string>(5, "undelivered"));
+    CHECK(list_states(fixture, "state=unknown&limit=2").empty());
+    CHECK(list_states(fixture, "state=undelivered&route=other").empty());
+    CHECK(list_states(fixture, "limit=3").size() == 7);
+    const auto record = fixture.get("/v1/records/" + hex_id(1));
     CHECK(record.at("state") == "undelivered");
-    CHECK(record.at("reason") == "refused five times");
+    CHECK(record.at("reason") == "rejected five times");
     CHECK(record.at("delivery").at("next_attempt_at").is_null());
 }
 
-TEST_CASE("what the proxy will send again by itself is in flight, and nobody's unknown outcome", "[R67]") {
-    Desk desk;
-    desk.proxy.lose(desk.proxy.claim_with_request(1));
-    desk.proxy.lose(desk.proxy.claim(2));
-    desk.proxy.claim(3);
-    CHECK(listed(desk, "state=in_flight&limit=1") == std::vector<std::string>(2, "in_flight"));
-    CHECK(listed(desk, "state=unknown") == std::vector<std::string>{"unknown"});
-    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("next_attempt_at").is_string());
+TEST_CASE("a request with a scheduled retry is listed as in_flight instead of unknown", "[R67]") {
+    AdminFixture fixture;
+    fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(1));
+    fixture.proxy.mark_unknown(fixture.proxy.claim(2));
+    fixture.proxy.claim(3);
+    CHECK(list_states(fixture, "state=in_flight&limit=1") == std::vector<std::string>(2, "in_flight"));
+    CHECK(list_states(fixture, "state=unknown") == std::vector<std::string>{"unknown"});
+    CHECK(fixture.get("/v1/records/" + hex_id(1)).at("delivery").at("next_attempt_at").is_string());
 
-    // Released, it would be lost: only who says that it is not yet done means it.
-    const auto release = "/v1/records/" + id_of(1) + "/release";
-    CHECK(desk.ask("POST", release, R"({"reason":"r"})").status == 409);
-    CHECK(desk.ask("POST", release, R"({"reason":"r","state":"unknown"})").status == 409);
-    CHECK(desk.ask("POST", release, R"({"reason":"r","state":"in_flight"})").status == 200);
-    CHECK(desk.ask("POST", "/v1/records/" + id_of(3) + "/release", R"({"reason":"r","state":"in_flight"})").status ==
-          409);
+    // A release discards the queued request, so the operator must confirm the in_flight state.
+    const auto release = "/v1/records/" + hex_id(1) + "/release";
+    CHECK(fixture.send("POST", release, R"({"reason":"r"})").status == 409);
+    CHECK(fixture.send("POST", release, R"({"reason":"r","state":"unknown"})").status == 409);
+    CHECK(fixture.send("POST", release, R"({"reason":"r","state":"in_flight"})").status == 200);
+    CHECK(
+        fixture.send("POST", "/v1/records/" + hex_id(3) + "/release", R"({"reason":"r","state":"in_flight"})").status ==
+        409);
 }
 
-TEST_CASE("a request that an operator has sent again is due at once", "[R67]") {
-    Desk desk;
-    give_up(desk, desk.proxy.claim_with_request(1));
-    desk.proxy.lose(desk.proxy.claim(2));
-    CHECK(due(desk) == 0);
-    CHECK(desk.ask("POST", "/v1/records/" + id_of(1) + "/redeliver", R"({"reason":"r"})").status == 200);
-    CHECK(due(desk) == 1);
-    CHECK(desk.get("/v1/records/" + id_of(1)).at("state") == "in_flight");
-    CHECK(desk.ask("POST", "/v1/records/" + id_of(2) + "/redeliver", R"({"reason":"r"})").status == 409);
-    CHECK(desk.ask("POST", "/v1/records/" + id_of(3) + "/redeliver", R"({"reason":"r"})").status == 404);
+TEST_CASE("redelivery makes a dead letter due immediately", "[R67]") {
+    AdminFixture fixture;
+    make_dead_letter(fixture, fixture.proxy.claim_with_request(1));
+    fixture.proxy.mark_unknown(fixture.proxy.claim(2));
+    CHECK(dequeue_due(fixture) == 0);
+    CHECK(fixture.send("POST", "/v1/records/" + hex_id(1) + "/redeliver", R"({"reason":"r"})").status == 200);
+    CHECK(dequeue_due(fixture) == 1);
+    CHECK(fixture.get("/v1/records/" + hex_id(1)).at("state") == "in_flight");
+    CHECK(fixture.send("POST", "/v1/records/" + hex_id(2) + "/redeliver", R"({"reason":"r"})").status == 409);
+    CHECK(fixture.send("POST", "/v1/records/" + hex_id(3) + "/redeliver", R"({"reason":"r"})").status == 404);
 }
 
-TEST_CASE("what may have been executed is sent again where the policy repeats it, or where somebody insists",
-          "[R62][R67]") {
+TEST_CASE("redelivering a possibly executed request requires a retry policy or confirmation", "[R62][R67]") {
     const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry);
-    const bool is_repeated = rule == core::UnknownOutcome::retry;
-    Desk desk;
-    auto& route = desk.config.routes.emplace_back();
+    const bool allows_duplicates = rule == core::UnknownOutcome::retry;
+    AdminFixture fixture;
+    auto& route = fixture.config.routes.emplace_back();
     route.name = "pay";
     route.policy.emplace().unknown_outcome = rule;
-    give_up(desk, desk.proxy.claim_with_request(1), "it broke off", true);
-    CHECK(desk.get("/v1/records/" + id_of(1)).at("delivery").at("maybe_executed").as_bool());
-    const auto redeliver = "/v1/records/" + id_of(1) + "/redeliver";
-    CHECK(desk.ask("POST", redeliver, R"({"reason":"r"})").status == (is_repeated ? 200 : 409));
-    CHECK(due(desk) == (is_repeated ? 1 : 0));
-    CHECK(desk.ask("POST", redeliver, R"({"reason":"r","maybe_executed":true})").status == 200);
-    CHECK(due(desk) == 1);
+    make_dead_letter(fixture, fixture.proxy.claim_with_request(1), "connection reset", true);
+    CHECK(fixture.get("/v1/records/" + hex_id(1)).at("delivery").at("maybe_executed").as_bool());
+    const auto redeliver = "/v1/records/" + hex_id(1) + "/redeliver";
+    CHECK(fixture.send("POST", redeliver, R"({"reason":"r"})").status == (allows_duplicates ? 200 : 409));
+    CHECK(dequeue_due(fixture) == (allows_duplicates ? 1 : 0));
+    CHECK(fixture.send("POST", redeliver, R"({"reason":"r","maybe_executed":true})").status == 200);
+    CHECK(dequeue_due(fixture) == 1);
 }
 
-TEST_CASE("a kept request goes with its record, whoever settles that", "[R67]") {
-    const auto [what, body] = GENERATE(table<const char*, const char*>(
+TEST_CASE("releasing or resolving a record deletes its stored request", "[R67]") {
+    const auto [action, body] = GENERATE(table<const char*, const char*>(
         {{"/release", R"({"reason":"r"})"}, {"/resolve", R"({"reason":"r","status":204})"}}));
-    Desk desk;
-    give_up(desk, desk.proxy.claim_with_request(1));
-    REQUIRE(desk.ask("POST", "/v1/records/" + id_of(1) + what, body).status == 200);
+    AdminFixture fixture;
+    make_dead_letter(fixture, fixture.proxy.claim_with_request(1));
+    REQUIRE(fixture.send("POST", "/v1/records/" + hex_id(1) + action, body).status == 200);
     core::RecordId id{};
     id.fill(1);
-    CHECK_FALSE(*test::run(desk.proxy.io, desk.proxy.store->execute(store::FindRequest{id})));
-    CHECK(listed(desk, "state=undelivered").empty());
+    CHECK_FALSE(*test::run(fixture.proxy.io, fixture.proxy.store->execute(store::FindRequest{id})));
+    CHECK(list_states(fixture, "state=undelivered").empty());
 }
 
 }  // namespace records_dead_letter_test

@@ -1,4 +1,4 @@
-// People name a record by what the client sent: the id must be the one that the proxy made of the request.
+// Tests that a scope and key entered by an operator yield the same record ID as the original request.
 
 #include "admin/records/lookup.hpp"
 
@@ -34,7 +34,7 @@ http::RequestHead request() {
 
 }  // namespace
 
-TEST_CASE("a scope that is said is the scope of the request", "[R34][R67]") {
+TEST_CASE("an operator-supplied scope is normalized like the scope of a request", "[R34][R67]") {
     const auto route = route_with({{Kind::route, "", false},
                                    {Kind::method, "", false},
                                    {Kind::host, "", false},
@@ -47,49 +47,48 @@ TEST_CASE("a scope that is said is the scope of the request", "[R34][R67]") {
     const boost::json::object claims{{"org", 7}};
     core::ScopeSource source{route.name, head, "2001:db8::1"};
     source.claims = &claims;
-    const auto read = core::read_scope(route.policy->scope, source);
-    const auto said = admin::read_scope(route, nullptr);
-    CHECK(said.has_error());
-    const auto given = boost::json::parse(R"({"host": "api.EXAMPLE.com", "path": "/v1/payments/A", "jwt:org": 7,
+    const auto expected = core::read_scope(route.policy->scope, source);
+    const auto omitted = admin::read_scope(route, nullptr);
+    CHECK(omitted.has_error());
+    const auto input = boost::json::parse(R"({"host": "api.EXAMPLE.com", "path": "/v1/payments/A", "jwt:org": 7,
         "HEADER:authorization": " Bearer a ", "client_ip": "2001:DB8:0::1"})");
-    const auto named = admin::read_scope(route, &given);
-    REQUIRE(named.has_value());
-    CHECK(core::make_record_id(*named, "k") == core::make_record_id(*read, "k"));
-    CHECK(core::prefix_of(*named) == core::prefix_of(*read));
+    const auto scope = admin::read_scope(route, &input);
+    REQUIRE(scope.has_value());
+    CHECK(core::make_record_id(*scope, "k") == core::make_record_id(*expected, "k"));
+    CHECK(core::scope_prefix(*scope) == core::scope_prefix(*expected));
 }
 
-TEST_CASE("a scope that lacks a part, or has one too many, is refused without its values", "[R67]") {
+TEST_CASE("an invalid scope is rejected without echoing its values", "[R67]") {
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", false}});
     for (const auto* text : {"{}", R"({"header:Authorization": ""})", R"({"header:Authorization": null})",
                              R"({"header:Authorization": "secret", "header:X": "1"})",
                              R"({"header:Authorization": ["secret"]})", R"("secret")"}) {
-        const auto given = boost::json::parse(text);
-        const auto named = admin::read_scope(route, &given);
+        const auto input = boost::json::parse(text);
+        const auto scope = admin::read_scope(route, &input);
         INFO(text);
-        REQUIRE(named.has_error());
-        CHECK(named.error().message.find("secret") == std::string::npos);
+        REQUIRE(scope.has_error());
+        CHECK(scope.error().message.find("secret") == std::string::npos);
     }
 }
 
-TEST_CASE("what may be absent is absent for one record, and must be said where all of a scope are meant",
-          "[R34][R67]") {
+TEST_CASE("an optional scope part may be omitted for a lookup but not for an erase", "[R34][R67]") {
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", true}});
     const auto absent = admin::read_scope(route, nullptr);
     REQUIRE(absent.has_value());
-    const auto unsaid = admin::read_scope(route, nullptr, admin::MissingPart::rejected);
-    REQUIRE(unsaid.has_error());
-    CHECK(unsaid.error().message.find("header:Authorization") != std::string::npos);
+    const auto omitted = admin::read_scope(route, nullptr, admin::MissingPart::rejected);
+    REQUIRE(omitted.has_error());
+    CHECK(omitted.error().message.find("header:Authorization") != std::string::npos);
     for (const auto* text : {R"({"header:Authorization": ""})", R"({"header:Authorization": null})"}) {
-        const auto given = boost::json::parse(text);
-        const auto said = admin::read_scope(route, &given, admin::MissingPart::rejected);
-        REQUIRE(said.has_value());
-        CHECK(core::prefix_of(*said) == core::prefix_of(*absent));
+        const auto input = boost::json::parse(text);
+        const auto scope = admin::read_scope(route, &input, admin::MissingPart::rejected);
+        REQUIRE(scope.has_value());
+        CHECK(core::scope_prefix(*scope) == core::scope_prefix(*absent));
     }
 }
 
-TEST_CASE("a key can be said as it was sent or as it was read", "[R67]") {
+TEST_CASE("a lookup accepts quoted, unquoted and compound keys", "[R67]") {
     core::KeyRule rule;
-    rule.max_length = 2;  // of today; the record is of another day
+    rule.max_length = 2;  // ignored, because the record may predate this limit
     const auto key = [&](const char* json) { return admin::read_key(rule, boost::json::parse(json)); };
     for (const auto syntax : {core::KeySyntax::string, core::KeySyntax::bare, core::KeySyntax::any}) {
         rule.syntax = syntax;
@@ -105,14 +104,14 @@ TEST_CASE("a key can be said as it was sent or as it was read", "[R67]") {
     CHECK(key(R"("8E03978E-40D5-43E8-BC93-6894A57F9324")") == "8e03978e-40d5-43e8-bc93-6894a57f9324");
 }
 
-TEST_CASE("an id has 64 hexadecimal digits") {
+TEST_CASE("a record ID must have 64 hexadecimal digits") {
     const std::string hex(64, 'a');
     REQUIRE(admin::read_id(hex));
     CHECK(base::to_hex(*admin::read_id(hex)) == hex);
     CHECK(admin::read_id(std::string(64, 'A')) == admin::read_id(hex));
-    for (const auto& wrong : {std::string(63, 'a'), std::string(65, 'a'), std::string(63, 'a') + "g",
-                              "-1" + std::string(62, 'a'), std::string(), " " + std::string(63, 'a')}) {
-        CHECK_FALSE(admin::read_id(wrong));
+    for (const auto& invalid : {std::string(63, 'a'), std::string(65, 'a'), std::string(63, 'a') + "g",
+                                "-1" + std::string(62, 'a'), std::string(), " " + std::string(63, 'a')}) {
+        CHECK_FALSE(admin::read_id(invalid));
     }
 }
 

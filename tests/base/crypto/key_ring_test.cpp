@@ -1,5 +1,4 @@
-// The file of sealing keys (R94): what is taken, and that what is refused is told by its place and never by its
-// content.
+// Tests for the encryption key file parser. Errors must report a location and never reveal key material.
 #include "base/crypto/key_ring.hpp"
 
 #include <stdlib.h>
@@ -13,20 +12,20 @@
 namespace oncegate::store::crypto_key_ring_test {
 namespace {
 
-// Of 32 bytes 0x00 to 0x1F, and of 32 bytes "A".
-const std::string counting = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
-const std::string letters = "QUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUE=";
+// key_a encodes the bytes 0x00 to 0x1F, and key_b encodes 32 copies of "A".
+const std::string key_a = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+const std::string key_b = "QUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUE=";
 
-std::string refusal(std::string_view text) {
+std::string parse_status(std::string_view text) {
     const auto ring = base::KeyRing::parse(text, "keys");
-    return ring.has_error() ? ring.error().message : "taken";
+    return ring.has_error() ? ring.error().message : "ok";
 }
 
 std::string line(const std::string& id, const std::string& key) { return id + ":" + key + "\n"; }
 
-TEST_CASE("keys are taken in the order of their lines", "[R94]") {
+TEST_CASE("keys are loaded in file order", "[R94]") {
     const auto ring = base::KeyRing::parse(
-        "# of this year\n\n  " + line("2026-01", counting) + "\t\r\n" + line("a.B_9-z", letters), "keys");
+        "# current keys\n\n  " + line("2026-01", key_a) + "\t\r\n" + line("a.B_9-z", key_b), "keys");
     REQUIRE(ring.has_value());
     REQUIRE((*ring)->keys().size() == 2);
     const auto& first = (*ring)->keys()[0];
@@ -37,71 +36,71 @@ TEST_CASE("keys are taken in the order of their lines", "[R94]") {
     CHECK(first.check != (*ring)->keys()[1].check);
 }
 
-TEST_CASE("a last line without its end and lines of CR LF are lines", "[R94]") {
-    CHECK(refusal("k1:" + counting) == "taken");
-    CHECK(refusal("k1:" + counting + "\r\nk2:" + letters + "\r\n") == "taken");
+TEST_CASE("a key file may use CRLF and omit the final newline", "[R94]") {
+    CHECK(parse_status("k1:" + key_a) == "ok");
+    CHECK(parse_status("k1:" + key_a + "\r\nk2:" + key_b + "\r\n") == "ok");
 }
 
-TEST_CASE("what is wrong with a file of keys is told by its line", "[R94]") {
-    CHECK(refusal("") == "keys: holds no key");
-    CHECK(refusal("# k1:" + counting + "\n \n") == "keys: holds no key");
-    CHECK(refusal("\n" + counting + "\n") == "keys:2: must be KEYID:BASE64");
+TEST_CASE("key file errors report the line and the reason", "[R94]") {
+    CHECK(parse_status("") == "keys: file contains no keys");
+    CHECK(parse_status("# k1:" + key_a + "\n \n") == "keys: file contains no keys");
+    CHECK(parse_status("\n" + key_a + "\n") == "keys:2: must be KEYID:BASE64");
     const std::string id_rule = "the key id must be 1 to 32 letters, digits, '.', '_' or '-'";
-    CHECK(refusal(line("", counting)) == "keys:1: " + id_rule);
-    CHECK(refusal(line("a b", counting)) == "keys:1: " + id_rule);
-    CHECK(refusal(line("k\xC3\xA9y", counting)) == "keys:1: " + id_rule);
-    CHECK(refusal(line(std::string(32, 'k'), counting)) == "taken");
-    CHECK(refusal(line(std::string(33, 'k'), counting)) == "keys:1: " + id_rule);
-    CHECK(refusal("k1:QUFB\n") == "keys:1: key k1 must have 32 bytes, not 3");
-    CHECK(refusal("k1:\n") == "keys:1: key k1 must have 32 bytes, not 0");
-    CHECK(refusal(line("k1", counting + "AAAA")).starts_with("keys:1: key k1"));
-    CHECK(refusal("k1:?!\n") == "keys:1: key k1: what follows the colon is not base64");
-    CHECK(refusal("k1: " + counting + "\n") == "keys:1: key k1: what follows the colon is not base64");
-    CHECK(refusal(line("k1", counting) + line("k1", letters)) == "keys:2: key k1 is there already");
-    CHECK(refusal(line("k1", counting) + line("k2", counting)) == "keys:2: key k2 has the same bytes as key k1");
+    CHECK(parse_status(line("", key_a)) == "keys:1: " + id_rule);
+    CHECK(parse_status(line("a b", key_a)) == "keys:1: " + id_rule);
+    CHECK(parse_status(line("k\xC3\xA9y", key_a)) == "keys:1: " + id_rule);
+    CHECK(parse_status(line(std::string(32, 'k'), key_a)) == "ok");
+    CHECK(parse_status(line(std::string(33, 'k'), key_a)) == "keys:1: " + id_rule);
+    CHECK(parse_status("k1:QUFB\n") == "keys:1: key k1 must have 32 bytes, not 3");
+    CHECK(parse_status("k1:\n") == "keys:1: key k1 must have 32 bytes, not 0");
+    CHECK(parse_status(line("k1", key_a + "AAAA")).starts_with("keys:1: key k1"));
+    CHECK(parse_status("k1:?!\n") == "keys:1: key k1 is not valid base64");
+    CHECK(parse_status("k1: " + key_a + "\n") == "keys:1: key k1 is not valid base64");
+    CHECK(parse_status(line("k1", key_a) + line("k1", key_b)) == "keys:2: key k1 is defined more than once");
+    CHECK(parse_status(line("k1", key_a) + line("k2", key_a)) == "keys:2: key k2 has the same bytes as key k1");
 }
 
-TEST_CASE("no error about a file of keys shows a key", "[R94][R101]") {
-    for (const auto& text : {counting + "\n", counting + ":k1\n", "k1:" + counting + counting + "\n", "k 1:" + counting,
-                             line("k1", counting) + line("k2", counting)}) {
-        const auto told = refusal(text);
-        CHECK(told != "taken");
-        CHECK(told.find(counting.substr(0, 8)) == std::string::npos);
+TEST_CASE("key file errors never contain key material", "[R94][R101]") {
+    for (const auto& text : {key_a + "\n", key_a + ":k1\n", "k1:" + key_a + key_a + "\n", "k 1:" + key_a,
+                             line("k1", key_a) + line("k2", key_a)}) {
+        const auto message = parse_status(text);
+        CHECK(message != "ok");
+        CHECK(message.find(key_a.substr(0, 8)) == std::string::npos);
     }
 }
 
-TEST_CASE("a file of keys that cannot be read is named", "[R94]") {
+TEST_CASE("the error for an unreadable key file includes the path", "[R94]") {
     const auto missing = base::KeyRing::load("/nonexistent/keys");
     REQUIRE(missing.has_error());
     CHECK(missing.error().message == "/nonexistent/keys: cannot be read: No such file or directory");
     CHECK(base::KeyRing::load("/").has_error());
 }
 
-TEST_CASE("a file of keys is read whole, and one that is too large is not", "[R94]") {
+TEST_CASE("a key file is read completely unless it exceeds the size limit", "[R94]") {
     std::string folder = (std::filesystem::temp_directory_path() / "oncegate-keys-XXXXXX").string();
     REQUIRE(::mkdtemp(folder.data()) != nullptr);
     const auto path = folder + "/keys";
-    const auto load_of = [&](const std::string& text) {
+    const auto write_and_load = [&](const std::string& text) {
         std::ofstream(path, std::ios::binary) << text;
         return base::KeyRing::load(path);
     };
-    const auto taken = load_of(std::string(60'000, '\n') + line("k1", counting));
-    const auto wrong = load_of("# keys\nk1:QUFB\n");
-    const auto large = load_of(std::string(70'000, '\n') + line("k1", counting));
+    const auto valid = write_and_load(std::string(60'000, '\n') + line("k1", key_a));
+    const auto invalid = write_and_load("# keys\nk1:QUFB\n");
+    const auto large = write_and_load(std::string(70'000, '\n') + line("k1", key_a));
     std::filesystem::remove_all(folder);
-    REQUIRE(taken.has_value());
-    CHECK((*taken)->keys()[0].id == "k1");
-    REQUIRE(wrong.has_error());
-    CHECK(wrong.error().message == path + ":2: key k1 must have 32 bytes, not 3");
+    REQUIRE(valid.has_value());
+    CHECK((*valid)->keys()[0].id == "k1");
+    REQUIRE(invalid.has_error());
+    CHECK(invalid.error().message == path + ":2: key k1 must have 32 bytes, not 3");
     REQUIRE(large.has_error());
-    CHECK(large.error().message == path + ": is too large to hold keys alone");
+    CHECK(large.error().message == path + ": key file exceeds the limit of 64 KiB");
 }
 
-TEST_CASE("keys that replace others are another version", "[R94]") {
+TEST_CASE("replacing the key ring changes its version", "[R94]") {
     base::CurrentKeys current;
     CHECK(current.get()->empty());
     const auto before = current.version();
-    current.replace(*base::KeyRing::parse(line("k1", counting), "keys"));
+    current.replace(*base::KeyRing::parse(line("k1", key_a), "keys"));
     CHECK(current.version() != before);
     CHECK(current.get()->keys()[0].id == "k1");
 }

@@ -1,5 +1,4 @@
-// What is JSON (RFC 8259) and what a JSON pointer finds (RFC 6901). Texts that two readers might take for different
-// values have none here.
+// Tests for JSON validation (RFC 8259) and JSON pointers (RFC 6901). Ambiguous documents must be rejected.
 
 #include "base/json/lookup.hpp"
 
@@ -14,7 +13,7 @@ using namespace std::string_literals;
 
 namespace {
 
-bool has_value(std::string_view text) { return JsonDocument::read(text).has_value(); }
+bool parses(std::string_view text) { return JsonDocument::read(text).has_value(); }
 
 std::string nested(std::size_t depth) { return std::string(depth, '[').append(std::string(depth, ']')); }
 
@@ -26,7 +25,7 @@ std::string string_at(std::string_view json, std::string_view pointer) {
 
 }  // namespace
 
-TEST_CASE("texts of the grammar of RFC 8259 have a value", "[R49]") {
+TEST_CASE("valid JSON is accepted", "[R49]") {
     for (const auto& text : {
              "{}"s,
              "[]"s,
@@ -58,11 +57,11 @@ TEST_CASE("texts of the grammar of RFC 8259 have a value", "[R49]") {
              "[\"\xF4\x8F\xBF\xBF\"]"s,
          }) {
         CAPTURE(text);
-        CHECK(has_value(text));
+        CHECK(parses(text));
     }
 }
 
-TEST_CASE("texts outside the grammar have none", "[R49]") {
+TEST_CASE("malformed JSON is rejected", "[R49]") {
     for (const auto& text : {
              ""s,
              " "s,
@@ -142,65 +141,65 @@ TEST_CASE("texts outside the grammar have none", "[R49]") {
              "true false"s,
          }) {
         CAPTURE(text);
-        CHECK_FALSE(has_value(text));
+        CHECK_FALSE(parses(text));
         CHECK(json_text_at(text, "/a").kind == JsonText::Kind::not_json);
         CHECK_FALSE(json_digest(text));
     }
 }
 
-TEST_CASE("text that is not UTF-8 or begins with a byte order mark has no value", "[R49]") {
+TEST_CASE("JSON with invalid UTF-8 or a byte order mark is rejected", "[R49]") {
     for (const auto& text : {
              "\xEF\xBB\xBF{}"s,                // a byte order mark
              "\xFE\xFF\0{\0}"s,                // UTF-16
-             "{\0}\0"s,                        // UTF-16 without a mark
+             "{\0}\0"s,                        // UTF-16 without a byte order mark
              "\"\xE9\""s,                      // Latin-1
-             "\"\x80\""s,                      // a continuation on its own
+             "\"\x80\""s,                      // a continuation byte without a lead byte
              "\"\xC0\xA2\""s,                  // an overlong quotation mark
              "\"\xE0\x80\xAF\""s,              // an overlong slash
              "\"\xED\xA0\xBD\xED\xB8\x80\""s,  // surrogates in UTF-8
              "\"\xF4\x90\x80\x80\""s,          // beyond U+10FFFF
              "\"\xF8\x88\x80\x80\x80\""s,      // five bytes
-             "\"\xE2\x82\""s,                  // cut off
-             "\"aaaaaaaa\xE9\""s,              // behind a word of ASCII
+             "\"\xE2\x82\""s,                  // a truncated sequence
+             "\"aaaaaaaa\xE9\""s,              // an invalid byte after the ASCII fast path
          }) {
         CAPTURE(text);
-        CHECK_FALSE(has_value(text));
+        CHECK_FALSE(parses(text));
     }
 }
 
-TEST_CASE("a surrogate alone has no value however it is written", "[R49]") {
+TEST_CASE("unpaired surrogates are rejected", "[R49]") {
     for (const auto& text : {R"("\ud83d")"s, R"("\ude00")"s, R"("\ude00\ud83d")"s, R"("\ude00\ude00")"s,
                              R"("\ud83d\ud83d")"s, R"("\ud83dx")"s, R"("\ud83d\n")"s, R"("\ud83d\u0041")"s,
                              R"("\ud83d\ud83d\ude00")"s, R"({"\ud83d":1})"s, R"("\uD83D\u")"s}) {
         CAPTURE(text);
-        CHECK_FALSE(has_value(text));
+        CHECK_FALSE(parses(text));
     }
-    CHECK(has_value(R"("\ud83d\ude00")"));
+    CHECK(parses(R"("\ud83d\ude00")"));
 }
 
-TEST_CASE("two members of one name have no value however the names are written", "[R49]") {
-    CHECK_FALSE(has_value(R"({"a":1,"a":1})"));
-    CHECK_FALSE(has_value(R"({"a":1,"b":2,"a":3})"));
-    CHECK_FALSE(has_value(R"({"a":1,"\u0061":1})"));
-    CHECK_FALSE(has_value(R"({"\/":1,"/":1})"));
-    CHECK_FALSE(has_value(R"({"":1,"":1})"));
-    CHECK_FALSE(has_value(R"([{"x":{"a":1,"a":1}}])"));
-    CHECK_FALSE(has_value("{\"\xF0\x9F\x98\x80\":1,\"\\ud83d\\ude00\":1}"));
-    CHECK(has_value(R"({"a":{"a":1},"b":{"a":1}})"));
-    CHECK(has_value(R"([{"a":1},{"a":1}])"));
+TEST_CASE("duplicate member names are rejected regardless of escaping", "[R49]") {
+    CHECK_FALSE(parses(R"({"a":1,"a":1})"));
+    CHECK_FALSE(parses(R"({"a":1,"b":2,"a":3})"));
+    CHECK_FALSE(parses(R"({"a":1,"\u0061":1})"));
+    CHECK_FALSE(parses(R"({"\/":1,"/":1})"));
+    CHECK_FALSE(parses(R"({"":1,"":1})"));
+    CHECK_FALSE(parses(R"([{"x":{"a":1,"a":1}}])"));
+    CHECK_FALSE(parses("{\"\xF0\x9F\x98\x80\":1,\"\\ud83d\\ude00\":1}"));
+    CHECK(parses(R"({"a":{"a":1},"b":{"a":1}})"));
+    CHECK(parses(R"([{"a":1},{"a":1}])"));
 }
 
-TEST_CASE("depth and size have limits", "[R49]") {
-    CHECK(has_value(nested(json_depth_max)));
-    CHECK_FALSE(has_value(nested(json_depth_max + 1)));
-    CHECK(has_value("\"" + std::string(json_bytes_max - 2, 'x') + "\""));
-    CHECK_FALSE(has_value("\"" + std::string(json_bytes_max - 1, 'x') + "\""));
-    std::string many = "[[]";
-    for (int i = 0; i < 1000; ++i) many += ",[[]]";
-    CHECK(has_value(many + "]"));
+TEST_CASE("JSON depth and size limits are enforced", "[R49]") {
+    CHECK(parses(nested(json_depth_max)));
+    CHECK_FALSE(parses(nested(json_depth_max + 1)));
+    CHECK(parses("\"" + std::string(json_bytes_max - 2, 'x') + "\""));
+    CHECK_FALSE(parses("\"" + std::string(json_bytes_max - 1, 'x') + "\""));
+    std::string wide_array = "[[]";
+    for (int i = 0; i < 1000; ++i) wide_array += ",[[]]";
+    CHECK(parses(wide_array + "]"));
 }
 
-TEST_CASE("JSON pointers find what RFC 6901 section 5 says", "[R8][R50]") {
+TEST_CASE("JSON pointers resolve the examples in RFC 6901 section 5", "[R8][R50]") {
     const std::string document = R"({
       "foo": ["bar", "baz"], "": 0, "a/b": 1, "c%d": 2, "e^f": 3, "g|h": 4, "i\\j": 5, "k\"l": 6, " ": 7, "m~n": 8
     })";
@@ -218,9 +217,9 @@ TEST_CASE("JSON pointers find what RFC 6901 section 5 says", "[R8][R50]") {
         {"/ ", "7"},
         {"/m~0n", "8"},
     };
-    const auto read = JsonDocument::read(document);
-    REQUIRE(read);
-    const JsonDigest digest(*read, {});
+    const auto parsed = JsonDocument::read(document);
+    REQUIRE(parsed);
+    const JsonDigest digest(*parsed, {});
     for (const auto& [pointer, value] : table) {
         CAPTURE(pointer);
         const auto found = digest.at(pointer);
@@ -231,7 +230,7 @@ TEST_CASE("JSON pointers find what RFC 6901 section 5 says", "[R8][R50]") {
     CHECK(string_at(document, "/foo/1") == "baz");
 }
 
-TEST_CASE("pointers that lead nowhere find nothing", "[R8][R50]") {
+TEST_CASE("a malformed or unmatched JSON pointer reports an absent value", "[R8][R50]") {
     const std::string document = R"({"a":[10,{"b":"c"}],"s":"text","n":null,"~1":"tilde one","0":"zero","-":"minus"})";
     for (const auto* pointer : {"/b",
                                 "/A",
@@ -273,14 +272,14 @@ TEST_CASE("pointers that lead nowhere find nothing", "[R8][R50]") {
     }
 }
 
-TEST_CASE("a string is found unescaped", "[R8]") {
+TEST_CASE("a JSON pointer lookup returns the unescaped string", "[R8]") {
     CHECK(string_at(R"({"id":"evt_\u0031\n\"\u00e9\ud83d\ude00\/"})", "/id") == "evt_1\n\"\xC3\xA9\xF0\x9F\x98\x80/");
     CHECK(string_at(R"({"\u0069d":""})", "/id").empty());
     CHECK(string_at(R"({"a":"\u0000b"})", "/a") == "\0b"s);
     CHECK(string_at("{\"caf\xC3\xA9\":\"\\u20ac\"}", "/caf\xC3\xA9") == "\xE2\x82\xAC");
     CHECK(string_at("\"whole\"", "") == "whole");
-    CHECK(string_at(R"({"a":"long enough for eight at once \\ and then more of it \" and the end"})", "/a") ==
-          "long enough for eight at once \\ and then more of it \" and the end");
+    CHECK(string_at(R"({"a":"long enough for the fast path \\ with some more text \" and the end"})", "/a") ==
+          "long enough for the fast path \\ with some more text \" and the end");
 }
 
 }  // namespace json_lookup_test

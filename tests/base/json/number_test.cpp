@@ -1,4 +1,4 @@
-// Numbers as exact decimals. The tables are in tests/data/json, with a word on where they come from.
+// Tests for exact decimal comparison. The test data and its sources are in tests/data/json.
 
 #include "base/json/number.hpp"
 
@@ -26,7 +26,7 @@ struct Row {
     std::string right;
 };
 
-std::vector<Row> table(const std::string& name) {
+std::vector<Row> load_table(const std::string& name) {
     std::ifstream file(std::string(ONCEGATE_TEST_DATA "/json/").append(name));
     REQUIRE(file);
     std::vector<Row> rows;
@@ -48,25 +48,25 @@ void check(const Row& row) {
 
 }  // namespace
 
-TEST_CASE("numbers are equal when they are the same decimal whatever their spelling", "[R48]") {
-    const auto rows = table("numbers.txt");
+TEST_CASE("numbers with the same decimal value are equal in any notation", "[R48]") {
+    const auto rows = load_table("numbers.txt");
     REQUIRE(rows.size() > 40);
     for (const auto& row : rows) check(row);
 }
 
-TEST_CASE("exact decimals agree with RFC 8785 but where doubles lose digits", "[R48]") {
-    const auto rows = table("rfc8785.txt");
+TEST_CASE("exact decimals agree with RFC 8785 except where doubles lose precision", "[R48]") {
+    const auto rows = load_table("rfc8785.txt");
     REQUIRE(rows.size() > 30);
     for (const auto& row : rows) {
         check(row);
-        // What makes the row one of the scheme's: both texts are one double.
+        // Validate the test data: RFC 8785 treats both numbers as the same double.
         CHECK(std::strtod(row.left.c_str(), nullptr) == std::strtod(row.right.c_str(), nullptr));
     }
 }
 
-TEST_CASE("the different numbers of RFC 8785 Appendix B stay different", "[R48]") {
+TEST_CASE("the distinct numbers in RFC 8785 Appendix B compare as different", "[R48]") {
     std::vector<std::string> numbers;
-    for (const auto& row : table("rfc8785.txt")) numbers.push_back(row.right);
+    for (const auto& row : load_table("rfc8785.txt")) numbers.push_back(row.right);
     for (const auto& a : numbers) {
         for (const auto& b : numbers) {
             CAPTURE(a, b);
@@ -75,7 +75,7 @@ TEST_CASE("the different numbers of RFC 8785 Appendix B stay different", "[R48]"
     }
 }
 
-TEST_CASE("a number has one form: its digits without zeros around them and the exponent of the first", "[R48]") {
+TEST_CASE("a number is normalised to its significant digits and an exponent", "[R48]") {
     CHECK(exact_decimal("12.3400e+5").exponent == "6");
     CHECK(digits(exact_decimal("12.3400e+5")) == "1234");
     CHECK(exact_decimal("-0.00012").exponent == "-4");
@@ -88,16 +88,16 @@ TEST_CASE("a number has one form: its digits without zeros around them and the e
     CHECK(digits(exact_decimal("0.000")).empty());
 }
 
-TEST_CASE("numbers of 400 digits differ by their last one", "[R48]") {
-    const std::string head(399, '7');
-    CHECK(same_number(exact_decimal(head + "1"), exact_decimal(head + "1.0")));
-    CHECK(same_number(exact_decimal(head + "1"), exact_decimal("0." + head + "1e400")));
-    CHECK_FALSE(same_number(exact_decimal(head + "1"), exact_decimal(head + "2")));
-    CHECK_FALSE(same_number(exact_decimal(head + "1"), exact_decimal(head)));
+TEST_CASE("400-digit numbers that differ only in the last digit are not equal", "[R48]") {
+    const std::string prefix(399, '7');
+    CHECK(same_number(exact_decimal(prefix + "1"), exact_decimal(prefix + "1.0")));
+    CHECK(same_number(exact_decimal(prefix + "1"), exact_decimal("0." + prefix + "1e400")));
+    CHECK_FALSE(same_number(exact_decimal(prefix + "1"), exact_decimal(prefix + "2")));
+    CHECK_FALSE(same_number(exact_decimal(prefix + "1"), exact_decimal(prefix)));
 }
 
-TEST_CASE("an exponent as long as a whole body is summed exactly", "[R48]") {
-    // In double parentheses, so that a failure does not print a million digits.
+TEST_CASE("a million-digit exponent is adjusted exactly", "[R48]") {
+    // The extra parentheses stop Catch2 from printing a million digits on failure.
     const std::string nines(1U << 20, '9');
     CHECK((exact_decimal("10e" + nines).exponent == "1" + std::string(nines.size(), '0')));
     CHECK((exact_decimal("0.1e1" + std::string(nines.size(), '0')).exponent == nines));
@@ -106,7 +106,7 @@ TEST_CASE("an exponent as long as a whole body is summed exactly", "[R48]") {
     CHECK((exact_decimal("1e" + std::string(nines.size(), '0') + "5").exponent == "5"));
 }
 
-TEST_CASE("a million zeros before or behind the digits are counted once", "[R48]") {
+TEST_CASE("numbers with a million leading or trailing zeros are normalised correctly", "[R48]") {
     const std::string zeros(1U << 20, '0');
     CHECK(same_number(exact_decimal("1" + zeros), exact_decimal("1e1048576")));
     CHECK(same_number(exact_decimal("0." + zeros + "1"), exact_decimal("1e-1048577")));

@@ -1,5 +1,5 @@
 #pragma once
-// Makes keys and tokens with OpenSSL, for tests: nothing of it is kept.
+// Generates temporary keys and signed JWTs for tests.
 
 #include <openssl/evp.h>
 
@@ -12,37 +12,37 @@ namespace token_test {
 
 std::string base64url(std::string_view bytes);
 
-/// A key pair, or a secret, that signs by one algorithm.
+/// Signs tokens with a newly generated key pair or secret for one algorithm.
 class Signer {
  public:
     explicit Signer(std::string_view algorithm);
 
-    /// A compact JWS. `header` and `claims` are JSON.
+    /// Returns a compact JWS. `header` and `claims` are JSON.
     std::string sign(std::string_view header, std::string_view claims) const;
-    /// With the header {"alg": ALGORITHM}.
+    /// Signs `claims` with a header that contains only `alg`.
     std::string sign(std::string_view claims) const;
 
     std::string public_pem() const;
-    /// The public key within a certificate that it signed itself.
+    /// Returns a self-signed certificate for the public key.
     std::string certificate_pem() const;
-    /// An RSA public key as PKCS #1 has it.
+    /// Returns the RSA public key in PKCS #1 format.
     std::string rsa_pem() const;
     std::string private_pem() const;
-    /// As a JWK; `more` goes behind its members: `,"kid":"one"`.
-    std::string jwk(std::string_view more = "") const;
+    /// Returns the verification key as a JWK. `extra_members` is appended verbatim, for example `,"kid":"one"`.
+    std::string jwk(std::string_view extra_members = "") const;
 
     std::string raw_signature(std::string_view message) const;
 
  private:
-    struct Free {
+    struct KeyDeleter {
         void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
     };
     std::string algorithm_;
     std::string secret_;
-    std::unique_ptr<EVP_PKEY, Free> key_;
+    std::unique_ptr<EVP_PKEY, KeyDeleter> key_;
 };
 
-/// {"keys": [...]} of JWKs.
+/// Wraps `keys` in a JWK Set.
 std::string jwks(std::initializer_list<std::string> keys);
 
 }  // namespace token_test

@@ -1,5 +1,4 @@
-// Signed tokens: what the RFCs give as examples, every algorithm, and each way in which a token has been forged or
-// misread before (RFC 8725 §2).
+// Tests JWT verification with the RFC examples, every supported algorithm and known attacks (RFC 8725, section 2).
 
 #include "base/jwt/verifier.hpp"
 
@@ -20,13 +19,13 @@ using token_test::Signer;
 
 namespace {
 
-constexpr std::int64_t now = 1'300'819'000;  // before the `exp` of RFC 7515's examples, 1300819380
+constexpr std::int64_t now = 1'300'819'000;  // The RFC 7515 examples expire at 1300819380.
 
-/// RFC 7515 appendix A: the payload of its examples.
+/// The payload of the examples in RFC 7515, appendix A.
 const std::string rfc_payload =
     "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ";
 
-TokenRules rules_of(const std::string& file) {
+TokenRules make_rules(const std::string& file) {
     auto keys = parse_token_keys(file);
     UNSCOPED_INFO((keys.has_error() ? keys.error().message : std::string()));
     REQUIRE(keys.has_value());
@@ -35,18 +34,18 @@ TokenRules rules_of(const std::string& file) {
     return rules;
 }
 
-/// "good", or why it is refused.
-std::string verdict(const std::string& token, const TokenRules& rules, std::int64_t at = now) {
-    const auto claims = verify_token(token, rules, at);
-    return claims.has_value() ? "good" : claims.error().message;
+/// Returns "ok" for a valid token, or the error message.
+std::string verify(const std::string& token, const TokenRules& rules, std::int64_t time = now) {
+    const auto claims = verify_token(token, rules, time);
+    return claims.has_value() ? "ok" : claims.error().message;
 }
 
-bool is_refused(const std::string& token, const TokenRules& rules) { return verdict(token, rules) != "good"; }
+bool is_rejected(const std::string& token, const TokenRules& rules) { return verify(token, rules) != "ok"; }
 
 }  // namespace
 
 TEST_CASE("the examples of RFC 7515 appendix A are verified", "[R36]") {
-    const auto secret = rules_of(jwks(
+    const auto secret = make_rules(jwks(
         {R"({"kty":"oct","k":"AyM1SysPpbyDfgZld3umj1qzKObwVMkoqQ-EstJQLr_T-1qS0gZH75aKtMN3Yj0iPS4hcgUuTwjAzZr1Z9CAow"})"}));
     const std::string hs256 =
         "eyJ0eXAiOiJKV1QiLA0KICJhbGciOiJIUzI1NiJ9." + rfc_payload + ".dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
@@ -55,7 +54,7 @@ TEST_CASE("the examples of RFC 7515 appendix A are verified", "[R36]") {
     CHECK(claims->at("iss") == "joe");
     CHECK(claims->at("http://example.com/is_root") == true);
 
-    const auto rsa = rules_of(
+    const auto rsa = make_rules(
         R"({"kty":"RSA","e":"AQAB","n":"ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ"})");
     const std::string rs256 =
         "eyJhbGciOiJSUzI1NiJ9." + rfc_payload +
@@ -65,16 +64,16 @@ TEST_CASE("the examples of RFC 7515 appendix A are verified", "[R36]") {
         "i12jzDwusC-eOkHWEsqtFZESc6BfI7noOPqvhJ1phCnvWh6IeYI2w9QOYEUipUTI8np6LbgGY9Fs98rqVt5AXLIhWkWywlVmtVrBp0igcN_"
         "IoypG"
         "lUPQGe77Rw";
-    CHECK(verdict(rs256, rsa) == "good");
+    CHECK(verify(rs256, rsa) == "ok");
 
-    const auto ec = rules_of(
+    const auto ec = make_rules(
         R"({"kty":"EC","crv":"P-256","x":"f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU","y":"x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0"})");
     const std::string es256 = "eyJhbGciOiJFUzI1NiJ9." + rfc_payload +
                               ".DtEhU3ljbEg8L38VWAfUAqOyKAM6-Xx-F4GawxaepmXFCgfTjDxw5djxLa8ISlSApmWQxfKTUJqPP3-Kg6NU1Q";
-    CHECK(verdict(es256, ec) == "good");
-    CHECK(verdict(es256, rsa) == "The signature algorithm of the token is not accepted here");
+    CHECK(verify(es256, ec) == "ok");
+    CHECK(verify(es256, rsa) == "The token's signature algorithm is not allowed");
 
-    CHECK(is_refused("eyJhbGciOiJub25lIn0." + rfc_payload + ".", secret));  // A.5, without any signature
+    CHECK(is_rejected("eyJhbGciOiJub25lIn0." + rfc_payload + ".", secret));  // the unsigned token in A.5
 }
 
 TEST_CASE("the example of RFC 8037 appendix A is verified", "[R36]") {
@@ -86,45 +85,44 @@ TEST_CASE("the example of RFC 8037 appendix A is verified", "[R36]") {
     REQUIRE(signature);
     const auto* algorithm = find_jwt_algorithm("EdDSA");
     REQUIRE(algorithm != nullptr);
-    // Its payload is no JSON, so that the signature alone can be looked at.
+    // The example's payload is not JSON, so only the signature can be checked.
     const std::string message = "eyJhbGciOiJFZERTQSJ9.RXhhbXBsZSBvZiBFZDI1NTE5IHNpZ25pbmc";
     CHECK(verify_signature(*algorithm, keys->front(), message, *signature));
     CHECK_FALSE(verify_signature(*algorithm, keys->front(), message + "A", *signature));
 }
 
-TEST_CASE("every algorithm verifies what a key of its own signed and nothing else", "[R36]") {
+TEST_CASE("every algorithm accepts a valid signature and rejects forged tokens", "[R36]") {
     const auto name = GENERATE(as<std::string>(), "HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "PS256",
                                "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA");
     CAPTURE(name);
     const Signer signer(name);
-    const Signer stranger(name);
-    const auto rules = rules_of(jwks({signer.jwk()}));
-    CHECK(verdict(signer.sign(R"({"sub":"alice"})"), rules) == "good");
-    CHECK(is_refused(stranger.sign(R"({"sub":"alice"})"), rules));
+    const Signer other_signer(name);
+    const auto rules = make_rules(jwks({signer.jwk()}));
+    CHECK(verify(signer.sign(R"({"sub":"alice"})"), rules) == "ok");
+    CHECK(is_rejected(other_signer.sign(R"({"sub":"alice"})"), rules));
 
-    auto changed = signer.sign(R"({"sub":"alice"})");
-    const auto dot = changed.find('.');
-    changed.replace(dot + 1, changed.rfind('.') - dot - 1, base64url(R"({"sub":"malory"})"));
-    CHECK(is_refused(changed, rules));
-    auto cut = signer.sign(R"({"sub":"alice"})");
-    cut.resize(cut.rfind('.') + 1);
-    CHECK(is_refused(cut, rules));
+    auto tampered = signer.sign(R"({"sub":"alice"})");
+    const auto dot = tampered.find('.');
+    tampered.replace(dot + 1, tampered.rfind('.') - dot - 1, base64url(R"({"sub":"malory"})"));
+    CHECK(is_rejected(tampered, rules));
+    auto truncated = signer.sign(R"({"sub":"alice"})");
+    truncated.resize(truncated.rfind('.') + 1);
+    CHECK(is_rejected(truncated, rules));
 
-    auto pem_rules = rules_of(name.starts_with("HS") ? jwks({signer.jwk()}) : signer.public_pem());
-    CHECK(verdict(signer.sign(R"({"sub":"alice"})"), pem_rules) == "good");
+    auto pem_rules = make_rules(name.starts_with("HS") ? jwks({signer.jwk()}) : signer.public_pem());
+    CHECK(verify(signer.sign(R"({"sub":"alice"})"), pem_rules) == "ok");
     pem_rules.algorithms = {name == "RS256" ? "PS256" : "RS256"};
-    CHECK(verdict(signer.sign(R"({"sub":"alice"})"), pem_rules) ==
-          "The signature algorithm of the token is not accepted here");
+    CHECK(verify(signer.sign(R"({"sub":"alice"})"), pem_rules) == "The token's signature algorithm is not allowed");
 }
 
-TEST_CASE("a public key is never taken for a secret", "[R36]") {
+TEST_CASE("a public key is never used as an HMAC secret", "[R36]") {
     const Signer rsa("RS256");
     const auto pem = rsa.public_pem();
-    const auto rules = rules_of(pem);
+    const auto rules = make_rules(pem);
     const auto jwk = std::string(R"({"kty":"oct","k":")").append(base64url(pem)).append("\"}");
-    // What the forger does: HMAC with the text of the public key, which everybody has.
+    // In an algorithm confusion attack, the attacker uses the PEM text of the public key as the HMAC secret.
     const auto* hs256 = find_jwt_algorithm("HS256");
-    CHECK_FALSE(fits(rules.keys.front(), *hs256));
+    CHECK_FALSE(is_compatible(rules.keys.front(), *hs256));
     const auto message = base64url(R"({"alg":"HS256"})").append(".").append(base64url(R"({"sub":"alice"})"));
     std::array<unsigned char, 32> mac{};
     std::size_t size = 0;
@@ -133,132 +131,134 @@ TEST_CASE("a public key is never taken for a secret", "[R36]") {
                       &size) != nullptr);
     const std::string signature(reinterpret_cast<const char*>(mac.data()), size);
     const auto token = std::string(message).append(".").append(base64url(signature));
-    CHECK(verdict(token, rules_of(jwks({jwk}))) == "good");  // the forgery itself is well made
-    CHECK(verdict(token, rules) == "The signature algorithm of the token is not accepted here");
+    CHECK(verify(token, make_rules(jwks({jwk}))) == "ok");  // Confirm that the HMAC itself is correct.
+    CHECK(verify(token, rules) == "The token's signature algorithm is not allowed");
 }
 
-TEST_CASE("a token without signature is refused however none is written", "[R36]") {
+TEST_CASE("a token is rejected if alg is none, missing or invalid", "[R36]") {
     const Signer signer("HS256");
-    const auto rules = rules_of(jwks({signer.jwk()}));
+    const auto rules = make_rules(jwks({signer.jwk()}));
     for (const auto* alg : {"none", "None", "NONE", "nOnE", "hs256", ""}) {
         CAPTURE(alg);
         const auto header = std::string("{\"alg\":\"").append(alg).append("\"}");
-        CHECK(is_refused(base64url(header).append(".").append(base64url("{}")).append("."), rules));
-        CHECK(is_refused(signer.sign(header, "{}"), rules));
+        CHECK(is_rejected(base64url(header).append(".").append(base64url("{}")).append("."), rules));
+        CHECK(is_rejected(signer.sign(header, "{}"), rules));
     }
-    CHECK(is_refused(signer.sign(R"({"typ":"JWT"})", "{}"), rules));
-    CHECK(is_refused(signer.sign(R"({"alg":["HS256"]})", "{}"), rules));
+    CHECK(is_rejected(signer.sign(R"({"typ":"JWT"})", "{}"), rules));
+    CHECK(is_rejected(signer.sign(R"({"alg":["HS256"]})", "{}"), rules));
 }
 
-TEST_CASE("extensions that must be understood are refused", "[R36]") {
+TEST_CASE("a token with critical extensions is rejected", "[R36]") {
     const Signer signer("HS256");
-    const auto rules = rules_of(jwks({signer.jwk()}));
-    CHECK(verdict(signer.sign(R"({"alg":"HS256","crit":["b64"],"b64":false})", "{}"), rules) ==
-          "The token asks for an extension that is not known here");
-    CHECK(is_refused(signer.sign(R"({"alg":"HS256","crit":[]})", "{}"), rules));
+    const auto rules = make_rules(jwks({signer.jwk()}));
+    CHECK(verify(signer.sign(R"({"alg":"HS256","crit":["b64"],"b64":false})", "{}"), rules) ==
+          "The token requires an unsupported extension");
+    CHECK(is_rejected(signer.sign(R"({"alg":"HS256","crit":[]})", "{}"), rules));
 }
 
-TEST_CASE("what two readers could take for two things is no token", "[R36]") {
+TEST_CASE("malformed and ambiguous tokens are rejected", "[R36]") {
     const Signer signer("HS256");
-    const auto rules = rules_of(jwks({signer.jwk()}));
-    const auto good = signer.sign(R"({"sub":"alice"})");
-    REQUIRE(verdict(good, rules) == "good");
-    CHECK(is_refused(signer.sign(R"({"sub":"alice","sub":"malory"})"), rules));
-    CHECK(is_refused(signer.sign(R"({"a":{"b":1,"b":2}})"), rules));
-    CHECK(is_refused(signer.sign(R"({"alg":"none","alg":"HS256"})", "{}"), rules));
-    CHECK(is_refused(signer.sign(R"({"\u0061lg":"none","alg":"HS256"})", "{}"), rules));
-    CHECK(is_refused(signer.sign(R"({"sub":"alice"} x)"), rules));
-    CHECK(is_refused(signer.sign(R"(["sub"])"), rules));
-    CHECK(is_refused(signer.sign("{'sub':1}"), rules));
-    CHECK(is_refused(signer.sign("{\"sub\":\"\xff\"}"), rules));
-    CHECK(is_refused(good + "=", rules));
-    CHECK(is_refused(good + ".", rules));
-    CHECK(is_refused(" " + good, rules));
-    CHECK(is_refused(good.substr(0, good.rfind('.')), rules));
-    CHECK(is_refused(good.substr(0, good.find('.')), rules));
-    CHECK(is_refused("", rules));
-    CHECK(is_refused("..", rules));
-    CHECK(is_refused(good + std::string(token_bytes_max, 'A'), rules));
+    const auto rules = make_rules(jwks({signer.jwk()}));
+    const auto valid = signer.sign(R"({"sub":"alice"})");
+    REQUIRE(verify(valid, rules) == "ok");
+    CHECK(is_rejected(signer.sign(R"({"sub":"alice","sub":"malory"})"), rules));
+    CHECK(is_rejected(signer.sign(R"({"a":{"b":1,"b":2}})"), rules));
+    CHECK(is_rejected(signer.sign(R"({"alg":"none","alg":"HS256"})", "{}"), rules));
+    CHECK(is_rejected(signer.sign(R"({"\u0061lg":"none","alg":"HS256"})", "{}"), rules));
+    CHECK(is_rejected(signer.sign(R"({"sub":"alice"} x)"), rules));
+    CHECK(is_rejected(signer.sign(R"(["sub"])"), rules));
+    CHECK(is_rejected(signer.sign("{'sub':1}"), rules));
+    CHECK(is_rejected(signer.sign("{\"sub\":\"\xff\"}"), rules));
+    CHECK(is_rejected(valid + "=", rules));
+    CHECK(is_rejected(valid + ".", rules));
+    CHECK(is_rejected(" " + valid, rules));
+    CHECK(is_rejected(valid.substr(0, valid.rfind('.')), rules));
+    CHECK(is_rejected(valid.substr(0, valid.find('.')), rules));
+    CHECK(is_rejected("", rules));
+    CHECK(is_rejected("..", rules));
+    CHECK(is_rejected(valid + std::string(token_bytes_max, 'A'), rules));
     std::string deep(2'000, '[');
-    CHECK(is_refused(signer.sign("{\"a\":" + deep + "}"), rules));
+    CHECK(is_rejected(signer.sign("{\"a\":" + deep + "}"), rules));
 }
 
-TEST_CASE("base64url is read in one spelling only", "[R36]") {
+TEST_CASE("only canonical base64url is accepted", "[R36]") {
     CHECK(decode_base64("", Base64::url).value() == "");
     CHECK(decode_base64("Zg", Base64::url).value() == "f");
     CHECK(decode_base64("Zm9v", Base64::url).value() == "foo");
     CHECK(decode_base64("-_8", Base64::url).value() == "\xfb\xff");
-    // Too short, padded, of the other alphabet, with white space, with bits set that belong to no byte.
+    // The cases cover an invalid length, padding, the standard alphabet, white space and non-zero pad bits.
     for (const auto* text : {"Z", "Zg==", "Zm9v=", "+/8", "Zm9v\n", "Zm 9", "Zh", "Zm9"}) {
         CAPTURE(text);
         CHECK_FALSE(decode_base64(text, Base64::url).has_value());
     }
 }
 
-TEST_CASE("a token holds between its times with a minute of tolerance", "[R36]") {
+TEST_CASE("nbf and exp are enforced with 60 seconds of leeway", "[R36]") {
     const Signer signer("HS256");
-    const auto rules = rules_of(jwks({signer.jwk()}));
+    const auto rules = make_rules(jwks({signer.jwk()}));
     const auto token = signer.sign(R"({"nbf":1000000,"exp":1000600})");
-    CHECK(verdict(token, rules, 1'000'300) == "good");
-    CHECK(verdict(token, rules, 1'000'659) == "good");
-    CHECK(verdict(token, rules, 1'000'660) == "The token has expired");
-    CHECK(verdict(token, rules, 999'940) == "good");
-    CHECK(verdict(token, rules, 999'939) == "The token is not valid yet");
-    CHECK(verdict(signer.sign(R"({"exp":1000600.5})"), rules, 1'000'660) == "good");
-    CHECK(verdict(signer.sign(R"({"sub":"forever"})"), rules, 1LL << 40) == "good");
-    CHECK(verdict(signer.sign(R"({"exp":"1000600"})"), rules, 0) == "The token is malformed");
-    CHECK(verdict(signer.sign(R"({"exp":null})"), rules, 0) == "The token is malformed");
-    CHECK(verdict(signer.sign(R"({"exp":-1})"), rules) == "The token has expired");
-    CHECK(verdict(signer.sign(R"({"exp":1e400})"), rules) == "The token is malformed");
+    CHECK(verify(token, rules, 1'000'300) == "ok");
+    CHECK(verify(token, rules, 1'000'659) == "ok");
+    CHECK(verify(token, rules, 1'000'660) == "The token has expired");
+    CHECK(verify(token, rules, 999'940) == "ok");
+    CHECK(verify(token, rules, 999'939) == "The token is not valid yet");
+    CHECK(verify(signer.sign(R"({"exp":1000600.5})"), rules, 1'000'660) == "ok");
+    CHECK(verify(signer.sign(R"({"sub":"forever"})"), rules, 1LL << 40) == "ok");
+    CHECK(verify(signer.sign(R"({"exp":"1000600"})"), rules, 0) == "The token is malformed");
+    CHECK(verify(signer.sign(R"({"exp":null})"), rules, 0) == "The token is malformed");
+    CHECK(verify(signer.sign(R"({"exp":-1})"), rules) == "The token has expired");
+    CHECK(verify(signer.sign(R"({"exp":1e400})"), rules) == "The token is malformed");
 }
 
-TEST_CASE("issuer and audience are compared when they are asked for", "[R36]") {
+TEST_CASE("issuer and audience are checked when configured", "[R36]") {
     const Signer signer("HS256");
-    auto rules = rules_of(jwks({signer.jwk()}));
+    auto rules = make_rules(jwks({signer.jwk()}));
     rules.issuers = {"https://a.example", "https://b.example"};
     rules.audiences = {"payments", "orders"};
-    const auto of = [&](const std::string& claims) { return verdict(signer.sign(claims), rules); };
-    CHECK(of(R"({"iss":"https://b.example","aud":"payments"})") == "good");
-    CHECK(of(R"({"iss":"https://a.example","aud":["other","orders"]})") == "good");
-    CHECK(of(R"({"iss":"https://c.example","aud":"payments"})") ==
-          "The token was not issued by one that is accepted here");
-    CHECK(of(R"({"aud":"payments"})") == "The token was not issued by one that is accepted here");
-    CHECK(of(R"({"iss":["https://a.example"],"aud":"payments"})") != "good");
-    CHECK(of(R"({"iss":"https://a.example","aud":"other"})") == "The token is for another audience");
-    CHECK(of(R"({"iss":"https://a.example","aud":[]})") == "The token is for another audience");
-    CHECK(of(R"({"iss":"https://a.example","aud":[7]})") == "The token is for another audience");
-    CHECK(of(R"({"iss":"https://a.example"})") == "The token is for another audience");
+    const auto verify_claims = [&](const std::string& claims) { return verify(signer.sign(claims), rules); };
+    CHECK(verify_claims(R"({"iss":"https://b.example","aud":"payments"})") == "ok");
+    CHECK(verify_claims(R"({"iss":"https://a.example","aud":["other","orders"]})") == "ok");
+    CHECK(verify_claims(R"({"iss":"https://c.example","aud":"payments"})") ==
+          "The token's issuer is missing or not allowed");
+    CHECK(verify_claims(R"({"aud":"payments"})") == "The token's issuer is missing or not allowed");
+    CHECK(verify_claims(R"({"iss":["https://a.example"],"aud":"payments"})") != "ok");
+    CHECK(verify_claims(R"({"iss":"https://a.example","aud":"other"})") ==
+          "The token's audience is missing or not allowed");
+    CHECK(verify_claims(R"({"iss":"https://a.example","aud":[]})") == "The token's audience is missing or not allowed");
+    CHECK(verify_claims(R"({"iss":"https://a.example","aud":[7]})") ==
+          "The token's audience is missing or not allowed");
+    CHECK(verify_claims(R"({"iss":"https://a.example"})") == "The token's audience is missing or not allowed");
 }
 
-TEST_CASE("a key is chosen by its name and without one every key that fits is tried", "[R36]") {
-    const Signer one("ES256");
-    const Signer two("ES256");
-    const auto rules = rules_of(jwks({one.jwk(R"(,"kid":"one")"), two.jwk(R"(,"kid":"two","use":"sig")")}));
-    const auto named = [](const Signer& signer, const std::string& kid) {
+TEST_CASE("kid selects the key, and all compatible keys are tried if it is absent", "[R36]") {
+    const Signer first("ES256");
+    const Signer second("ES256");
+    const auto rules = make_rules(jwks({first.jwk(R"(,"kid":"one")"), second.jwk(R"(,"kid":"two","use":"sig")")}));
+    const auto sign_with_kid = [](const Signer& signer, const std::string& kid) {
         return signer.sign(std::string(R"({"alg":"ES256","kid":")").append(kid).append("\"}"), "{}");
     };
-    CHECK(verdict(named(one, "one"), rules) == "good");
-    CHECK(verdict(named(two, "two"), rules) == "good");
-    CHECK(is_refused(named(one, "two"), rules));
-    CHECK(is_refused(named(one, "three"), rules));
-    CHECK(verdict(two.sign("{}"), rules) == "good");
-    CHECK(verdict(named(two, "whatever"), rules_of(two.public_pem())) == "good");
-    CHECK(is_refused(two.sign(R"({"alg":"ES256","kid":2})", "{}"), rules));
+    CHECK(verify(sign_with_kid(first, "one"), rules) == "ok");
+    CHECK(verify(sign_with_kid(second, "two"), rules) == "ok");
+    CHECK(is_rejected(sign_with_kid(first, "two"), rules));
+    CHECK(is_rejected(sign_with_kid(first, "three"), rules));
+    CHECK(verify(second.sign("{}"), rules) == "ok");
+    CHECK(verify(sign_with_kid(second, "whatever"), make_rules(second.public_pem())) == "ok");
+    CHECK(is_rejected(second.sign(R"({"alg":"ES256","kid":2})", "{}"), rules));
 }
 
-TEST_CASE("a key that is kept for one algorithm serves no other", "[R36]") {
+TEST_CASE("a key restricted to one algorithm cannot verify another", "[R36]") {
     const Signer signer("RS256");
-    const auto rules = rules_of(jwks({signer.jwk(R"(,"alg":"RS512")")}));
-    CHECK(verdict(signer.sign("{}"), rules) == "The signature algorithm of the token is not accepted here");
-    TokenRules narrow = rules_of(signer.public_pem());
-    CHECK(can_verify(narrow));
-    narrow.algorithms = {"ES256"};
-    CHECK_FALSE(can_verify(narrow));
+    const auto rules = make_rules(jwks({signer.jwk(R"(,"alg":"RS512")")}));
+    CHECK(verify(signer.sign("{}"), rules) == "The token's signature algorithm is not allowed");
+    TokenRules restricted = make_rules(signer.public_pem());
+    CHECK(can_verify(restricted));
+    restricted.algorithms = {"ES256"};
+    CHECK_FALSE(can_verify(restricted));
 }
 
-TEST_CASE("a number that no integer holds keeps its digits among the claims", "[R36]") {
+TEST_CASE("a numeric claim that exceeds 64 bits is returned as a string", "[R36]") {
     const Signer signer("HS256");
-    const auto rules = rules_of(jwks({signer.jwk()}));
+    const auto rules = make_rules(jwks({signer.jwk()}));
     const auto claims = verify_token(
         signer.sign(R"({"a":{"sub":1.5},"tenant":123456789012345678901234567890,"n":7,"big":18446744073709551615})"),
         rules, now);

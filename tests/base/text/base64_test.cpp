@@ -9,8 +9,8 @@ namespace text_base64_test {
 
 using namespace oncegate::base;
 
-TEST_CASE("base64 is written as in RFC 4648 and read back") {
-    const std::vector<std::pair<std::string, std::string>> vectors{// §10
+TEST_CASE("base64 encodes and decodes the RFC 4648 test vectors") {
+    const std::vector<std::pair<std::string, std::string>> vectors{// RFC 4648, section 10
                                                                    {"", ""},
                                                                    {"f", "Zg=="},
                                                                    {"fo", "Zm8="},

@@ -1,4 +1,4 @@
-// The cases for reading a body also cover the server, which shares that code.
+// Tests the HTTP/1 client connection. The tests that read a body also cover the server, which shares that code.
 
 #include "codec/http1/client_connection.hpp"
 
@@ -31,7 +31,7 @@ struct Body {
     std::size_t largest_part = 0;
 };
 
-/// A client whose request the peer has received.
+/// A client connection that has already sent a request to the test peer.
 struct Client {
     explicit Client(const char* method = "GET") {
         const http::RequestHead head{method, "/", http::HttpVersion::http11, {}};
@@ -44,7 +44,7 @@ struct Client {
 
     codec::HeadResult read_head(codec::Timeout timeout = 10s) { return run(io, request->read_head(timeout)); }
 
-    /// Makes the peer send `text` and reads the head at its start.
+    /// Sends `text` from the peer and reads the response head from it.
     void receive(const std::string& text) {
         peer.send(text);
         REQUIRE(read_head().has_value());
@@ -67,8 +67,8 @@ struct Client {
 
     asio::io_context io;
     test::ConnectedPair pair{io};
-    test::RawSocket& peer = pair.theirs;
-    std::unique_ptr<codec::http1::ClientRequest> request = codec::http1::open_request(pair.ours);
+    test::RawSocket& peer = pair.remote;
+    std::unique_ptr<codec::http1::ClientRequest> request = codec::http1::open_request(pair.local);
 };
 
 }  // namespace
@@ -80,10 +80,10 @@ TEST_CASE_METHOD(Client, "informational and final responses are read one by one"
         REQUIRE(head.has_value());
         CHECK(head->status == status);
     }
-    CHECK(pair.ours.buffered() == "hi");
+    CHECK(pair.local.buffered() == "hi");
 }
 
-TEST_CASE_METHOD(Client, "the client distinguishes why a response head is missing", "[R62][R120]") {
+TEST_CASE_METHOD(Client, "the client reports why it could not read a response head", "[R62][R120]") {
     const auto error = [&](codec::Timeout timeout = 10s) {
         const auto head = read_head(timeout);
         REQUIRE(!head.has_value());
@@ -114,7 +114,7 @@ TEST_CASE_METHOD(Client, "the client distinguishes why a response head is missin
     CHECK(!request->is_reusable());
 }
 
-TEST_CASE_METHOD(Client, "an empty body ends at once and consumes no input") {
+TEST_CASE_METHOD(Client, "an empty body completes immediately and consumes no input") {
     receive(GENERATE(length(0), std::string("HTTP/1.1 204 No Content\r\n\r\n")) + "next");
     CHECK(request->is_reusable());
     for (int i = 0; i < 2; ++i) {
@@ -122,7 +122,7 @@ TEST_CASE_METHOD(Client, "an empty body ends at once and consumes no input") {
         CHECK(body.data.empty());
         CHECK(!body.error);
     }
-    CHECK(pair.ours.buffered() == "next");
+    CHECK(pair.local.buffered() == "next");
 }
 
 TEST_CASE("only the exact method HEAD suppresses the response body", "[R76]") {
@@ -133,14 +133,14 @@ TEST_CASE("only the exact method HEAD suppresses the response body", "[R76]") {
     CHECK(client.read_body().data == (is_head ? "" : "hi"));
 }
 
-TEST_CASE_METHOD(Client, "a 204 that may be followed by a body prevents reuse", "[R120]") {
+TEST_CASE_METHOD(Client, "a connection is not reused after a 204 that declares a body", "[R120]") {
     const auto field =
         GENERATE(as<std::string>{}, "Content-Length: 5", "Content-Length: 5, 6", "Transfer-Encoding: chunked");
     receive("HTTP/1.1 204 No Content\r\n" + field + "\r\n\r\n");
     CHECK(!request->is_reusable());
 }
 
-TEST_CASE_METHOD(Client, "a buffered body is returned as one last part and later input remains", "[R129]") {
+TEST_CASE_METHOD(Client, "a buffered body is read in one part without consuming later input", "[R129]") {
     receive(GENERATE(length(5) + "hello", chunked + "5\r\nhello\r\n0\r\nConnection: close\r\n\r\n") + "next");
     const auto body = read_body();
     CHECK(body.data == "hello");
@@ -148,23 +148,23 @@ TEST_CASE_METHOD(Client, "a buffered body is returned as one last part and later
     CHECK(!body.error);
     CHECK(request->is_reusable());
     CHECK(read_body().data.empty());
-    CHECK(pair.ours.buffered() == "next");
+    CHECK(pair.local.buffered() == "next");
 }
 
 TEST_CASE_METHOD(Client, "chunks that arrive together are joined") {
     std::string message = chunked;
-    std::string content;
+    std::string payload;
     for (std::size_t i = 0; i < 300; ++i) {
         const std::string chunk(i % 20 + 1, static_cast<char>('a' + i % 26));
         message += fmt::format("{:02x};x=y\r\n{}\r\n", chunk.size(), chunk);
-        content += chunk;
+        payload += chunk;
     }
     receive(message + "0\r\nX: y\r\n\r\nnext");
     const auto body = read_body();
-    CHECK(body.data == content);
+    CHECK(body.data == payload);
     CHECK(body.parts <= 2);  // The first read fills only the smallest buffer.
     CHECK(request->trailers().find("x") == "y");
-    CHECK(pair.ours.buffered() == "next");
+    CHECK(pair.local.buffered() == "next");
 }
 
 TEST_CASE_METHOD(Client, "a chunked response may arrive byte by byte") {
@@ -185,11 +185,11 @@ TEST_CASE_METHOD(Client, "only an orderly close completes a body without framing
         peer.reset();
         CHECK(read_body().error == Kind::truncated);
     }
-    SECTION("silence") { CHECK(read_body(10ms).error == Kind::timeout); }
+    SECTION("timeout") { CHECK(read_body(10ms).error == Kind::timeout); }
     CHECK(!request->is_reusable());
 }
 
-TEST_CASE("a body that ends early is truncated wherever it ends", "[R65][R87][R147]") {
+TEST_CASE("a body that ends early at any offset is reported as truncated", "[R65][R87][R147]") {
     const auto message = GENERATE(length(11) + "hello world", chunked + "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n");
     for (auto size = message.find("\r\n\r\n") + 4; size < message.size(); ++size) {
         INFO("after " << size << " bytes");
@@ -226,29 +226,29 @@ TEST_CASE_METHOD(Client, "body data extends the idle timeout") {
 
 TEST_CASE_METHOD(Client, "a large body is returned in parts of bounded size") {
     const std::size_t total = 20U << 20;
-    std::string content(total, '\0');
-    for (std::size_t i = 0; i < total; ++i) content[i] = static_cast<char>(i * 31 / 7);
+    std::string payload(total, '\0');
+    for (std::size_t i = 0; i < total; ++i) payload[i] = static_cast<char>(i * 31 / 7);
     const bool in_chunks = GENERATE(false, true);
-    std::string message = content;
+    std::string message = payload;
     if (in_chunks) {
-        message = fmt::format("A00000\r\n{}\r\nA00000\r\n{}\r\n0\r\n\r\n", content.substr(0, total / 2),
-                              content.substr(total / 2));
+        message = fmt::format("A00000\r\n{}\r\nA00000\r\n{}\r\n0\r\n\r\n", payload.substr(0, total / 2),
+                              payload.substr(total / 2));
     }
     receive(in_chunks ? chunked : length(total));
     const std::jthread sender([&] { peer.send(message); });
     const auto body = read_body();
     CHECK(!body.error);
-    CHECK((body.data == content));
+    CHECK((body.data == payload));
     CHECK(body.largest_part <= 64U << 10);
     CHECK(body.largest_part > 16U << 10);
 }
 
-TEST_CASE("bytes that arrive although nothing was sent are not a response", "[R61]") {
+TEST_CASE("received data is not treated as a response if the request was not sent", "[R61]") {
     asio::io_context io;
     test::ConnectedPair pair(io);
-    pair.theirs.send(length(0));
-    pair.ours.stream().shutdown_send();
-    const auto request = codec::http1::open_request(pair.ours);
+    pair.remote.send(length(0));
+    pair.local.stream().shutdown_send();
+    const auto request = codec::http1::open_request(pair.local);
     const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
     request->start_request(head, 0);
     run(io, request->write({"", true}, 10s));
@@ -256,18 +256,18 @@ TEST_CASE("bytes that arrive although nothing was sent are not a response", "[R6
     CHECK(request->send_state() == http::SendState::not_sent);
 }
 
-TEST_CASE("a server that stops reading still has the whole response timeout") {
+TEST_CASE("the full response timeout applies after a failed request write") {
     asio::io_context io;
     test::ConnectedPair pair(io);
-    const auto request = codec::http1::open_request(pair.ours);
+    const auto request = codec::http1::open_request(pair.local);
     const http::RequestHead head{"POST", "/", http::HttpVersion::http11, {}};
     request->start_request(head, 2);
     run(io, request->write({"a", false}, 10s));
-    pair.ours.stream().shutdown_send();
+    pair.local.stream().shutdown_send();
     run(io, request->write({"b", true}, 10s));
     REQUIRE(request->write_failed());
-    Timer late(io, 1200ms);
-    late.async_wait([&](const error_code&) { pair.theirs.send(length(0)); });
+    Timer timer(io, 1200ms);
+    timer.async_wait([&](const error_code&) { pair.remote.send(length(0)); });
     CHECK(run(io, request->read_head(10s)).has_value());
 }
 

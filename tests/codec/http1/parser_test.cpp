@@ -23,7 +23,7 @@ const std::string chunked_head = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encodin
 
 int field_status(const std::string& lines) { return request_status("GET / HTTP/1.1\r\nHost: a\r\n" + lines + "\r\n"); }
 
-/// The proxy reports every rejected response as 502.
+/// Returns `accepted`, `incomplete` or 502 for a response head. The proxy reports every rejected response as 502.
 int response_status(std::string_view input, ParseOptions options = {}) {
     const auto state = parse_response(input, options).state;
     if (state == ParseState::partial_head) return incomplete;
@@ -34,7 +34,7 @@ ParsedMessage decode(const std::string& body) { return parse_request(chunked_hea
 
 }  // namespace
 
-TEST_CASE("a head is kept line by line as it was received", "[R74][R126]") {
+TEST_CASE("a request head preserves its target and the order and case of its fields", "[R74][R126]") {
     const auto head = parse_request(
         "POST /a/%7Eb/../c//d?x=1&y=%20 HTTP/1.1\r\nhost: Example.com:8080\r\nX-Odd-CASE:v\r\nSet-Cookie: a=1\r\n"
         "X-Empty:\r\nX-Blank: \t \r\nset-cookie:\tb=2 \r\nX-Obs: caf\xE9\r\n\r\n");
@@ -50,7 +50,7 @@ TEST_CASE("a head is kept line by line as it was received", "[R74][R126]") {
                                 {"X-Obs", "caf\xE9"}});
 }
 
-TEST_CASE("the request line is a method and a target and a version with single spaces", "[R119][R131]") {
+TEST_CASE("the request line must be a method, target and version separated by single spaces", "[R119][R131]") {
     const auto row = GENERATE(values<StatusRow>({
         {"GET / HTTP/1.1", accepted, "9112-3"},
         {"get / HTTP/1.1", accepted, "9110-9.1"},
@@ -107,7 +107,7 @@ TEST_CASE("a version other than 1.0 and 1.1 gets 505", "[R119]") {
     CHECK(parse_request("GET / HTTP/1.1\r\nHost: a\r\n\r\n").version == HttpVersion::http11);
 }
 
-TEST_CASE("a field line is a token then a colon then a value on one line", "[R119]") {
+TEST_CASE("a header field must be a token, a colon and a value on one line", "[R119]") {
     const auto row = GENERATE(values<StatusRow>({
         {"A: b\r\n", accepted, "9112-5"},
         {"A:\r\n", accepted, "9112-5"},
@@ -153,19 +153,19 @@ TEST_CASE("a field line is a token then a colon then a value on one line", "[R11
     CHECK(field_status(row.raw) == row.status);
 }
 
-TEST_CASE("white space before the first field line is refused", "[R119]") {
+TEST_CASE("whitespace before the first header field is rejected", "[R119]") {
     CHECK(request_status("GET / HTTP/1.1\r\n Host: a\r\nHost: a\r\n\r\n") == 400);
-    CHECK(request_status("GET / HTTP/1.1\r\n\r\n") == 400);  // and there is no Host at all
+    CHECK(request_status("GET / HTTP/1.1\r\n\r\n") == 400);  // The Host header is missing.
 }
 
 TEST_CASE("a head ends at its empty line", "[R119]") {
-    const std::string whole = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    REQUIRE(request_status(whole) == accepted);
-    for (std::size_t length = 0; length < whole.size(); ++length) {
+    const std::string message = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    REQUIRE(request_status(message) == accepted);
+    for (std::size_t length = 0; length < message.size(); ++length) {
         INFO(length);
-        CHECK(request_status(std::string_view(whole).substr(0, length)) == incomplete);
+        CHECK(request_status(std::string_view(message).substr(0, length)) == incomplete);
     }
-    CHECK(parse_request(whole + "x").rest == "x");
+    CHECK(parse_request(message + "x").rest == "x");
     CHECK(request_status("GET / HTTP/1.1\nHost: a\n\n") == 400);
     CHECK(request_status("GET / HTTP/1.1\r\nHost: a\r\n\n") == 400);
 }
@@ -175,7 +175,7 @@ TEST_CASE("up to four empty lines before a request are ignored") {
     CHECK(request_status("\r\n\r\n\r\n\r\n\r\n") == 400);
 }
 
-TEST_CASE("input that cannot become a head is rejected without waiting for more", "[R119]") {
+TEST_CASE("an invalid partial head is rejected without waiting for more input", "[R119]") {
     const auto input =
         GENERATE("GET / HTTP/1.1\nHost: api\n\n"s, "GET / HTTP/1.1\r\nHost: api\nX: y\r\n"s, "\nGET / HTTP/1.1\r\n"s,
                  "\x16\x03\x01\x02\x00\x01"s, " GET / HTTP/1.1\r\n"s, "\0GET"s, "GET /\r\n"s, "GET / \r\n"s);
@@ -213,7 +213,7 @@ TEST_CASE("an incomplete line is not searched again when more input arrives") {
     CHECK(std::clock() - start < 3 * CLOCKS_PER_SEC);
 }
 
-TEST_CASE("a response head gives status and reason and fields as received", "[R74][R120]") {
+TEST_CASE("a response head preserves its status, reason phrase and fields", "[R74][R120]") {
     const auto head = parse_response("HTTP/1.1 404 Not  Found, caf\xE9\r\nSet-Cookie: a\r\nset-cookie: b\r\n\r\n");
     REQUIRE(head.head_bytes > 0);
     CHECK(head.version == HttpVersion::http11);
@@ -259,7 +259,7 @@ TEST_CASE("a malformed response head is rejected", "[R120]") {
     CHECK(response_status(row.raw) == row.status);
 }
 
-TEST_CASE("a Connection value that is not a token list is kept", "[R74]") {
+TEST_CASE("a Connection value that is not a token list is preserved", "[R74]") {
     const auto message = parse_response(
         "HTTP/1.1 200 OK\r\nA: 1\r\nConnection: keep-alive; x \r\nProxy-Connection:\"\r\nContent-Length: 2\r\n\r\nok");
     CHECK(message.state == ParseState::complete);
@@ -280,142 +280,142 @@ TEST_CASE("an error message never contains input", "[R101]") {
     }
 }
 
-TEST_CASE("any single byte put anywhere in a head is either refused or kept", "[R119]") {
-    const std::string whole = "POST /p HTTP/1.1\r\nHost: a\r\nX-Y: z\r\n\r\n";
-    for (std::size_t at = 0; at < whole.size(); ++at) {
+TEST_CASE("a byte inserted anywhere in a head is either rejected or preserved", "[R119]") {
+    const std::string message = "POST /p HTTP/1.1\r\nHost: a\r\nX-Y: z\r\n\r\n";
+    for (std::size_t pos = 0; pos < message.size(); ++pos) {
         for (int byte = 0; byte < 256; ++byte) {
-            auto raw = whole;
-            raw.insert(at, 1, static_cast<char>(byte));
+            auto raw = message;
+            raw.insert(pos, 1, static_cast<char>(byte));
             const auto head = parse_in_segments<true>(raw, raw.size());
             if (head.head_bytes != raw.size()) continue;
-            // What is accepted holds every byte that was sent, white space around values apart.
-            std::size_t kept = head.method.size() + head.target.size();
-            for (const auto field : head.fields) kept += field.name.size() + field.value.size();
-            const bool white = byte == ' ' || byte == '\t';
-            INFO("byte " << byte << " at " << at);
+            // An accepted head must contain every input byte, except for whitespace around field values.
+            std::size_t parsed_bytes = head.method.size() + head.target.size();
+            for (const auto field : head.fields) parsed_bytes += field.name.size() + field.value.size();
+            const bool is_whitespace = byte == ' ' || byte == '\t';
+            INFO("byte " << byte << " at " << pos);
             const std::size_t original = 4 + 2 + 4 + 1 + 3 + 1;
-            CHECK((kept > original || (white && kept == original)));
+            CHECK((parsed_bytes > original || (is_whitespace && parsed_bytes == original)));
         }
     }
 }
 
 TEST_CASE("valid chunked bodies are decoded", "[R117]") {
     struct Case {
-        const char* what;
+        const char* description;
         std::string input;
-        std::string content;
+        std::string expected;
     };
     // RFC 9112 §7.1
-    const auto& [what, input, content] = GENERATE(values<Case>({
+    const auto& [description, input, expected] = GENERATE(values<Case>({
         {"one chunk", "5\r\nhello\r\n0\r\n\r\n", "hello"},
-        {"no content", "0\r\n\r\n", ""},
+        {"empty body", "0\r\n\r\n", ""},
         {"several chunks", "1\r\na\r\n2\r\nbc\r\n3\r\ndef\r\n0\r\n\r\n", "abcdef"},
         {"upper and lower case digits", "A\r\n0123456789\r\na\r\n0123456789\r\n0\r\n\r\n", "01234567890123456789"},
         {"leading zeros", "0005\r\nhello\r\n000\r\n\r\n", "hello"},
-        {"content that looks like framing", "9\r\n\r\n0\r\n\r\n\r\n\r\n0\r\n\r\n", "\r\n0\r\n\r\n\r\n"},
-        {"bare LF and NUL in content", "3\r\n\n" + nul + "\n\r\n0\r\n\r\n", "\n" + nul + "\n"},
-        {"more zeros than a number has digits",
-         std::string(40, '0') + "5\r\nhello\r\n" + std::string(40, '0') + "\r\n\r\n", "hello"},
+        {"data that looks like framing", "9\r\n\r\n0\r\n\r\n\r\n\r\n0\r\n\r\n", "\r\n0\r\n\r\n\r\n"},
+        {"bare LF and NUL in the data", "3\r\n\n" + nul + "\n\r\n0\r\n\r\n", "\n" + nul + "\n"},
+        {"more than 16 leading zeros", std::string(40, '0') + "5\r\nhello\r\n" + std::string(40, '0') + "\r\n\r\n",
+         "hello"},
         {"an escape and obs-text in a quoted extension", "5;a=\"\\\\\xE9\\\"\"\r\nhello\r\n0\r\n\r\n", "hello"},
         {"tabs around extensions", "5\t;\ta\t=\tb\t;\tc\r\nhello\r\n0\r\n\r\n", "hello"},
         {"extensions", "5;name\r\nhello\r\n0;a=b\r\n\r\n", "hello"},
         {"quoted extension", "5;a=\"x;\\\"y\"\r\nhello\r\n0\r\n\r\n", "hello"},
-        {"white space around extensions", "5 ; a = b\r\nhello\r\n0\r\n\r\n", "hello"},
+        {"whitespace around extensions", "5 ; a = b\r\nhello\r\n0\r\n\r\n", "hello"},
         {"trailers", "5\r\nhello\r\n0\r\nX-Sum: 1\r\nX-Other: 2\r\n\r\n", "hello"},
     }));
-    INFO(what);
+    INFO(description);
     const auto decoded = decode(input + "NEXT");
     CHECK(decoded.state == ParseState::complete);
-    CHECK(decoded.body == content);
+    CHECK(decoded.body == expected);
     CHECK(decoded.rest == "NEXT");
 }
 
 TEST_CASE("malformed chunked bodies are rejected", "[R117][R119]") {
     struct Case {
-        const char* what;
+        const char* description;
         std::string input;
     };
-    const auto& [what, input] = GENERATE(values<Case>({
+    const auto& [description, input] = GENERATE(values<Case>({
         {"no size", "\r\nhello\r\n0\r\n\r\n"},
         {"not hexadecimal", "g\r\nhello\r\n0\r\n\r\n"},
         {"sign", "+5\r\nhello\r\n0\r\n\r\n"},
         {"negative", "-5\r\nhello\r\n0\r\n\r\n"},
         {"prefix", "0x5\r\nhello\r\n0\r\n\r\n"},
-        {"white space first", " 5\r\nhello\r\n0\r\n\r\n"},
-        {"white space after the size", "5 \r\nhello\r\n0\r\n\r\n"},
+        {"leading whitespace", " 5\r\nhello\r\n0\r\n\r\n"},
+        {"whitespace after the size", "5 \r\nhello\r\n0\r\n\r\n"},
         {"tab after the size", "5\t\r\nhello\r\n0\r\n\r\n"},
         {"overflow by one digit", "10000000000000000\r\nhello"},
         {"overflow", "fffffffffffffffff\r\nhello"},
         {"bare LF after the size", "5\nhello\r\n0\r\n\r\n"},
         {"bare CR after the size", "5\rhello\r\n0\r\n\r\n"},
-        {"content longer than the size", "5\r\nhello!\r\n0\r\n\r\n"},
-        {"no CR LF after content", "5\r\nhello0\r\n\r\n"},
-        {"bare LF after content", "5\r\nhello\n0\r\n\r\n"},
+        {"data longer than the size", "5\r\nhello!\r\n0\r\n\r\n"},
+        {"no CR LF after the data", "5\r\nhello0\r\n\r\n"},
+        {"bare LF after the data", "5\r\nhello\n0\r\n\r\n"},
         {"bare LF after the last chunk", "5\r\nhello\r\n0\n\r\n"},
         {"bare LFs only", "5\nhello\n0\n\n"},
         {"bare LF ends the trailer section", "0\r\nX: y\r\n\n"},
         {"bare LF after a trailer", "0\r\nX: y\n\r\n"},
-        {"white space behind an extension", "5;a=b \r\nhello\r\n0\r\n\r\n"},
-        {"control character behind an escape", "5;a=\"\\\x01\"\r\nhello\r\n0\r\n\r\n"},
+        {"whitespace after an extension", "5;a=b \r\nhello\r\n0\r\n\r\n"},
+        {"control character after an escape", "5;a=\"\\\x01\"\r\nhello\r\n0\r\n\r\n"},
         {"DEL in a trailer", "0\r\nX: y\x7F\r\n\r\n"},
         {"extension without name", "5;\r\nhello\r\n0\r\n\r\n"},
         {"extension without semicolon", "5 a\r\nhello\r\n0\r\n\r\n"},
         {"extension without value", "5;a=\r\nhello\r\n0\r\n\r\n"},
-        {"quoted value without end", "5;a=\"x\r\nhello\r\n0\r\n\r\n"},
-        {"quoted value without end in the last chunk", "0;a=\"x\r\n\r\n"},
+        {"unterminated quoted value", "5;a=\"x\r\nhello\r\n0\r\n\r\n"},
+        {"unterminated quoted value in the last chunk", "0;a=\"x\r\n\r\n"},
         {"bare LF in a quoted value", "5;a=\"x\ny\"\r\nhello\r\n0\r\n\r\n"},
         {"CR LF in a quoted value", "5;a=\"x\r\ny\"\r\nhello\r\n0\r\n\r\n"},
         {"NUL in a quoted value", "5;a=\"x" + nul + "\"\r\nhello\r\n0\r\n\r\n"},
         {"NUL after the size", "5" + nul + "\r\nhello\r\n0\r\n\r\n"},
-        {"open quoted value and nothing more", "5;a=\"x\r\n"},
-        {"excess content and nothing more", "5\r\nhello!"},
+        {"unterminated quoted value at the end of input", "5;a=\"x\r\n"},
+        {"excess data at the end of input", "5\r\nhello!"},
         {"CR LF in a quoted value of the last chunk", "0;a=\"x\r\nX: y\"\r\n\r\n"},
         {"folded trailer with an empty first line", "0\r\nX:\r\n z\r\n\r\n"},
         {"folded trailer", "0\r\nX: y\r\n z\r\n\r\n"},
         {"trailer without colon", "0\r\nX y\r\n\r\n"},
-        {"white space before a trailer's colon", "0\r\nX : y\r\n\r\n"},
-        {"white space before a trailer", "0\r\n X: y\r\n\r\n"},
+        {"whitespace before a trailer's colon", "0\r\nX : y\r\n\r\n"},
+        {"whitespace before a trailer", "0\r\n X: y\r\n\r\n"},
         {"NUL in a trailer", "0\r\nX: y" + nul + "\r\n\r\n"},
         {"bare CR in a trailer", "0\r\nX: y\rz\r\n\r\n"},
         {"length in the trailer section", "0\r\nContent-Length: 5\r\n\r\n"},
         {"coding in the trailer section", "0\r\nTransfer-Encoding: chunked\r\n\r\n"},
     }));
-    INFO(what);
+    INFO(description);
     CHECK(decode(input).state == ParseState::bad_body);
 }
 
 TEST_CASE("a truncated chunked body is never complete", "[R65][R87]") {
-    const std::string whole = "5;a=\"b\"\r\nhello\r\n3\r\nabc\r\n0\r\nX: y\r\n\r\n";
-    for (std::size_t cut = 0; cut < whole.size(); ++cut) {
-        INFO("after " << cut << " bytes");
-        CHECK(decode(whole.substr(0, cut)).state == ParseState::partial_body);
+    const std::string message = "5;a=\"b\"\r\nhello\r\n3\r\nabc\r\n0\r\nX: y\r\n\r\n";
+    for (std::size_t size = 0; size < message.size(); ++size) {
+        INFO("after " << size << " bytes");
+        CHECK(decode(message.substr(0, size)).state == ParseState::partial_body);
     }
 }
 
-TEST_CASE("extensions, zeros and trailers are bounded, in one line and over many", "[R117]") {
-    const std::string much(20U << 10, 'x');
-    CHECK(decode("5;a=" + much + "\r\nhello\r\n0\r\n\r\n").state == ParseState::bad_body);
-    CHECK(decode("5;a=" + much).state == ParseState::bad_body);
+TEST_CASE("chunk extensions, leading zeros and trailers are limited per line and in total", "[R117]") {
+    const std::string filler(20U << 10, 'x');
+    CHECK(decode("5;a=" + filler + "\r\nhello\r\n0\r\n\r\n").state == ParseState::bad_body);
+    CHECK(decode("5;a=" + filler).state == ParseState::bad_body);
     CHECK(decode(std::string(20U << 10, '0') + "5\r\nhello\r\n0\r\n\r\n").state == ParseState::bad_body);
-    CHECK(decode("0\r\nX: " + much + "\r\n\r\n").state == ParseState::bad_body);
+    CHECK(decode("0\r\nX: " + filler + "\r\n\r\n").state == ParseState::bad_body);
 
-    std::string many;
-    for (int i = 0; i < 2000; ++i) many += "1;extension=ten-bytes-more\r\nx\r\n";
-    CHECK(decode(many + "0\r\n\r\n").state == ParseState::bad_body);
+    std::string chunks;
+    for (int i = 0; i < 2000; ++i) chunks += "1;extension=ten-bytes-more\r\nx\r\n";
+    CHECK(decode(chunks + "0\r\n\r\n").state == ParseState::bad_body);
     std::string trailers = "0\r\n";
     for (int i = 0; i < 2000; ++i) trailers += "X-Trailer: value\r\n";
     CHECK(decode(trailers + "\r\n").state == ParseState::bad_body);
 }
 
-TEST_CASE("many small chunks without extensions have no bound") {
-    std::string many;
-    for (int i = 0; i < 50000; ++i) many += "1\r\nx\r\n";
-    const auto decoded = parse_in_segments<true>(chunked_head + many + "0\r\n\r\n", 4096);
+TEST_CASE("small chunks without extensions do not count towards the overhead limit") {
+    std::string chunks;
+    for (int i = 0; i < 50000; ++i) chunks += "1\r\nx\r\n";
+    const auto decoded = parse_in_segments<true>(chunked_head + chunks + "0\r\n\r\n", 4096);
     CHECK(decoded.state == ParseState::complete);
     CHECK(decoded.body.size() == 50000);
 }
 
-TEST_CASE("trailers are set apart and kept as received", "[R9][R78]") {
+TEST_CASE("trailers are preserved separately from header fields", "[R9][R78]") {
     const auto decoded = decode("1\r\nx\r\n0\r\nIdempotency-Key: late\r\nx-SUM:  1 \r\nx-sum: 2\r\n\r\n");
     REQUIRE(decoded.state == ParseState::complete);
     const http::Fields& trailers = decoded.trailers;

@@ -64,7 +64,7 @@ TEST_CASE("a response head keeps the order and case of repeated fields", "[R74][
     CHECK(head_text(head, {5, false, "close"}) == lines + "Content-Length: 5\r\nConnection: close\r\n\r\n");
 }
 
-TEST_CASE("an empty reason phrase keeps its space") {
+TEST_CASE("the space after the status code is sent even if the reason phrase is empty") {
     CHECK(head_text(http::ResponseHead{HttpVersion::http11, 299, "", {}}) == "HTTP/1.1 299 \r\n\r\n");
 }
 
@@ -74,16 +74,16 @@ TEST_CASE("the head is sent with the first part of the body") {
     CHECK(encode(plain, {"world"}) == "world");
     CHECK(encode(plain, {"", true}, {{"X-Dropped", "1"}}).empty());
 
-    Serializer<false> coded(ok, chunked);
-    CHECK(encode(coded, {"hello"}) == chunked_head + "5\r\nhello\r\n");
-    CHECK(encode(coded, {std::string(26, 'x')}) == "1a\r\n" + std::string(26, 'x') + "\r\n");
-    CHECK(encode(coded, {"", true}, {{"X-Sum", "1"}, {"X-Other", "2"}}) == "0\r\nX-Sum: 1\r\nX-Other: 2\r\n\r\n");
+    Serializer<false> with_chunks(ok, chunked);
+    CHECK(encode(with_chunks, {"hello"}) == chunked_head + "5\r\nhello\r\n");
+    CHECK(encode(with_chunks, {std::string(26, 'x')}) == "1a\r\n" + std::string(26, 'x') + "\r\n");
+    CHECK(encode(with_chunks, {"", true}, {{"X-Sum", "1"}, {"X-Other", "2"}}) == "0\r\nX-Sum: 1\r\nX-Other: 2\r\n\r\n");
 
     Serializer<false> single(ok, chunked);
     CHECK(encode(single, {"hello", true}) == chunked_head + "5\r\nhello\r\n0\r\n\r\n");
 }
 
-TEST_CASE("a part that is too large to copy is framed in the same way") {
+TEST_CASE("a body part that is too large to copy is still framed as a chunk") {
     const std::string data(0x2000, 'x');
     Serializer<false> serializer(ok, chunked);
     CHECK(encode(serializer, {data}) == chunked_head + "2000\r\n" + data + "\r\n");

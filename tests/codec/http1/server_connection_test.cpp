@@ -45,7 +45,7 @@ struct Server : codec::RequestHandler {
     }
 
     void serve() {
-        codec::http1::ServerConnection connection(pair.ours.release_stream(), *this);
+        codec::http1::ServerConnection connection(pair.local.release_stream(), *this);
         run(io, connection.serve());
     }
 
@@ -59,7 +59,7 @@ struct Server : codec::RequestHandler {
 
     asio::io_context io;
     test::ConnectedPair pair{io};
-    test::RawSocket& peer = pair.theirs;
+    test::RawSocket& peer = pair.remote;
     codec::ServerLimits configured;
     int status = 200;
     codec::BodyLength length = 5;

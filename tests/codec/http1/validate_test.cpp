@@ -17,15 +17,15 @@ using http::HttpVersion;
 
 namespace {
 
-const std::string none = "no body";
+const std::string no_body = "no body";
 const std::string chunked = "chunked";
 const std::string until_close = "until close";
-std::string length(std::uint64_t bytes) { return bytes == 0 ? none : fmt::format("{} bytes", bytes); }
+std::string length(std::uint64_t bytes) { return bytes == 0 ? no_body : fmt::format("{} bytes", bytes); }
 
 /// Describes the body that the parser expects after it has read only a head.
-std::string framing_of(const ParsedMessage& head) {
+std::string describe_framing(const ParsedMessage& head) {
     if (head.head_bytes == 0) return "rejected";
-    if (head.state == ParseState::complete) return none;
+    if (head.state == ParseState::complete) return no_body;
     if (head.state == ParseState::until_close) return until_close;
     return head.length ? length(*head.length) : chunked;
 }
@@ -38,23 +38,23 @@ std::string lines(const Fields& fields) {
 
 std::string_view name(HttpVersion version) { return version == HttpVersion::http10 ? "HTTP/1.0" : "HTTP/1.1"; }
 
-ParsedMessage of_request(const Fields& fields, HttpVersion version = HttpVersion::http11) {
+ParsedMessage request_with(const Fields& fields, HttpVersion version = HttpVersion::http11) {
     return parse_request(fmt::format("POST / {}\r\nHost: a\r\n{}\r\n", name(version), lines(fields)));
 }
 
-ParsedMessage of_response(std::string_view method, int status, const Fields& fields,
-                          HttpVersion version = HttpVersion::http11) {
+ParsedMessage response_with(std::string_view method, int status, const Fields& fields,
+                            HttpVersion version = HttpVersion::http11) {
     return parse_response(fmt::format("{} {} X\r\n{}\r\n", name(version), status, lines(fields)),
                           {.responds_to_head = method == "HEAD"});
 }
 
 int host_status(const std::string& value) { return request_status("GET / HTTP/1.1\r\nHost: " + value + "\r\n\r\n"); }
-Fields lengths(std::string_view value) { return Fields{{"Content-Length", value}}; }
-Fields codings(std::string_view value) { return Fields{{"Transfer-Encoding", value}}; }
+Fields content_length(std::string_view value) { return Fields{{"Content-Length", value}}; }
+Fields transfer_encoding(std::string_view value) { return Fields{{"Transfer-Encoding", value}}; }
 
 }  // namespace
 
-TEST_CASE("each form of a target goes with the methods that may use it", "[R118]") {
+TEST_CASE("each request target form is accepted only for the methods that allow it", "[R118]") {
     const auto row = GENERATE(values<StatusRow>({
         {"OPTIONS * HTTP/1.1", accepted, "9112-3.2.4"},
         {"GET * HTTP/1.1", 400, "9112-3.2.4"},
@@ -84,7 +84,7 @@ TEST_CASE("each form of a target goes with the methods that may use it", "[R118]
     CHECK(line_status(row.raw) == row.status);
 }
 
-TEST_CASE("a target of 16 KiB is read and a longer one is 414", "[R131]") {
+TEST_CASE("a target of 16 KiB is accepted and a longer one gets 414", "[R131]") {
     constexpr std::size_t limit = 16U << 10;
     CHECK(line_status("GET /" + std::string(limit - 1, 'a') + " HTTP/1.1") == accepted);
     CHECK(line_status("GET /" + std::string(limit, 'a') + " HTTP/1.1") == 414);
@@ -108,7 +108,7 @@ TEST_CASE("HTTP/1.1 needs exactly one Host and HTTP/1.0 at most one", "[R118]") 
     CHECK(request_status(row.raw) == row.status);
 }
 
-TEST_CASE("Host is a host with an optional port", "[R118]") {
+TEST_CASE("the Host header must contain a valid host and an optional port", "[R118]") {
     const auto row = GENERATE(values<StatusRow>({
         {"example.com", accepted, "3986-3.2.2"},
         {"example.com.", accepted, "3986-3.2.2"},
@@ -158,33 +158,33 @@ TEST_CASE("Host is a host with an optional port", "[R118]") {
 }
 
 TEST_CASE("a request without framing fields has no body", "[R136]") {
-    CHECK(framing_of(of_request(Fields{})) == none);
-    CHECK(framing_of(of_request(Fields{}, HttpVersion::http10)) == none);
+    CHECK(describe_framing(request_with(Fields{})) == no_body);
+    CHECK(describe_framing(request_with(Fields{}, HttpVersion::http10)) == no_body);
 }
 
-TEST_CASE("a request's Content-Length is one line of digits", "[R115]") {
-    CHECK(framing_of(of_request(lengths("0"))) == length(0));
-    CHECK(framing_of(of_request(lengths("5"))) == length(5));
-    CHECK(framing_of(of_request(lengths("0005"))) == length(5));
-    CHECK(framing_of(of_request(lengths("9223372036854775807"))) == length(9223372036854775807ULL));
-    CHECK(framing_of(of_request(Fields{{"content-LENGTH", "7"}})) == length(7));
-    CHECK(framing_of(of_request(lengths("5"), HttpVersion::http10)) == length(5));
-    CHECK(framing_of(of_request(lengths(" 5 "))) == length(5));
+TEST_CASE("the Content-Length of a request must be a single decimal number", "[R115]") {
+    CHECK(describe_framing(request_with(content_length("0"))) == length(0));
+    CHECK(describe_framing(request_with(content_length("5"))) == length(5));
+    CHECK(describe_framing(request_with(content_length("0005"))) == length(5));
+    CHECK(describe_framing(request_with(content_length("9223372036854775807"))) == length(9223372036854775807ULL));
+    CHECK(describe_framing(request_with(Fields{{"content-LENGTH", "7"}})) == length(7));
+    CHECK(describe_framing(request_with(content_length("5"), HttpVersion::http10)) == length(5));
+    CHECK(describe_framing(request_with(content_length(" 5 "))) == length(5));
 
     const auto value = GENERATE(values<std::string_view>(
         {"", "5, 6", "5, 5", "5,5", "5,", ",5", "+5", "-1", "0x5", "5 5", "5.0", "5e1", "five", "\"5\"", "5;a",
          "9223372036854775808", "18446744073709551615", "18446744073709551616", "99999999999999999999999"}));
     INFO(value << " RFC 9112 section 6.3, RFC 9110 section 8.6");
-    const auto framing = of_request(lengths(value));
+    const auto framing = request_with(content_length(value));
     CHECK(framing.error_status == 400);
 }
 
-TEST_CASE("two Content-Length lines are refused even when alike", "[R115]") {
-    CHECK(of_request(Fields{{"Content-Length", "5"}, {"Content-Length", "6"}}).error_status == 400);
-    CHECK(of_request(Fields{{"Content-Length", "5"}, {"content-length", "5"}}).error_status == 400);
+TEST_CASE("duplicate Content-Length headers are rejected even if their values are equal", "[R115]") {
+    CHECK(request_with(Fields{{"Content-Length", "5"}, {"Content-Length", "6"}}).error_status == 400);
+    CHECK(request_with(Fields{{"Content-Length", "5"}, {"content-length", "5"}}).error_status == 400);
 }
 
-TEST_CASE("a request's Transfer-Encoding is exactly one chunked", "[R116]") {
+TEST_CASE("the Transfer-Encoding of a request must be exactly chunked", "[R116]") {
     struct Row {
         std::string_view value;
         int status;  // 0: accepted
@@ -214,46 +214,47 @@ TEST_CASE("a request's Transfer-Encoding is exactly one chunked", "[R116]") {
         {"foo;a=b, chunked", 400, "9112-6.1"},
     }));
     INFO(row.value << " RFC " << row.section);
-    const auto framing = of_request(codings(row.value));
+    const auto framing = request_with(transfer_encoding(row.value));
     CHECK(framing.error_status == row.status);
-    if (row.status == 0) CHECK(framing_of(framing) == chunked);
+    if (row.status == 0) CHECK(describe_framing(framing) == chunked);
 }
 
-TEST_CASE("the Transfer-Encoding of several lines is one list", "[R116]") {
-    CHECK(of_request(Fields{{"Transfer-Encoding", "chunked"}, {"X", "y"}, {"transfer-encoding", "chunked"}})
+TEST_CASE("multiple Transfer-Encoding headers are validated as one list", "[R116]") {
+    CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"X", "y"}, {"transfer-encoding", "chunked"}})
               .error_status == 400);
-    CHECK(of_request(Fields{{"Transfer-Encoding", "gzip"}, {"Transfer-Encoding", "chunked"}}).error_status == 501);
-    CHECK(of_request(Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "identity"}}).error_status == 400);
-    CHECK(of_request(Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", ""}}).error_status == 400);
+    CHECK(request_with(Fields{{"Transfer-Encoding", "gzip"}, {"Transfer-Encoding", "chunked"}}).error_status == 501);
+    CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "identity"}}).error_status ==
+          400);
+    CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", ""}}).error_status == 400);
 }
 
-TEST_CASE("Transfer-Encoding beside Content-Length is refused in either order", "[R114]") {
-    CHECK(of_request(Fields{{"Transfer-Encoding", "chunked"}, {"Content-Length", "5"}}).error_status == 400);
-    CHECK(of_request(Fields{{"Content-Length", "5"}, {"Transfer-Encoding", "chunked"}}).error_status == 400);
-    CHECK(of_request(Fields{{"Content-Length", "0"}, {"Transfer-Encoding", ""}}).error_status == 400);
+TEST_CASE("Transfer-Encoding with Content-Length is rejected in either order", "[R114]") {
+    CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"Content-Length", "5"}}).error_status == 400);
+    CHECK(request_with(Fields{{"Content-Length", "5"}, {"Transfer-Encoding", "chunked"}}).error_status == 400);
+    CHECK(request_with(Fields{{"Content-Length", "0"}, {"Transfer-Encoding", ""}}).error_status == 400);
 }
 
-TEST_CASE("Transfer-Encoding in an HTTP/1.0 request is refused", "[R116]") {
-    CHECK(of_request(codings("chunked"), HttpVersion::http10).error_status == 400);
+TEST_CASE("Transfer-Encoding in an HTTP/1.0 request is rejected", "[R116]") {
+    CHECK(request_with(transfer_encoding("chunked"), HttpVersion::http10).error_status == 400);
 }
 
-TEST_CASE("a response to HEAD or with status 1xx or 204 or 304 has no body whatever it declares", "[R76]") {
+TEST_CASE("HEAD, 1xx, 204 and 304 responses have no body regardless of their framing headers", "[R76]") {
     const auto fields = GENERATE(
         values<Fields>({Fields{}, Fields{{"Content-Length", "10"}}, Fields{{"Transfer-Encoding", "chunked"}}}));
-    CHECK(framing_of(of_response("HEAD", 200, fields)) == none);
-    CHECK(framing_of(of_response("HEAD", 500, fields)) == none);
+    CHECK(describe_framing(response_with("HEAD", 200, fields)) == no_body);
+    CHECK(describe_framing(response_with("HEAD", 500, fields)) == no_body);
     for (const int status : {100, 101, 102, 103, 199, 204, 304}) {
         INFO(status);
-        CHECK(framing_of(of_response("POST", status, fields)) == none);
+        CHECK(describe_framing(response_with("POST", status, fields)) == no_body);
     }
 }
 
-TEST_CASE("any other response is chunked or of a length or ends with the connection", "[R76]") {
-    CHECK(framing_of(of_response("POST", 200, codings("chunked"))) == chunked);
-    CHECK(framing_of(of_response("POST", 200, lengths("12"))) == length(12));
-    CHECK(framing_of(of_response("POST", 200, lengths("0"))) == length(0));
-    CHECK(framing_of(of_response("POST", 200, Fields{})) == until_close);
-    CHECK(framing_of(of_response("GET", 404, Fields{}, HttpVersion::http10)) == until_close);
+TEST_CASE("a response body is delimited by chunked encoding, Content-Length or connection close", "[R76]") {
+    CHECK(describe_framing(response_with("POST", 200, transfer_encoding("chunked"))) == chunked);
+    CHECK(describe_framing(response_with("POST", 200, content_length("12"))) == length(12));
+    CHECK(describe_framing(response_with("POST", 200, content_length("0"))) == length(0));
+    CHECK(describe_framing(response_with("POST", 200, Fields{})) == until_close);
+    CHECK(describe_framing(response_with("GET", 404, Fields{}, HttpVersion::http10)) == until_close);
 }
 
 TEST_CASE("ambiguous framing is rejected unless the response cannot have a body", "[R120]") {
@@ -272,21 +273,21 @@ TEST_CASE("ambiguous framing is rejected unless the response cannot have a body"
         Fields{{"Transfer-Encoding", ""}},
     }));
     INFO(lines(fields));
-    CHECK(of_response("POST", 200, fields).state == ParseState::bad_head);
-    CHECK(of_response("POST", 200, codings("chunked"), HttpVersion::http10).state == ParseState::bad_head);
+    CHECK(response_with("POST", 200, fields).state == ParseState::bad_head);
+    CHECK(response_with("POST", 200, transfer_encoding("chunked"), HttpVersion::http10).state == ParseState::bad_head);
     for (const int status : {103, 200, 204, 304}) {
-        const auto message = of_response(status == 200 ? "HEAD" : "POST", status, fields);
+        const auto message = response_with(status == 200 ? "HEAD" : "POST", status, fields);
         CHECK(message.state == ParseState::complete);
         CHECK(message.fields == fields);
         CHECK(!message.length);
     }
 }
 
-TEST_CASE("a connection persists by version and Connection", "[R127]") {
+TEST_CASE("keep-alive depends on the HTTP version and the Connection header", "[R127]") {
     struct Row {
         HttpVersion version;
         Fields fields;
-        bool keeps;
+        bool keep_alive;
     };
     const auto row = GENERATE(values<Row>({
         {HttpVersion::http11, Fields{}, true},
@@ -305,7 +306,7 @@ TEST_CASE("a connection persists by version and Connection", "[R127]") {
         {HttpVersion::http10, Fields{{"Keep-Alive", "timeout=5"}}, false},
     }));
     INFO(row.fields.combined("Connection").value_or("(none)"));
-    CHECK(keeps_alive(row.version, row.fields) == row.keeps);
+    CHECK(keeps_alive(row.version, row.fields) == row.keep_alive);
 }
 
 }  // namespace http1_validate_test

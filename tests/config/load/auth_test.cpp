@@ -1,4 +1,4 @@
-// `authorize` and `jwt` where they are sound: what becomes of them.
+// Tests loading and explaining valid `authorize`, `jwt` and `cors` blocks.
 
 #include "cli/explain_request.hpp"
 #include "config/explain.hpp"
@@ -23,10 +23,11 @@ const std::string app = "  app: { servers: [http://127.0.0.1:9000] }\n";
 
 }  // namespace
 
-TEST_CASE("services of one origin are one upstream that connects as fast as the most hasty asks") {
-    const auto config = loaded(with_routes(app, route("a", "{ url: 'http://auth.internal:9100/one?x=1' }") +
-                                                    route("b", "{ url: 'http://auth.internal:9100', timeout: 300ms }") +
-                                                    route("c", "{ url: 'https://auth.internal', headers: [] }")));
+TEST_CASE("authorize URLs with the same origin share an upstream with the shortest connect timeout") {
+    const auto config =
+        load_valid(with_routes(app, route("a", "{ url: 'http://auth.internal:9100/one?x=1' }") +
+                                        route("b", "{ url: 'http://auth.internal:9100', timeout: 300ms }") +
+                                        route("c", "{ url: 'https://auth.internal', headers: [] }")));
     REQUIRE(config.upstreams.size() == 3);
     CHECK(config.upstreams[1].name == "authorize http://auth.internal:9100");
     CHECK(config.upstreams[1].timeouts.connect == config::milliseconds(300));
@@ -41,8 +42,8 @@ TEST_CASE("services of one origin are one upstream that connects as fast as the 
     CHECK_FALSE(config.routes[2].authorize->all_headers);
 }
 
-TEST_CASE("an upstream that has the service alone is used as it is written") {
-    const auto config = loaded(with_routes(
+TEST_CASE("authorize reuses a matching single-server upstream without changing its settings") {
+    const auto config = load_valid(with_routes(
         app + "  auth: { servers: [https://auth.internal], tls: { verify: false }, timeouts: { connect: 9s } }\n" +
             "  many: { servers: [http://auth.internal:1, http://auth.internal:2] }\n",
         route("a", "{ url: 'https://auth.internal/check', timeout: 1s }") +
@@ -53,16 +54,16 @@ TEST_CASE("an upstream that has the service alone is used as it is written") {
     CHECK(config.routes[1].authorize->upstream == 3);
 }
 
-TEST_CASE("an upstream that is made takes no name that is taken") {
-    const auto config = loaded(with_routes(
+TEST_CASE("an implicit upstream gets a unique name") {
+    const auto config = load_valid(with_routes(
         app + "  \"authorize http://auth.internal\": { servers: [http://127.0.0.1:1, http://127.0.0.1:2] }\n",
         route("a", "{ url: 'http://auth.internal/' }")));
     REQUIRE(config.upstreams.size() == 3);
     CHECK(config.upstreams[2].name == "authorize http://auth.internal'");
 }
 
-TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]") {
-    const auto config = loaded(
+TEST_CASE("explain shows the authorize and jwt settings", "[R36]") {
+    const auto config = load_valid(
         "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
         "upstreams: { app: { servers: [http://127.0.0.1:9000] } }\n"
         "routes:\n"
@@ -72,7 +73,8 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
         "    authorize: { url: 'http://auth.internal/check', forward: [X-User], timeout: 2s }\n"
         "    jwt: { keys: /dev/null, audience: pay, algorithms: [ES256, RS256] }\n"
         "    idempotency: { scope: [route, 'jwt:sub', 'auth:X-Tenant'], key: { syntax: any } }\n");
-    const auto head = oncegate::cli::explained_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
+    const auto head =
+        oncegate::cli::make_explain_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
     REQUIRE(head.has_value());
     const auto text = config::explain(config, *head);
     CAPTURE(text);
@@ -80,7 +82,7 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
     CHECK(
         has("authorize:\n"
             "  url         http://auth.internal/check\n"
-            "  headers     all of the request\n"
+            "  headers     all request headers\n"
             "  forward     [X-User]\n"
             "  timeout     2s\n"
             "jwt:\n"
@@ -90,17 +92,17 @@ TEST_CASE("explain shows whom a route asks and how it verifies tokens", "[R36]")
             "  algorithms  [ES256, RS256]\n"
             "  header      Authorization\n"));
     CHECK(
-        has("  jwt:sub        the token's claim (the token is not verified here)\n"
-            "  auth:X-Tenant  the authorisation service's word\n"));
+        has("  jwt:sub        the value of the claim (explain does not verify the token)\n"
+            "  auth:X-Tenant  the value returned by the authorization service\n"));
 
-    const auto without = oncegate::cli::explained_request("POST", "/", {"Idempotency-Key: k"});
-    REQUIRE(without.has_value());
-    CHECK(config::explain(config, *without).find("refused (400 principal-missing): the request lacks jwt:sub") !=
-          std::string::npos);
+    const auto without_token = oncegate::cli::make_explain_request("POST", "/", {"Idempotency-Key: k"});
+    REQUIRE(without_token.has_value());
+    CHECK(config::explain(config, *without_token)
+              .find("rejected (400 principal-missing): the request is missing jwt:sub") != std::string::npos);
 }
 
-TEST_CASE("explain says that a preflight is answered by the proxy", "[R2][R100]") {
-    const auto config = loaded(
+TEST_CASE("explain reports that the proxy handles a CORS preflight", "[R2][R100]") {
+    const auto config = load_valid(
         "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
         "upstreams: { app: { servers: [http://127.0.0.1:9000] } }\n"
         "routes:\n"
@@ -111,12 +113,12 @@ TEST_CASE("explain says that a preflight is answered by the proxy", "[R2][R100]"
         "  - { name: rest, match: { path: /** }, upstream: app }\n");
     const std::string origin = "Origin: https://shop.example";
     const auto preflight =
-        oncegate::cli::explained_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
+        oncegate::cli::make_explain_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
     REQUIRE(preflight.has_value());
     const auto text = config::explain(config, *preflight);
     CHECK(text.find("route: pay") != std::string::npos);
-    CHECK(text.find("preflight: answered by the proxy itself") != std::string::npos);
-    const auto other = oncegate::cli::explained_request("OPTIONS", "/pay", {origin});
+    CHECK(text.find("preflight: handled by the proxy") != std::string::npos);
+    const auto other = oncegate::cli::make_explain_request("OPTIONS", "/pay", {origin});
     REQUIRE(other.has_value());
     CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
 }

@@ -1,4 +1,4 @@
-// What a configuration without errors becomes, outside the policies; and the files it reads beside itself.
+// Tests loading of all settings other than policies, including secrets stored in separate files.
 
 #include "config/support.hpp"
 
@@ -21,7 +21,7 @@ const std::string upstream_and_route =
     "routes: [{ name: one, match: { path: /** }, upstream: payments }]\n";
 const std::string listener = "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n";
 
-/// A directory of its own, removed with all that is in it.
+/// Creates a unique directory and removes it recursively on destruction.
 class TemporaryDirectory {
  public:
     TemporaryDirectory() {
@@ -45,8 +45,8 @@ class TemporaryDirectory {
 
 }  // namespace
 
-TEST_CASE("limits and timeouts and the store arrive as written") {
-    const auto loaded_config = loaded(
+TEST_CASE("server, store and log settings are loaded") {
+    const auto loaded_config = load_valid(
         "server:\n"
         "  listeners: [{ bind: 127.0.0.1:8080 }, { bind: '[::1]:8081' }]\n"
         "  threads: 3\n"
@@ -79,15 +79,15 @@ TEST_CASE("limits and timeouts and the store arrive as written") {
     CHECK(loaded_config.log.file == "access.log");
 }
 
-TEST_CASE("an upstream's servers become hosts and ports and authorities") {
+TEST_CASE("upstream server URLs are parsed into host, port and authority") {
     const auto loaded_config =
-        loaded(listener +
-               "upstreams:\n"
-               "  payments:\n"
-               "    servers: [http://127.0.0.1:9000, 'http://[::1]:9001/', http://payments.internal]\n"
-               "    timeouts: { connect: 1s, response: 2s, idle: 3s }\n"
-               "    pool: { max_connections: 7 }\n"
-               "routes: [{ name: one, match: { host: API.Example.com, path: '/a/{id}' }, upstream: payments }]\n");
+        load_valid(listener +
+                   "upstreams:\n"
+                   "  payments:\n"
+                   "    servers: [http://127.0.0.1:9000, 'http://[::1]:9001/', http://payments.internal]\n"
+                   "    timeouts: { connect: 1s, response: 2s, idle: 3s }\n"
+                   "    pool: { max_connections: 7 }\n"
+                   "routes: [{ name: one, match: { host: API.Example.com, path: '/a/{id}' }, upstream: payments }]\n");
     const auto& upstream = loaded_config.upstreams.at(0);
     REQUIRE(upstream.servers.size() == 3);
     CHECK(upstream.servers[0].host == "127.0.0.1");
@@ -105,22 +105,22 @@ TEST_CASE("an upstream's servers become hosts and ports and authorities") {
     CHECK_FALSE(loaded_config.routes.at(0).policy);
 }
 
-TEST_CASE("schemes and unix sockets and the care for servers arrive as written") {
+TEST_CASE("upstream TLS, unix socket, balancing and health settings are loaded") {
     const TemporaryDirectory directory;
     const auto pem = directory.write("some.txt", "x");
     const auto loaded_config =
-        loaded(listener +
-               "upstreams:\n"
-               "  payments:\n"
-               "    servers: [https://a.example, 'https://[::1]:8443', unix:/run/app.sock]\n"
-               "    balance: least_requests\n"
-               "    health: { path: /up, interval: 1s, unhealthy_after: 4, healthy_after: 5 }\n"
-               "    ejection: { failures: 6, time: 7s }\n"
-               "    tls: { ca: '" +
-               pem + "', server_name: b.example, certificate: '" + pem + "', private_key: '" + pem +
-               "' }\n"
-               "  plain: { servers: [http://a.example] }\n"
-               "routes: [{ name: one, match: { path: /** }, upstream: payments }]\n");
+        load_valid(listener +
+                   "upstreams:\n"
+                   "  payments:\n"
+                   "    servers: [https://a.example, 'https://[::1]:8443', unix:/run/app.sock]\n"
+                   "    balance: least_requests\n"
+                   "    health: { path: /up, interval: 1s, unhealthy_after: 4, healthy_after: 5 }\n"
+                   "    ejection: { failures: 6, time: 7s }\n"
+                   "    tls: { ca: '" +
+                   pem + "', server_name: b.example, certificate: '" + pem + "', private_key: '" + pem +
+                   "' }\n"
+                   "  plain: { servers: [http://a.example] }\n"
+                   "routes: [{ name: one, match: { path: /** }, upstream: payments }]\n");
     using Scheme = base::Endpoint::Scheme;
     const auto& upstream = loaded_config.upstreams.at(0);
     REQUIRE(upstream.servers.size() == 3);
@@ -134,18 +134,18 @@ TEST_CASE("schemes and unix sockets and the care for servers arrive as written")
     CHECK(upstream.health == config::Health{"/up", 1s, 4, 5});
     CHECK(upstream.ejection == base::Ejection{6, 7s});
     CHECK(upstream.tls == config::UpstreamTls{pem, "b.example", pem, pem, true});
-    const auto& plain = loaded_config.upstreams.at(1);
-    CHECK_FALSE(plain.health);
-    CHECK(plain.balance == base::Balance::round_robin);
-    CHECK(plain.ejection == base::Ejection{3, 10s});
-    CHECK(plain.tls == config::UpstreamTls{});
+    const auto& defaults = loaded_config.upstreams.at(1);
+    CHECK_FALSE(defaults.health);
+    CHECK(defaults.balance == base::Balance::round_robin);
+    CHECK(defaults.ejection == base::Ejection{3, 10s});
+    CHECK(defaults.tls == config::UpstreamTls{});
 }
 
-TEST_CASE("a listener's certificates and client rules arrive as written") {
+TEST_CASE("listener certificates and client authentication settings are loaded") {
     const TemporaryDirectory directory;
     const auto a = directory.write("a.pem", "x");
     const auto b = directory.write("b.pem", "x");
-    const auto loaded_config = loaded(
+    const auto loaded_config = load_valid(
         "server:\n"
         "  listeners:\n"
         "    - bind: 127.0.0.1:8443\n"
@@ -177,21 +177,21 @@ TEST_CASE("a listener's certificates and client rules arrive as written") {
     CHECK(loaded_config.server.trusted_proxies[1].contains("::1"));
 }
 
-TEST_CASE("what a route does to its requests arrives as written") {
-    const auto loaded_config = loaded(listener +
-                                      "upstreams: { payments: { servers: [http://127.0.0.1:9000] } }\n"
-                                      "routes:\n"
-                                      "  - name: one\n"
-                                      "    match: { path: /a }\n"
-                                      "    upstream: payments\n"
-                                      "    host: api.internal:81\n"
-                                      "    headers:\n"
-                                      "      request: { set: { X-A: '1', X-B: '' }, remove: [Cookie] }\n"
-                                      "      response: { set: { X-C: c }, remove: [Server, Via] }\n"
-                                      "    upgrade: true\n"
-                                      "    retries: 3\n"
-                                      "  - { name: two, match: { path: /b }, upstream: payments, host: upstream }\n"
-                                      "  - { name: three, match: { path: /c }, upstream: payments }\n");
+TEST_CASE("route forwarding settings are loaded") {
+    const auto loaded_config = load_valid(listener +
+                                          "upstreams: { payments: { servers: [http://127.0.0.1:9000] } }\n"
+                                          "routes:\n"
+                                          "  - name: one\n"
+                                          "    match: { path: /a }\n"
+                                          "    upstream: payments\n"
+                                          "    host: api.internal:81\n"
+                                          "    headers:\n"
+                                          "      request: { set: { X-A: '1', X-B: '' }, remove: [Cookie] }\n"
+                                          "      response: { set: { X-C: c }, remove: [Server, Via] }\n"
+                                          "    upgrade: true\n"
+                                          "    retries: 3\n"
+                                          "  - { name: two, match: { path: /b }, upstream: payments, host: upstream }\n"
+                                          "  - { name: three, match: { path: /c }, upstream: payments }\n");
     using Kind = config::HostRule::Kind;
     using Pairs = std::vector<std::pair<std::string, std::string>>;
     const auto& route = loaded_config.routes.at(0);
@@ -204,66 +204,66 @@ TEST_CASE("what a route does to its requests arrives as written") {
     CHECK(route.upgrade);
     CHECK(route.retries == 3);
     CHECK(loaded_config.routes.at(1).host.kind == Kind::upstream);
-    const auto& plain = loaded_config.routes.at(2);
-    CHECK(plain.host.kind == Kind::preserve);
-    CHECK(plain.request_headers.empty());
-    CHECK(plain.response_headers.empty());
-    CHECK_FALSE(plain.upgrade);
-    CHECK(plain.retries == 0);
+    const auto& defaults = loaded_config.routes.at(2);
+    CHECK(defaults.host.kind == Kind::preserve);
+    CHECK(defaults.request_headers.empty());
+    CHECK(defaults.response_headers.empty());
+    CHECK_FALSE(defaults.upgrade);
+    CHECK(defaults.retries == 0);
 }
 
-TEST_CASE("secrets are read from their files without the line end") {
+TEST_CASE("trailing newlines are stripped from secret files") {
     const TemporaryDirectory directory;
     const auto token = directory.write("token", "s3cret\n");
     const auto url = directory.write("url", "postgresql://u:p@h/db\r\n");
-    const auto loaded_config = loaded(listener + "admin: { bind: '0.0.0.0:9901', token_file: '" + token + "' }\n" +
-                                      "store: { url_file: '" + url + "' }\n" + upstream_and_route);
+    const auto loaded_config = load_valid(listener + "admin: { bind: '0.0.0.0:9901', token_file: '" + token + "' }\n" +
+                                          "store: { url_file: '" + url + "' }\n" + upstream_and_route);
     CHECK(loaded_config.admin.token == "s3cret");
     CHECK(loaded_config.store.url == "postgresql://u:p@h/db");
 }
 
-TEST_CASE("a secret's content is never part of an error") {
+TEST_CASE("errors do not reveal the contents of a secret file") {
     const TemporaryDirectory directory;
     const auto url = directory.write("url", "mysql://u:hunter2@h/db\n");
-    const auto errors = errors_of(listener + "store: { url_file: '" + url + "' }\n" + upstream_and_route);
-    CHECK(errors.find("config.yaml:2:20: store.url_file: must hold") == 0);
+    const auto errors = load_errors(listener + "store: { url_file: '" + url + "' }\n" + upstream_and_route);
+    CHECK(errors.find("config.yaml:2:20: store.url_file: must contain") == 0);
     CHECK(errors.find("hunter2") == std::string::npos);
 }
 
-TEST_CASE("a password that is not escaped is an error that does not show it") {
+TEST_CASE("an unescaped password is rejected without being revealed") {
     const TemporaryDirectory directory;
-    const auto errors_with = [&](const std::string& password) {
+    const auto errors_for_password = [&](const std::string& password) {
         const auto url = directory.write("url", "postgresql://oncegate:" + password + "@127.0.0.1:5432/db");
-        return errors_of(listener + "store: { url_file: '" + url + "' }\n" + upstream_and_route);
+        return load_errors(listener + "store: { url_file: '" + url + "' }\n" + upstream_and_route);
     };
     const auto password = GENERATE(as<std::string>{}, "hunter/two", "hunter@two", "hunter50%two", "hunter%00two",
                                    "123/hunter", "hunter?two");
     CAPTURE(password);
-    const auto errors = errors_with(password);
-    CHECK(errors.find("config.yaml:2:20: store.url_file: is no PostgreSQL URL") == 0);
+    const auto errors = errors_for_password(password);
+    CHECK(errors.find("config.yaml:2:20: store.url_file: invalid PostgreSQL URL") == 0);
     CHECK(errors.find("hunter") == std::string::npos);
     CHECK(errors.find("two") == std::string::npos);
 }
 
-TEST_CASE("PostgreSQL URLs of every form are taken as written") {
+TEST_CASE("valid PostgreSQL URLs are accepted unchanged") {
     const auto url = GENERATE(as<std::string>{}, "postgresql://u:p%2Fw%40@h/db",
                               "postgresql://h1:5432,h2/db?target_session_attrs=any",
                               "postgresql://u@[::1]:5432,[::2]/db", "postgresql:///db?host=/run/postgresql&user=a@b",
                               "postgresql://%2Frun%2Fpostgresql/db", "postgresql://u:p:w#[]@h:/db?password=a@b");
     CAPTURE(url);
-    CHECK(loaded(listener + "store: { url: '" + url + "' }\n" + upstream_and_route).store.url == url);
+    CHECK(load_valid(listener + "store: { url: '" + url + "' }\n" + upstream_and_route).store.url == url);
 }
 
-TEST_CASE("an empty secret and a directory in its place are errors") {
+TEST_CASE("a secret file must not be empty or a directory") {
     const TemporaryDirectory directory;
     const auto empty = directory.write("token", "\n");
-    CHECK(errors_of(listener + "admin: { token_file: '" + empty + "' }\n" + upstream_and_route) ==
-          "config.yaml:2:22: admin.token_file: the file '" + empty + "' is empty\n");
-    CHECK(errors_of(listener + "admin: { token_file: '" + directory.path() + "' }\n" + upstream_and_route) ==
-          "config.yaml:2:22: admin.token_file: the file '" + directory.path() + "' cannot be read: Is a directory\n");
+    CHECK(load_errors(listener + "admin: { token_file: '" + empty + "' }\n" + upstream_and_route) ==
+          "config.yaml:2:22: admin.token_file: file '" + empty + "' is empty\n");
+    CHECK(load_errors(listener + "admin: { token_file: '" + directory.path() + "' }\n" + upstream_and_route) ==
+          "config.yaml:2:22: admin.token_file: cannot read file '" + directory.path() + "': Is a directory\n");
 }
 
-TEST_CASE("a file that is not there is one error without a line") {
+TEST_CASE("an unreadable configuration file produces one error at line 0") {
     const TemporaryDirectory directory;
     const std::vector<std::pair<std::string, std::string>> cases{
         {directory.path() + "/none.yaml", "No such file or directory"}, {directory.path(), "Is a directory"}};
@@ -271,49 +271,50 @@ TEST_CASE("a file that is not there is one error without a line") {
         const auto result = config::load_file(path, no_variables);
         CHECK_FALSE(result.config);
         REQUIRE(result.errors.size() == 1);
-        CHECK(result.errors[0].text() == path + ":0:0: the file cannot be read: " + reason);
+        CHECK(result.errors[0].text() == path + ":0:0: cannot read the configuration file: " + reason);
     }
 }
 
-TEST_CASE("a file's own name stands before its errors") {
+TEST_CASE("errors are prefixed with the file name") {
     const TemporaryDirectory directory;
     const auto path = directory.write("a.yaml", "servr: {}\n" + upstream_and_route);
     const auto result = config::load_file(path, no_variables);
     REQUIRE(result.errors.size() == 2);
-    CHECK(result.errors[0].text() == path + ":1:1: the key 'server' is missing");
+    CHECK(result.errors[0].text() == path + ":1:1: missing required key 'server'");
     CHECK(result.errors[1].text() == path + ":1:1: unknown key 'servr'; did you mean 'server'?");
 }
 
 TEST_CASE("the admin listener cannot share a listener's address") {
-    CHECK(errors_of("server: { listeners: [{ bind: 127.0.0.1:9901 }] }\n" + upstream_and_route) ==
-          "config.yaml:1:31: server.listeners[0].bind: 127.0.0.1:9901 is the default of admin.bind too; write "
-          "admin.bind\n");
-    CHECK(errors_of("server: { listeners: [{ bind: 127.0.0.1:8080 }] }\nadmin: { bind: 127.0.0.1:8080 }\n" +
-                    upstream_and_route) ==
-          "config.yaml:2:16: admin.bind: 127.0.0.1:8080 is a listener's address too, that of line 1\n");
+    CHECK(load_errors("server: { listeners: [{ bind: 127.0.0.1:9901 }] }\n" + upstream_and_route) ==
+          "config.yaml:1:31: server.listeners[0].bind: 127.0.0.1:9901 is also the default admin address; set "
+          "admin.bind to a different address\n");
+    CHECK(load_errors("server: { listeners: [{ bind: 127.0.0.1:8080 }] }\nadmin: { bind: 127.0.0.1:8080 }\n" +
+                      upstream_and_route) ==
+          "config.yaml:2:16: admin.bind: 127.0.0.1:8080 is already used by the listener on line 1\n");
 }
 
-TEST_CASE("spans go to /v1/traces of a collector, or to the path that is written") {
-    const auto tracing_of = [](const std::string& section) {
-        return loaded(listener + upstream_and_route + "tracing: " + section + "\n").tracing;
+TEST_CASE("the OTLP path defaults to /v1/traces and can be overridden") {
+    const auto load_tracing = [](const std::string& section) {
+        return load_valid(listener + upstream_and_route + "tracing: " + section + "\n").tracing;
     };
-    CHECK_FALSE(tracing_of(""));
-    const auto plain = tracing_of("{ otlp: \"http://collector:4318\" }");
-    REQUIRE(plain);
-    CHECK(plain->server.authority == "collector:4318");
-    CHECK(plain->target == "/v1/traces");
-    CHECK(plain->sample == 1.0);
-    const auto placed = tracing_of("{ otlp: \"https://apm.example/api/otlp/traces\", sample: 0.25 }");
-    REQUIRE(placed);
-    CHECK(placed->server.scheme == base::Endpoint::Scheme::https);
-    CHECK(placed->server.port == 443);
-    CHECK(placed->target == "/api/otlp/traces");
-    CHECK(placed->sample == 0.25);
+    CHECK_FALSE(load_tracing(""));
+    const auto defaults = load_tracing("{ otlp: \"http://collector:4318\" }");
+    REQUIRE(defaults);
+    CHECK(defaults->server.authority == "collector:4318");
+    CHECK(defaults->target == "/v1/traces");
+    CHECK(defaults->sample == 1.0);
+    const auto custom = load_tracing("{ otlp: \"https://apm.example/api/otlp/traces\", sample: 0.25 }");
+    REQUIRE(custom);
+    CHECK(custom->server.scheme == base::Endpoint::Scheme::https);
+    CHECK(custom->server.port == 443);
+    CHECK(custom->target == "/api/otlp/traces");
+    CHECK(custom->sample == 0.25);
 }
 
-TEST_CASE("control characters and aliases without end are refused") {
-    CHECK(errors_of(std::string("server: \n  a\0b", 14)) == "config.yaml:2:4: not valid YAML: a control character\n");
-    CHECK(errors_of("a: \x01") == "config.yaml:1:4: not valid YAML: a control character\n");
+TEST_CASE("control characters, invalid aliases and excessive nesting are rejected") {
+    CHECK(load_errors(std::string("server: \n  a\0b", 14)) ==
+          "config.yaml:2:4: invalid YAML: unexpected control character\n");
+    CHECK(load_errors("a: \x01") == "config.yaml:1:4: invalid YAML: unexpected control character\n");
     std::string bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n";
     for (int i = 1; i < 9; ++i) {
         const auto name = std::to_string(i);
@@ -321,18 +322,19 @@ TEST_CASE("control characters and aliases without end are refused") {
         for (int j = 0; j < 10; ++j) bomb += (j == 0 ? "*a" : ", *a") + std::to_string(i - 1);
         bomb += "]\n";
     }
-    CHECK(errors_of(bomb).find("aliases make this file too large") != std::string::npos);
-    CHECK(errors_of("a: &a [*a]\n").find("an alias cannot stand inside what it names") != std::string::npos);
-    CHECK(errors_of("a: *nowhere\n").find("config.yaml:1:4: not valid YAML:") == 0);
-    CHECK(errors_of(std::string(5000, '[')).find("not valid YAML") != std::string::npos);
+    CHECK(load_errors(bomb).find("too large after expanding YAML aliases") != std::string::npos);
+    CHECK(load_errors("a: &a [*a]\n").find("recursive YAML aliases are not supported") != std::string::npos);
+    CHECK(load_errors("a: *nowhere\n").find("config.yaml:1:4: invalid YAML:") == 0);
+    CHECK(load_errors(std::string(5000, '[')).find("invalid YAML") != std::string::npos);
 }
 
-TEST_CASE("anchors and aliases and merge keys give what they name") {
-    const auto loaded_config = loaded(listener +
-                                      "upstreams:\n"
-                                      "  a: &base { servers: [http://127.0.0.1:9000], pool: { max_connections: 4 } }\n"
-                                      "  b: { <<: *base, pool: { max_connections: 8 } }\n"
-                                      "routes: [{ name: one, match: { path: /** }, upstream: b }]\n");
+TEST_CASE("anchors, aliases and merge keys are resolved") {
+    const auto loaded_config =
+        load_valid(listener +
+                   "upstreams:\n"
+                   "  a: &base { servers: [http://127.0.0.1:9000], pool: { max_connections: 4 } }\n"
+                   "  b: { <<: *base, pool: { max_connections: 8 } }\n"
+                   "routes: [{ name: one, match: { path: /** }, upstream: b }]\n");
     REQUIRE(loaded_config.upstreams.size() == 2);
     CHECK(loaded_config.upstreams[1].servers.size() == 1);
     CHECK(loaded_config.upstreams[1].max_connections == 8);
@@ -341,9 +343,9 @@ TEST_CASE("anchors and aliases and merge keys give what they name") {
 
 TEST_CASE("log.access is true unless it is disabled") {
     const auto yaml = with_policy("{ scope: [route] }");
-    CHECK(loaded(yaml).log.access);
-    CHECK_FALSE(loaded(yaml + "log: { access: false }").log.access);
-    CHECK(errors_of(yaml + "log: { access: a.log }").ends_with("must be true or false, not 'a.log'\n"));
+    CHECK(load_valid(yaml).log.access);
+    CHECK_FALSE(load_valid(yaml + "log: { access: false }").log.access);
+    CHECK(load_errors(yaml + "log: { access: a.log }").ends_with("must be true or false, not 'a.log'\n"));
 }
 
 TEST_CASE("limits.spool always has capacity for the largest request body") {
@@ -351,19 +353,19 @@ TEST_CASE("limits.spool always has capacity for the largest request body") {
         auto text = with_policy("{ scope: [route] }");
         return text.insert(text.find("listeners"), "limits: { " + limits + " }, ");
     };
-    CHECK(loaded(yaml("")).server.limits.spool == 1ULL << 30);
-    CHECK(loaded(yaml("request_body: 4GiB")).server.limits.spool == 4ULL << 30);
-    CHECK(loaded(yaml("spool: 64MiB")).server.limits.spool == 64ULL << 20);
-    CHECK(errors_of(yaml("spool: 63MiB")).ends_with("spool: must be at least limits.request_body (64MiB)\n"));
-    CHECK(errors_of(yaml("spool: 1GiB, request_body: 2GiB")).ends_with("limits.request_body (2GiB)\n"));
+    CHECK(load_valid(yaml("")).server.limits.spool == 1ULL << 30);
+    CHECK(load_valid(yaml("request_body: 4GiB")).server.limits.spool == 4ULL << 30);
+    CHECK(load_valid(yaml("spool: 64MiB")).server.limits.spool == 64ULL << 20);
+    CHECK(load_errors(yaml("spool: 63MiB")).ends_with("spool: must be at least limits.request_body (64MiB)\n"));
+    CHECK(load_errors(yaml("spool: 1GiB, request_body: 2GiB")).ends_with("limits.request_body (2GiB)\n"));
 }
 
-TEST_CASE("a syntax error in a flow collection says which value to quote") {
+TEST_CASE("a syntax error in a flow collection indicates which value to quote") {
     const std::string policy =
         GENERATE("{ scope: [route, header:A?] }", "{ scope: [header:A?, route] }", "{ scope: [ header:A? ] }",
                  "{ ttl: ${TTL} }", "{ scope: [${PART}] }", "{ ask: { get: /a/{key} } }",
                  "{ ask: { get: /a/{key}/b } }", "{ documentation: http://a/?secret }");
-    const auto errors = errors_of(with_policy(policy));
+    const auto errors = load_errors(with_policy(policy));
     CAPTURE(policy, errors);
     CHECK(errors.find("quote the value that contains this") != std::string::npos);
     CHECK(errors.find("secret") == std::string::npos);

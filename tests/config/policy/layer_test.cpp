@@ -1,4 +1,4 @@
-// default < preset < named policy < route, and where every value says it came from.
+// Tests policy precedence (default < preset < named policy < route) and the reported origin of each value.
 
 #include "config/support.hpp"
 
@@ -8,39 +8,39 @@ using namespace config_test;
 using namespace oncegate::core;
 using namespace std::chrono_literals;
 
-TEST_CASE("a route without anything written has the defaults of the contract") {
-    const auto config = loaded(with_policy("{ scope: [route] }"));
+TEST_CASE("a policy that sets only the scope uses the defaults") {
+    const auto config = load_valid(with_policy("{ scope: [route] }"));
     const Policy& policy = *config.routes[0].policy;
     CHECK(policy.preset == "ietf");
     CHECK(policy.ttl == 24h);
     CHECK(policy.lease == 60s);
     CHECK(policy.record.body_limit == 64ULL << 20);
-    CHECK(value_of(config.routes[0], "preset").origin == "default");
-    CHECK(value_of(config.routes[0], "ttl").value == "24h");
-    CHECK(value_of(config.routes[0], "ttl").origin == "default");
-    CHECK(value_of(config.routes[0], "lease").value == "60s");
-    CHECK(value_of(config.routes[0], "scope").value == "[route]");
-    CHECK(value_of(config.routes[0], "scope").origin == "route one:8");
+    CHECK(policy_value(config.routes[0], "preset").origin == "default");
+    CHECK(policy_value(config.routes[0], "ttl").value == "24h");
+    CHECK(policy_value(config.routes[0], "ttl").origin == "default");
+    CHECK(policy_value(config.routes[0], "lease").value == "60s");
+    CHECK(policy_value(config.routes[0], "scope").value == "[route]");
+    CHECK(policy_value(config.routes[0], "scope").origin == "route one:8");
 }
 
-TEST_CASE("the route wins over the named policy and that over the preset and that over the default") {
-    const auto config = loaded(with_policy("{ policy: money, scope: [route], ttl: 1h }",
-                                           "{ money: { preset: stripe-v1, ttl: 72h, lease: 90s } }"));
+TEST_CASE("precedence is route, then named policy, then preset, then default") {
+    const auto config = load_valid(with_policy("{ policy: money, scope: [route], ttl: 1h }",
+                                               "{ money: { preset: stripe-v1, ttl: 72h, lease: 90s } }"));
     const Route& route = config.routes[0];
     CHECK(route.policy->ttl == 1h);
     CHECK(route.policy->lease == 90s);
     CHECK(route.policy->fingerprint.mismatch_status == 400);
     CHECK(route.policy->key.min_length == 1);
-    CHECK(value_of(route, "preset").value == "stripe-v1");
-    CHECK(value_of(route, "preset").origin == "policy money:3");
-    CHECK(value_of(route, "ttl").origin == "route one:8");
-    CHECK(value_of(route, "lease").origin == "policy money:3");
-    CHECK(value_of(route, "fingerprint.mismatch_status").origin == "preset stripe-v1");
-    CHECK(value_of(route, "key.min_length").origin == "default");
+    CHECK(policy_value(route, "preset").value == "stripe-v1");
+    CHECK(policy_value(route, "preset").origin == "policy money:3");
+    CHECK(policy_value(route, "ttl").origin == "route one:8");
+    CHECK(policy_value(route, "lease").origin == "policy money:3");
+    CHECK(policy_value(route, "fingerprint.mismatch_status").origin == "preset stripe-v1");
+    CHECK(policy_value(route, "key.min_length").origin == "default");
 }
 
-TEST_CASE("a preset on the route replaces the preset of the named policy but not what the policy writes") {
-    const auto config = loaded(
+TEST_CASE("a route's preset overrides the named policy's preset but not its explicit values") {
+    const auto config = load_valid(
         with_policy("{ policy: money, preset: toss, scope: [route] }", "{ money: { preset: stripe-v1, lease: 90s } }"));
     const Policy& policy = *config.routes[0].policy;
     CHECK(policy.preset == "toss");
@@ -49,47 +49,47 @@ TEST_CASE("a preset on the route replaces the preset of the named policy but not
     CHECK(policy.lease == 90s);
 }
 
-TEST_CASE("a named policy may start from another") {
-    const auto config = loaded(with_policy("{ policy: c }",
-                                           "{ a: { ttl: 2h, lease: 2s }, b: { policy: a, lease: 3s }, "
-                                           "c: { policy: b, scope: [route] } }"));
+TEST_CASE("a named policy can inherit from another") {
+    const auto config = load_valid(with_policy("{ policy: c }",
+                                               "{ a: { ttl: 2h, lease: 2s }, b: { policy: a, lease: 3s }, "
+                                               "c: { policy: b, scope: [route] } }"));
     CHECK(config.routes[0].policy->ttl == 2h);
     CHECK(config.routes[0].policy->lease == 3s);
-    CHECK(value_of(config.routes[0], "ttl").origin == "policy a:3");
+    CHECK(policy_value(config.routes[0], "ttl").origin == "policy a:3");
 }
 
-TEST_CASE("what a stricter route leaves without effect counts as not written", "[R62]") {
+TEST_CASE("inherited settings are dropped when the route disables their feature", "[R62]") {
     const auto config =
-        loaded(with_policy("{ policy: eager, scope: [route], unknown_outcome: hold, "
-                           "in_flight: { action: reject } }",
-                           "{ eager: { unknown_outcome: retry, completer: { after: 60s }, "
-                           "in_flight: { action: wait, wait: 5s, retry_after: 7s } } }"));
+        load_valid(with_policy("{ policy: eager, scope: [route], unknown_outcome: hold, "
+                               "in_flight: { action: reject } }",
+                               "{ eager: { unknown_outcome: retry, completer: { after: 60s }, "
+                               "in_flight: { action: wait, wait: 5s, retry_after: 7s } } }"));
     const Policy& policy = *config.routes[0].policy;
     CHECK_FALSE(policy.stores_requests());
     CHECK(policy.in_flight.wait == 0s);
     CHECK(policy.in_flight.retry_after == 7s);
 }
 
-TEST_CASE("keys of one group are taken one by one") {
-    const auto config = loaded(with_policy("{ policy: a, scope: [route], key: { syntax: any } }",
-                                           "{ a: { key: { max_length: 40, required: false } } }"));
+TEST_CASE("settings in a group are inherited individually") {
+    const auto config = load_valid(with_policy("{ policy: a, scope: [route], key: { syntax: any } }",
+                                               "{ a: { key: { max_length: 40, required: false } } }"));
     CHECK(config.routes[0].policy->key.syntax == KeySyntax::any);
     CHECK(config.routes[0].policy->key.max_length == 40);
     CHECK(config.routes[0].policy->key.required == KeyRule::Required::no);
 }
 
-TEST_CASE("a fingerprint that is off is switched on again by writing its keys") {
-    const auto off = loaded(with_policy("{ policy: a, scope: [route] }", "{ a: { fingerprint: off } }"));
+TEST_CASE("setting a fingerprint option overrides an inherited fingerprint: off") {
+    const auto off = load_valid(with_policy("{ policy: a, scope: [route] }", "{ a: { fingerprint: off } }"));
     CHECK(off.routes[0].policy->fingerprint.off);
-    CHECK(value_of(off.routes[0], "fingerprint").value == "off");
-    const auto on = loaded(
+    CHECK(policy_value(off.routes[0], "fingerprint").value == "off");
+    const auto on = load_valid(
         with_policy("{ policy: a, scope: [route], fingerprint: { include: [body] } }", "{ a: { fingerprint: off } }"));
     CHECK_FALSE(on.routes[0].policy->fingerprint.off);
     CHECK(on.routes[0].policy->fingerprint.include.size() == 1);
 }
 
-TEST_CASE("the whole policy of the contract arrives as written") {
-    const auto config = loaded(with_policy(
+TEST_CASE("a fully specified policy is loaded") {
+    const auto config = load_valid(with_policy(
         "{ mode: enforce, key: { from: { any: [header:X-Id, { all: [header:A, header:B] }] }, required: false, syntax: "
         "bare, "
         "min_length: 8, max_length: 64, pattern: '[a-z]+' }, scope: [route, method, host, path, 'header:X-Tenant?'], "
@@ -137,57 +137,57 @@ TEST_CASE("the whole policy of the contract arrives as written") {
     CHECK(policy.tombstone == 30 * 24h);
     CHECK(policy.store_down == StoreDown::pass);
     CHECK(policy.documentation == "https://example.com/keys");
-    CHECK(value_of(config.routes[0], "key.from").value == "{any: [header:X-Id, {all: [header:A, header:B]}]}");
+    CHECK(policy_value(config.routes[0], "key.from").value == "{any: [header:X-Id, {all: [header:A, header:B]}]}");
 }
 
-TEST_CASE("a blank marker means none") {
-    CHECK(loaded(with_policy("{ scope: [route], replay: { marker: } }")).routes[0].policy->replay.marker.empty());
+TEST_CASE("a blank replay.marker disables the marker") {
+    CHECK(load_valid(with_policy("{ scope: [route], replay: { marker: } }")).routes[0].policy->replay.marker.empty());
 }
 
-TEST_CASE("the safe methods of a match are never enforced", "[R1][R2][R6]") {
+TEST_CASE("a policy never applies to safe methods", "[R1][R2][R6]") {
     const auto enforced = [](const std::string& match) {
-        return loaded(with_policy("{ scope: [route] }", "{}", match)).routes[0].enforced_methods;
+        return load_valid(with_policy("{ scope: [route] }", "{}", match)).routes[0].enforced_methods;
     };
     using Methods = std::vector<std::string>;
     CHECK(enforced("{ path: /** }") == Methods{"POST", "PATCH"});
     CHECK(enforced("{ methods: [GET, PUT, HEAD, DELETE, OPTIONS, TRACE] }") == Methods{"PUT", "DELETE"});
     CHECK(enforced("{ methods: [POST, PURGE] }") == Methods{"POST", "PURGE"});
-    CHECK(loaded(with_policy("{ scope: [route], mode: off }")).routes[0].enforced_methods.empty());
+    CHECK(load_valid(with_policy("{ scope: [route], mode: off }")).routes[0].enforced_methods.empty());
 }
 
-TEST_CASE("an ungiven scope is an error even when only the route is meant", "[R35]") {
-    CHECK(errors_of(with_policy("{ ttl: 24h }")).find("scope must be written") != std::string::npos);
-    CHECK(errors_of(with_policy("{ scope: [route] }")).empty());
+TEST_CASE("scope has no default and must be set explicitly", "[R35]") {
+    CHECK(load_errors(with_policy("{ ttl: 24h }")).find("scope is required") != std::string::npos);
+    CHECK(load_errors(with_policy("{ scope: [route] }")).empty());
 }
 
-TEST_CASE("what any client can write is no address of it in a scope", "[R38]") {
+TEST_CASE("spoofable client address headers are rejected in a scope", "[R38]") {
     const auto header = GENERATE(as<std::string>{}, "X-Forwarded-For", "x-forwarded-for?", "Forwarded");
-    const auto errors = errors_of(with_policy("{ scope: [route, \"header:" + header + "\"] }"));
+    const auto errors = load_errors(with_policy("{ scope: [route, \"header:" + header + "\"] }"));
     CHECK(errors.find("client_ip") != std::string::npos);
 }
 
-TEST_CASE("a ttl is from one second to ten years", "[R108]") {
-    CHECK(errors_of(with_policy("{ scope: [route], ttl: 365d }")).empty());
-    CHECK(errors_of(with_policy("{ scope: [route], ttl: 3650d }")).empty());
-    CHECK(errors_of(with_policy("{ scope: [route], ttl: 1s, lease: 1s }")).empty());
-    CHECK_FALSE(errors_of(with_policy("{ scope: [route], ttl: 999ms, lease: 1s }")).empty());
+TEST_CASE("ttl accepts values from one second to ten years", "[R108]") {
+    CHECK(load_errors(with_policy("{ scope: [route], ttl: 365d }")).empty());
+    CHECK(load_errors(with_policy("{ scope: [route], ttl: 3650d }")).empty());
+    CHECK(load_errors(with_policy("{ scope: [route], ttl: 1s, lease: 1s }")).empty());
+    CHECK_FALSE(load_errors(with_policy("{ scope: [route], ttl: 999ms, lease: 1s }")).empty());
 }
 
-TEST_CASE("a route that takes messages in has a completer, written or not, and shows what it sends") {
-    const auto config = loaded(with_policy("{ preset: webhook, scope: [route], delivery: async }"));
+TEST_CASE("asynchronous delivery adds a default completer and exposes its effective settings") {
+    const auto config = load_valid(with_policy("{ preset: webhook, scope: [route], delivery: async }"));
     const auto& policy = *config.routes[0].policy;
     CHECK(policy.stores_requests());
-    CHECK(value_of(config.routes[0], "completer").value == "{after: 60s, attempts: 200, backoff: 5s..5m}");
-    CHECK(value_of(config.routes[0], "completer").origin == "default");
-    CHECK(value_of(config.routes[0], "accepted").value == "{status: 202}");
+    CHECK(policy_value(config.routes[0], "completer").value == "{after: 60s, attempts: 200, backoff: 5s..5m}");
+    CHECK(policy_value(config.routes[0], "completer").origin == "default");
+    CHECK(policy_value(config.routes[0], "accepted").value == "{status: 202}");
 
-    const auto written =
-        loaded(with_policy("{ preset: webhook, scope: [route], delivery: async, "
-                           "accepted: { status: 200, body: '{}' }, "
-                           "order: { entity: json:/data/id, sequence: json:/created } }"));
-    CHECK(value_of(written.routes[0], "accepted").value ==
+    const auto custom =
+        load_valid(with_policy("{ preset: webhook, scope: [route], delivery: async, "
+                               "accepted: { status: 200, body: '{}' }, "
+                               "order: { entity: json:/data/id, sequence: json:/created } }"));
+    CHECK(policy_value(custom.routes[0], "accepted").value ==
           "{status: 200, content_type: application/json, body: \"{}\"}");
-    CHECK(value_of(written.routes[0], "order").value == "{entity: json:/data/id, sequence: json:/created}");
+    CHECK(policy_value(custom.routes[0], "order").value == "{entity: json:/data/id, sequence: json:/created}");
 }
 
 }  // namespace policy_layer_test

@@ -14,47 +14,47 @@ std::optional<std::string> variables(const std::string& name) {
     return std::nullopt;
 }
 
-std::string replaced(const char* text) { return substitute(text, variables).value(); }
+std::string expand(const char* text) { return substitute(text, variables).value(); }
 
-std::string fault(const char* text) {
+std::string expansion_error(const char* text) {
     const auto result = substitute(text, variables);
     return result ? "accepted" : result.error().message;
 }
 
 }  // namespace
 
-TEST_CASE("variables are replaced once anywhere in a value") {
-    CHECK(replaced("postgresql://u@${HOST}/db") == "postgresql://u@db.internal/db");
-    CHECK(replaced("${HOST}${HOST}") == "db.internaldb.internal");
-    CHECK(replaced("${NESTED}") == "${HOST}");
-    CHECK(replaced("${EMPTY}") == "");
-    CHECK(replaced("") == "");
+TEST_CASE("variables are expanded anywhere in a value but not recursively") {
+    CHECK(expand("postgresql://u@${HOST}/db") == "postgresql://u@db.internal/db");
+    CHECK(expand("${HOST}${HOST}") == "db.internaldb.internal");
+    CHECK(expand("${NESTED}") == "${HOST}");
+    CHECK(expand("${EMPTY}") == "");
+    CHECK(expand("") == "");
 }
 
-TEST_CASE("a default stands for a variable that is not set or empty") {
-    CHECK(replaced("${NONE:-5432}") == "5432");
-    CHECK(replaced("${NONE:-}") == "");
-    CHECK(replaced("${EMPTY:-x}") == "x");
-    CHECK(replaced("${HOST:-x}") == "db.internal");
-    CHECK(replaced("${NONE:-a:-b}") == "a:-b");
+TEST_CASE("the default is used if a variable is unset or empty") {
+    CHECK(expand("${NONE:-5432}") == "5432");
+    CHECK(expand("${NONE:-}") == "");
+    CHECK(expand("${EMPTY:-x}") == "x");
+    CHECK(expand("${HOST:-x}") == "db.internal");
+    CHECK(expand("${NONE:-a:-b}") == "a:-b");
 }
 
-TEST_CASE("dollar signs that begin no reference stay as they are") {
-    CHECK(replaced("^[a-z]+$") == "^[a-z]+$");
-    CHECK(replaced("$HOST $5 $$") == "$HOST $5 $$");
-    CHECK(replaced("$${HOST}") == "${HOST}");
-    CHECK(replaced("{HOST}") == "{HOST}");
+TEST_CASE("dollar signs outside variable references are preserved") {
+    CHECK(expand("^[a-z]+$") == "^[a-z]+$");
+    CHECK(expand("$HOST $5 $$") == "$HOST $5 $$");
+    CHECK(expand("$${HOST}") == "${HOST}");
+    CHECK(expand("{HOST}") == "{HOST}");
 }
 
-TEST_CASE("a variable that is not set and a malformed reference are faults that say so") {
-    CHECK(fault("${NONE}") == "the environment variable NONE is not set; set it, or write ${NONE:-default}");
-    CHECK(fault("${HOST") == "'${' without a '}' after it; write $${ for the two characters");
-    CHECK(fault("${}") == "'${}' is not ${NAME} or ${NAME:-default}");
-    CHECK(fault("${A-B}") == "'${A-B}' is not ${NAME} or ${NAME:-default}");
-    CHECK(fault("${1A}") == "'${1A}' is not ${NAME} or ${NAME:-default}");
+TEST_CASE("unset variables and malformed references produce descriptive errors") {
+    CHECK(expansion_error("${NONE}") == "environment variable NONE is not set; set it or use ${NONE:-default}");
+    CHECK(expansion_error("${HOST") == "'${' has no closing '}'; use $${ for a literal '${'");
+    CHECK(expansion_error("${}") == "invalid variable reference '${}'; use ${NAME} or ${NAME:-default}");
+    CHECK(expansion_error("${A-B}") == "invalid variable reference '${A-B}'; use ${NAME} or ${NAME:-default}");
+    CHECK(expansion_error("${1A}") == "invalid variable reference '${1A}'; use ${NAME} or ${NAME:-default}");
 }
 
-TEST_CASE("the process environment is what the process was started with") {
+TEST_CASE("process_environment reads the variables of the current process") {
     CHECK(process_environment()("PATH"));
     CHECK_FALSE(process_environment()("ONCEGATE_TEST_NO_SUCH_VARIABLE"));
 }

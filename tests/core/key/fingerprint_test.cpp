@@ -1,4 +1,4 @@
-// What is the same request. The digest of the empty string is FIPS 180-4's; the rest are properties.
+// Tests request fingerprints and their specs. The expected SHA-256 digests are the standard test vectors.
 
 #include "core/key/fingerprint.hpp"
 
@@ -27,8 +27,8 @@ RequestHead post(std::string target, Fields fields = {{"Content-Type", "applicat
     return head;
 }
 
-Fingerprint of(const RequestHead& head, std::string_view body = "{}") {
-    return fingerprint({}, head, Content{hash(body), body});
+Fingerprint compute(const RequestHead& head, std::string_view body = "{}") {
+    return fingerprint({}, head, BodyView{hash(body), body});
 }
 
 }  // namespace
@@ -38,23 +38,23 @@ TEST_CASE("the hash is SHA-256", "[R54]") {
     CHECK(to_hex(hash("abc")) == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
 }
 
-TEST_CASE("each part of the default makes a request another one and is named", "[R41][R42][R43][R44]") {
-    const auto original = of(post("/v1/payments?a=1"));
-    CHECK(of(post("/v1/payments?a=1")) == original);
+TEST_CASE("a change in any default fingerprint part is detected and identified", "[R41][R42][R43][R44]") {
+    const auto original = compute(post("/v1/payments?a=1"));
+    CHECK(compute(post("/v1/payments?a=1")) == original);
 
-    CHECK(differing_part(original, of(post("/v1/payments?a=1"), "{ }")) == "body");
-    CHECK(differing_part(original, of(post("/v1/payments?a=2"))) == "query");
-    CHECK(differing_part(original, of(post("/v1/payment?a=1"))) == "path");
+    CHECK(differing_part(original, compute(post("/v1/payments?a=1"), "{ }")) == "body");
+    CHECK(differing_part(original, compute(post("/v1/payments?a=2"))) == "query");
+    CHECK(differing_part(original, compute(post("/v1/payment?a=1"))) == "path");
     auto patch = post("/v1/payments?a=1");
     patch.method = "PATCH";
-    CHECK(differing_part(original, of(patch)) == "method");
-    CHECK(differing_part(original, of(post("/v1/payments?a=1", {{"Content-Type", "text/plain"}}))) == "header");
-    CHECK(differing_part(original, of(post("/v1/payments?a=1", {}))) == "header");
+    CHECK(differing_part(original, compute(patch)) == "method");
+    CHECK(differing_part(original, compute(post("/v1/payments?a=1", {{"Content-Type", "text/plain"}}))) == "header");
+    CHECK(differing_part(original, compute(post("/v1/payments?a=1", {}))) == "header");
     CHECK(differing_part(original, original).empty());
 }
 
-TEST_CASE("volatile fields take no part", "[R45]") {
-    const auto original = of(post("/p"));
+TEST_CASE("headers that vary between retries do not affect the fingerprint", "[R45]") {
+    const auto original = compute(post("/p"));
     const auto retried = post("/p", {{"Date", "Mon, 30 Nov 2026 10:00:00 GMT"},
                                      {"traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
                                      {"Authorization", "Bearer other"},
@@ -62,34 +62,34 @@ TEST_CASE("volatile fields take no part", "[R45]") {
                                      {"content-type", "application/json"},
                                      {"webhook-timestamp", "1"},
                                      {"webhook-signature", "v1,x"}});
-    CHECK(of(retried) == original);
+    CHECK(compute(retried) == original);
 }
 
-TEST_CASE("no bytes can slide from one part into the next", "[R54]") {
-    CHECK(of(post("/ab?c")).digest != of(post("/a?bc")).digest);
-    CHECK(of(post("/a?")).digest != of(post("/a")).digest);
-    CHECK(of(post("/a", {{"Content-Type", ""}})).digest != of(post("/a", {})).digest);
+TEST_CASE("fingerprints distinguish part boundaries and empty from absent values", "[R54]") {
+    CHECK(compute(post("/ab?c")).digest != compute(post("/a?bc")).digest);
+    CHECK(compute(post("/a?")).digest != compute(post("/a")).digest);
+    CHECK(compute(post("/a", {{"Content-Type", ""}})).digest != compute(post("/a", {})).digest);
 }
 
 TEST_CASE("paths and queries are compared as bytes", "[R126]") {
-    CHECK(of(post("/a%62")).digest != of(post("/ab")).digest);
-    CHECK(of(post("/a//b")).digest != of(post("/a/b")).digest);
+    CHECK(compute(post("/a%62")).digest != compute(post("/ab")).digest);
+    CHECK(compute(post("/a//b")).digest != compute(post("/a/b")).digest);
 }
 
-TEST_CASE("a spec describes its rule and comes back as one", "[R51]") {
+TEST_CASE("a fingerprint spec round-trips", "[R51]") {
     FingerprintRule rule;
     CHECK(fingerprint_spec(rule) == "1 bytes method path query header:content-type body");
     rule.include = {{FingerprintPart::Kind::header, "X-Tenant", false}, {FingerprintPart::Kind::body, {}, false}};
-    const auto back = parse_fingerprint_spec(fingerprint_spec(rule));
-    REQUIRE(back);
-    CHECK(fingerprint_spec(*back) == fingerprint_spec(rule));
+    const auto parsed = parse_fingerprint_spec(fingerprint_spec(rule));
+    REQUIRE(parsed);
+    CHECK(fingerprint_spec(*parsed) == fingerprint_spec(rule));
 
     rule.off = true;
     REQUIRE(parse_fingerprint_spec(fingerprint_spec(rule)));
     CHECK(parse_fingerprint_spec(fingerprint_spec(rule))->off);
 }
 
-TEST_CASE("a spec of an unknown version or kind is not guessed at", "[R51]") {
+TEST_CASE("a spec with an unknown version or part is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec("2 bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("2 json body"));
     CHECK_FALSE(parse_fingerprint_spec("1 xml body"));
@@ -99,7 +99,7 @@ TEST_CASE("a spec of an unknown version or kind is not guessed at", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec(""));
 }
 
-TEST_CASE("a spec in another spelling than this version's own is not guessed at", "[R51]") {
+TEST_CASE("a non-canonical spec is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec("1  bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("1 bytes header:Content-Type"));
     CHECK_FALSE(parse_fingerprint_spec("1 bytes header:x%41"));
@@ -108,16 +108,16 @@ TEST_CASE("a spec in another spelling than this version's own is not guessed at"
     CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2"));
 }
 
-TEST_CASE("a request compares equal under the spec of the record's day", "[R51]") {
-    FingerprintRule then;
-    then.include = {{FingerprintPart::Kind::body, {}, false}};
-    const auto recorded = fingerprint(then, post("/old"), Content{hash("body"), "body"});
+TEST_CASE("a retry matches under the spec stored in the record", "[R51]") {
+    FingerprintRule old_rule;
+    old_rule.include = {{FingerprintPart::Kind::body, {}, false}};
+    const auto recorded = fingerprint(old_rule, post("/old"), BodyView{hash("body"), "body"});
     const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
-    CHECK(fingerprint(*rule, post("/new?x"), Content{hash("body"), "body"}) == recorded);
+    CHECK(fingerprint(*rule, post("/new?x"), BodyView{hash("body"), "body"}) == recorded);
 }
 
-TEST_CASE("length prefixes keep neighbours apart", "[R54]") {
+TEST_CASE("length prefixes make adjacent hash inputs unambiguous", "[R54]") {
     Sha256 first;
     first.update_prefixed("ab");
     first.update_prefixed("c");

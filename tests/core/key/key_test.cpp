@@ -1,5 +1,4 @@
-// The key of a request under each syntax (R11-R33, R141, R142). Tables hold field values as an HTTP parser hands them
-// over.
+// Tests key parsing for each syntax. The inputs are field values as the HTTP parser returns them.
 
 #include "core/key/key.hpp"
 
@@ -29,10 +28,10 @@ RequestHead request(Fields fields) {
     return head;
 }
 
-RequestHead keyed(std::string_view value) { return request(Fields{{"Idempotency-Key", value}}); }
+RequestHead keyed_request(std::string_view value) { return request(Fields{{"Idempotency-Key", value}}); }
 
-std::optional<std::string> key_of(KeySyntax syntax, std::string_view value) {
-    auto key = read_key(rule_with(syntax), keyed(value));
+std::optional<std::string> try_parse(KeySyntax syntax, std::string_view value) {
+    auto key = read_key(rule_with(syntax), keyed_request(value));
     if (!key) {
         CHECK(key.error().kind == KeyError::Kind::invalid);
         return std::nullopt;
@@ -40,15 +39,15 @@ std::optional<std::string> key_of(KeySyntax syntax, std::string_view value) {
     return *key;
 }
 
-std::string fault_of(const KeyRule& rule, const RequestHead& head) {
+std::string error_detail(const KeyRule& rule, const RequestHead& head) {
     auto key = read_key(rule, head);
     REQUIRE(!key);
     return key.error().detail;
 }
 
-bool mentions(std::string_view text, std::string_view word) { return text.find(word) != std::string_view::npos; }
+bool contains(std::string_view text, std::string_view word) { return text.find(word) != std::string_view::npos; }
 
-/// RFC 9562 version 4, lower case.
+/// Returns a lower-case version 4 UUID (RFC 9562).
 std::string random_uuid(std::mt19937& random) {
     constexpr std::string_view digits = "0123456789abcdef";
     std::string text;
@@ -62,16 +61,16 @@ std::string random_uuid(std::mt19937& random) {
 
 }  // namespace
 
-TEST_CASE("strict syntax takes the content of a String", "[R11][R18][R21]") {
-    CHECK(key_of(KeySyntax::string, "\"8e03978e-40d5-43e8-bc93-6894a57f9324\"") ==
+TEST_CASE("string syntax returns the unescaped value of a Structured Field String", "[R11][R18][R21]") {
+    CHECK(try_parse(KeySyntax::string, "\"8e03978e-40d5-43e8-bc93-6894a57f9324\"") ==
           "8e03978e-40d5-43e8-bc93-6894a57f9324");
-    CHECK(key_of(KeySyntax::string, R"("a\"b")") == "a\"b");
-    CHECK(key_of(KeySyntax::string, R"("a\\b")") == "a\\b");
-    CHECK(key_of(KeySyntax::string, "\"a\";p=1;q") == "a");
-    CHECK(key_of(KeySyntax::string, "\"a, b\"") == "a, b");
+    CHECK(try_parse(KeySyntax::string, R"("a\"b")") == "a\"b");
+    CHECK(try_parse(KeySyntax::string, R"("a\\b")") == "a\\b");
+    CHECK(try_parse(KeySyntax::string, "\"a\";p=1;q") == "a");
+    CHECK(try_parse(KeySyntax::string, "\"a, b\"") == "a, b");
 }
 
-TEST_CASE("strict syntax refuses what is not one String", "[R15][R16][R17][R18][R19][R22]") {
+TEST_CASE("string syntax rejects anything but a single String", "[R15][R16][R17][R18][R19][R22]") {
     const auto value = GENERATE(values<std::string_view>({
         "8e03978e-40d5-43e8-bc93-6894a57f9324",
         "a8e03978-40d5-43e8-bc93-6894a57f9324",
@@ -98,17 +97,17 @@ TEST_CASE("strict syntax refuses what is not one String", "[R15][R16][R17][R18][
         "\"\xC3\xA9\"",
     }));
     INFO(value);
-    CHECK(key_of(KeySyntax::string, value) == std::nullopt);
+    CHECK(try_parse(KeySyntax::string, value) == std::nullopt);
 }
 
-TEST_CASE("an empty key is refused under every syntax", "[R24]") {
+TEST_CASE("an empty key is rejected in every syntax", "[R24]") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
-    CHECK(key_of(syntax, "") == std::nullopt);
-    CHECK(key_of(syntax, "\"\"") == std::nullopt);
-    CHECK(key_of(syntax, " ") == std::nullopt);
+    CHECK(try_parse(syntax, "") == std::nullopt);
+    CHECK(try_parse(syntax, "\"\"") == std::nullopt);
+    CHECK(try_parse(syntax, " ") == std::nullopt);
 }
 
-TEST_CASE("two field lines are refused under every syntax even when alike", "[R12][R13][R14][R32]") {
+TEST_CASE("a repeated key header is rejected even if the values are equal", "[R12][R13][R14][R32]") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
     using Pair = std::pair<std::string_view, std::string_view>;
     const auto lines =
@@ -119,7 +118,7 @@ TEST_CASE("two field lines are refused under every syntax even when alike", "[R1
     CHECK(key.error().kind == KeyError::Kind::invalid);
 }
 
-TEST_CASE("the bare keys that SDKs send are taken byte for byte", "[R29][R141]") {
+TEST_CASE("bare keys from common SDKs are accepted unchanged", "[R29][R141]") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>({
         "stripe-node-retry-8e03978e-40d5-43e8-bc93-6894a57f9324",
@@ -142,54 +141,54 @@ TEST_CASE("the bare keys that SDKs send are taken byte for byte", "[R29][R141]")
         "!",
     }));
     INFO(value);
-    CHECK(key_of(syntax, value) == std::string(value));
+    CHECK(try_parse(syntax, value) == std::string(value));
 }
 
-TEST_CASE("a bare key refuses what clients encode in two ways or join", "[R32][R142]") {
+TEST_CASE("bare keys must be printable ASCII without commas, double quotes or backslashes", "[R32][R142]") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>(
         {"a,b", "k, k-2", "a\"b", "ab\"", "a\\b", "\xE9", "\xC3\xA9", "a\tb", "a\001b", "a\x7F"}));
     INFO(value);
-    CHECK(key_of(syntax, value) == std::nullopt);
+    CHECK(try_parse(syntax, value) == std::nullopt);
 }
 
-TEST_CASE("under bare a quoted key is refused rather than stored with its quotes", "[R142]") {
-    CHECK(key_of(KeySyntax::bare, "\"abc\"") == std::nullopt);
+TEST_CASE("bare syntax rejects a quoted key", "[R142]") {
+    CHECK(try_parse(KeySyntax::bare, "\"abc\"") == std::nullopt);
 }
 
-TEST_CASE("under any a quoted and a bare key are the same key", "[R30]") {
-    CHECK(key_of(KeySyntax::any, "\"abc\"") == "abc");
-    CHECK(key_of(KeySyntax::any, "abc") == "abc");
-    CHECK(key_of(KeySyntax::any, "\"abc\";v=1") == "abc");
+TEST_CASE("syntax 'any' treats quoted and bare keys as equal", "[R30]") {
+    CHECK(try_parse(KeySyntax::any, "\"abc\"") == "abc");
+    CHECK(try_parse(KeySyntax::any, "abc") == "abc");
+    CHECK(try_parse(KeySyntax::any, "\"abc\";v=1") == "abc");
 }
 
-TEST_CASE("under any a value that begins with a double quote is never taken bare", "[R31]") {
+TEST_CASE("syntax 'any' rejects a malformed quoted key", "[R31]") {
     const auto value = GENERATE(values<std::string_view>({"\"abc", "\"a\"b", "\"a\", \"b\"", "\"a\nb\"", " \"abc"}));
     INFO(value);
-    CHECK(key_of(KeySyntax::any, value) == std::nullopt);
+    CHECK(try_parse(KeySyntax::any, value) == std::nullopt);
 }
 
-TEST_CASE("random UUIDs are accepted alike whatever their first digit", "[R33]") {
+TEST_CASE("UUID parsing does not depend on the first digit", "[R33]") {
     std::mt19937 random(20261130);
     constexpr std::string_view digits = "0123456789abcdef";
     for (int i = 0; i < 2000; ++i) {
         auto uuid = random_uuid(random);
         uuid[0] = digits[static_cast<std::size_t>(i) % 16];
         INFO(uuid);
-        REQUIRE(key_of(KeySyntax::bare, uuid) == uuid);
-        REQUIRE(key_of(KeySyntax::any, uuid) == uuid);
-        REQUIRE(key_of(KeySyntax::any, "\"" + uuid + "\"") == uuid);
-        REQUIRE(key_of(KeySyntax::string, "\"" + uuid + "\"") == uuid);
-        REQUIRE(key_of(KeySyntax::string, uuid) == std::nullopt);
+        REQUIRE(try_parse(KeySyntax::bare, uuid) == uuid);
+        REQUIRE(try_parse(KeySyntax::any, uuid) == uuid);
+        REQUIRE(try_parse(KeySyntax::any, "\"" + uuid + "\"") == uuid);
+        REQUIRE(try_parse(KeySyntax::string, "\"" + uuid + "\"") == uuid);
+        REQUIRE(try_parse(KeySyntax::string, uuid) == std::nullopt);
     }
 }
 
-TEST_CASE("keys differ by case", "[R27]") {
-    CHECK(key_of(KeySyntax::any, "A") == "A");
-    CHECK(key_of(KeySyntax::any, "a") == "a");
+TEST_CASE("keys are case-sensitive", "[R27]") {
+    CHECK(try_parse(KeySyntax::any, "A") == "A");
+    CHECK(try_parse(KeySyntax::any, "a") == "a");
 }
 
-TEST_CASE("a UUID may count as one key in either case", "[R27]") {
+TEST_CASE("ignore_uuid_case converts only UUIDs to lower case", "[R27]") {
     KeyRule rule;
     rule.syntax = KeySyntax::any;
     rule.ignore_uuid_case = true;
@@ -205,19 +204,19 @@ TEST_CASE("a UUID may count as one key in either case", "[R27]") {
 TEST_CASE("length limits count the characters of the parsed key", "[R25][R26]") {
     auto rule = rule_with(KeySyntax::string);
     CHECK(parse_key(rule, "\"" + std::string(255, 'k') + "\"").has_value());
-    const auto over = parse_key(rule, "\"" + std::string(256, 'k') + "\"");
-    REQUIRE(!over);
-    CHECK(mentions(over.error().detail, "255"));
-    CHECK(mentions(over.error().detail, "key.max_length"));
+    const auto too_long = parse_key(rule, "\"" + std::string(256, 'k') + "\"");
+    REQUIRE(!too_long);
+    CHECK(contains(too_long.error().detail, "255"));
+    CHECK(contains(too_long.error().detail, "key.max_length"));
 
     rule.max_length = 3;
     CHECK(parse_key(rule, R"("a\"b")").has_value());  // three characters, four bytes on the wire
     CHECK(!parse_key(rule, "\"abcd\"").has_value());
     rule.min_length = 3;
     CHECK(parse_key(rule, "\"abc\"").has_value());
-    const auto under = parse_key(rule, "\"ab\"");
-    REQUIRE(!under);
-    CHECK(mentions(under.error().detail, "key.min_length"));
+    const auto too_short = parse_key(rule, "\"ab\"");
+    REQUIRE(!too_short);
+    CHECK(contains(too_short.error().detail, "key.min_length"));
 }
 
 TEST_CASE("a pattern must match the whole key", "[R26]") {
@@ -231,8 +230,8 @@ TEST_CASE("a pattern must match the whole key", "[R26]") {
         INFO(value);
         const auto key = parse_key(rule, value);
         REQUIRE(!key);
-        CHECK(mentions(key.error().detail, "key.pattern"));
-        CHECK(!mentions(key.error().detail, value));
+        CHECK(contains(key.error().detail, "key.pattern"));
+        CHECK(!contains(key.error().detail, value));
     }
 }
 
@@ -245,7 +244,7 @@ TEST_CASE("an alternation in a pattern is anchored as a whole", "[R26]") {
     CHECK(!pattern->matches("xcd"));
 }
 
-TEST_CASE("a pattern that is not valid RE2 or needs too much memory is refused with a reason", "[R26]") {
+TEST_CASE("an invalid or oversized pattern is rejected with an error message", "[R26]") {
     const auto expression =
         GENERATE(values<std::string_view>({"(", "a{2,1}", "(?=a)", "\\1", "((a{1000}){1000}){1000}"}));
     INFO(expression);
@@ -254,50 +253,52 @@ TEST_CASE("a pattern that is not valid RE2 or needs too much memory is refused w
     CHECK(!pattern.error().message.empty());
 }
 
-TEST_CASE("a pattern that would backtrack elsewhere takes time linear in the key", "[R26]") {
+TEST_CASE("pattern matching does not backtrack catastrophically", "[R26]") {
     const auto pattern = KeyPattern::compile("(a+)+b").value();
     REQUIRE(pattern);
-    CHECK(!pattern->matches(std::string(20'000, 'a')));  // exponential for a backtracking matcher: this would not end
+    CHECK(!pattern->matches(std::string(20'000, 'a')));  // a backtracking matcher would take exponential time
 }
 
-TEST_CASE("a missing key is told apart from an invalid one", "[R4]") {
+TEST_CASE("a request without a key reports a missing key error", "[R4]") {
     const auto key = read_key(rule_with(KeySyntax::string), request(Fields{{"Host", "x"}}));
     REQUIRE(!key);
     CHECK(key.error().kind == KeyError::Kind::missing);
-    CHECK(mentions(key.error().detail, "Idempotency-Key: \""));
+    CHECK(contains(key.error().detail, "Idempotency-Key: \""));
 }
 
-TEST_CASE("the name of the key field is the policy's and compared without case", "[R7]") {
+TEST_CASE("the key header name is configurable and case-insensitive", "[R7]") {
     auto rule = rule_with(KeySyntax::bare);
     rule.from = {{KeyLocation{KeyLocation::Kind::header, "PayPal-Request-Id"}}};
     CHECK(*read_key(rule, request(Fields{{"paypal-request-ID", "k1"}})) == "k1");
-    const auto other = read_key(rule, keyed("k1"));
+    const auto other = read_key(rule, keyed_request("k1"));
     REQUIRE(!other);
     CHECK(other.error().kind == KeyError::Kind::missing);
-    CHECK(mentions(other.error().detail, "PayPal-Request-Id"));
+    CHECK(contains(other.error().detail, "PayPal-Request-Id"));
 }
 
-TEST_CASE("a fault says what to send and which setting asks for it and never holds the key", "[R40][R141]") {
+TEST_CASE("a key error shows the expected format and the setting but not the key", "[R40][R141]") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>({"zz9secret,zz9secret", "\"zz9secret", "zz9secret\xE9"}));
-    const auto detail = fault_of(rule_with(syntax), keyed(value));
+    const auto detail = error_detail(rule_with(syntax), keyed_request(value));
     INFO(detail);
-    CHECK(mentions(detail, "key.syntax"));
-    CHECK(mentions(detail, "Idempotency-Key: "));
-    CHECK(!mentions(detail, "zz9secret"));
+    CHECK(contains(detail, "key.syntax"));
+    CHECK(contains(detail, "Idempotency-Key: "));
+    CHECK(!contains(detail, "zz9secret"));
 }
 
-TEST_CASE("strict syntax tells the sender of a bare key to quote it", "[R16][R141]") {
-    const auto digit = fault_of(rule_with(KeySyntax::string), keyed("8e03978e-40d5-43e8-bc93-6894a57f9324"));
-    const auto letter = fault_of(rule_with(KeySyntax::string), keyed("ae03978e-40d5-43e8-bc93-6894a57f9324"));
+TEST_CASE("the error for a bare key in string syntax suggests quoting it", "[R16][R141]") {
+    const auto digit =
+        error_detail(rule_with(KeySyntax::string), keyed_request("8e03978e-40d5-43e8-bc93-6894a57f9324"));
+    const auto letter =
+        error_detail(rule_with(KeySyntax::string), keyed_request("ae03978e-40d5-43e8-bc93-6894a57f9324"));
     for (const auto& detail : {digit, letter}) {
         INFO(detail);
-        CHECK(mentions(detail, "double quotes"));
-        CHECK(mentions(detail, "key.syntax: any"));
+        CHECK(contains(detail, "double quotes"));
+        CHECK(contains(detail, "key.syntax: any"));
     }
 }
 
-TEST_CASE("a compound key needs all its parts and differs by where they are cut", "[R8]") {
+TEST_CASE("a compound key requires all parts and preserves their boundaries", "[R8]") {
     auto rule = rule_with(KeySyntax::bare);
     rule.from = {
         {KeyLocation{KeyLocation::Kind::header, "ce-source"}, KeyLocation{KeyLocation::Kind::header, "ce-id"}}};
@@ -308,16 +309,16 @@ TEST_CASE("a compound key needs all its parts and differs by where they are cut"
     CHECK(key("ab", "c") != key("a", "bc"));
     CHECK(key("1:a", "b") != key("1", "a1:b"));
 
-    const auto half = read_key(rule, request(Fields{{"ce-id", "c"}}));
-    REQUIRE(!half);
-    CHECK(half.error().kind == KeyError::Kind::missing);
+    const auto partial = read_key(rule, request(Fields{{"ce-id", "c"}}));
+    REQUIRE(!partial);
+    CHECK(partial.error().kind == KeyError::Kind::missing);
 
     const auto empty_part = read_key(rule, request(Fields{{"ce-source", ""}, {"ce-id", "c"}}));
     REQUIRE(!empty_part);
     CHECK(empty_part.error().kind == KeyError::Kind::invalid);
 }
 
-TEST_CASE("the first alternative that is wholly there gives the key", "[R8]") {
+TEST_CASE("the key is read from the first location whose parts are all present", "[R8]") {
     auto rule = rule_with(KeySyntax::bare);
     const KeyLocation source{KeyLocation::Kind::header, "ce-source"};
     const KeyLocation id{KeyLocation::Kind::header, "ce-id"};
@@ -325,12 +326,12 @@ TEST_CASE("the first alternative that is wholly there gives the key", "[R8]") {
     rule.from = {{source, id}, {plain}};
     CHECK(*read_key(rule, request(Fields{{"ce-id", "x"}, {"Idempotency-Key", "k"}})) == "k");
     CHECK(*read_key(rule, request(Fields{{"ce-id", "x"}, {"ce-source", "s"}, {"Idempotency-Key", "k"}})) != "k");
-    // A plain key can never be spelled so that it equals a compound one: those hold a byte that no plain key may hold.
+    // A simple key cannot equal a compound key, which contains a control character.
     const auto compound = *read_key(rule, request(Fields{{"ce-id", "x"}, {"ce-source", "s"}}));
     CHECK(!parse_key(rule, compound).has_value());
 }
 
-TEST_CASE("a key field named in Connection is read all the same", "[R121]") {
+TEST_CASE("a key header listed in Connection is still read", "[R121]") {
     const auto head = request(Fields{{"Connection", "close, Idempotency-Key"}, {"Idempotency-Key", "\"a\""}});
     CHECK(*read_key(rule_with(KeySyntax::string), head) == "a");
 }

@@ -1,5 +1,4 @@
-// What counts as personal data in a key. Numbers are the public test numbers of card networks and of the authorities'
-// own examples; none belongs to anybody.
+// Tests the detection of personal data in keys. All numbers are published test numbers or fictitious examples.
 
 #include "core/key/pii.hpp"
 
@@ -28,7 +27,7 @@ std::string random_uuid(std::mt19937& random) {
 
 }  // namespace
 
-TEST_CASE("e-mail addresses are found wherever they stand") {
+TEST_CASE("e-mail addresses are detected anywhere in a key") {
     const auto text = GENERATE(values<std::string_view>({
         "jane.doe@example.com",
         "order-17-jane@example.com",
@@ -44,7 +43,7 @@ TEST_CASE("e-mail addresses are found wherever they stand") {
     CHECK(find_personal_data(text) == PersonalData::email_address);
 }
 
-TEST_CASE("an at sign alone makes no e-mail address") {
+TEST_CASE("an at sign alone is not detected as an e-mail address") {
     const auto text =
         GENERATE(values<std::string_view>({"@example.com", "user@", "user@host", "v1@1.2.3", "user@example.c", "a@.com",
                                            "@1659578233", "user@10.0.0.1", "a @ b.com"}));
@@ -52,7 +51,7 @@ TEST_CASE("an at sign alone makes no e-mail address") {
     CHECK(find_personal_data(text) == PersonalData::none);
 }
 
-TEST_CASE("payment card numbers are found with and without spaces and dashes") {
+TEST_CASE("card numbers are detected with and without separators") {
     const auto text = GENERATE(values<std::string_view>({
         "4242424242424242",
         "4242 4242 4242 4242",
@@ -77,15 +76,15 @@ TEST_CASE("payment card numbers are found with and without spaces and dashes") {
     CHECK(find_personal_data(text) == PersonalData::card_number);
 }
 
-TEST_CASE("other digits make no payment card number") {
+TEST_CASE("other digit sequences are not detected as card numbers") {
     const auto text = GENERATE(values<std::string_view>({
-        "4242424242424241",      // the check digit
+        "4242424242424241",      // wrong check digit
         "424242424242",          // 12 digits
         "42424242424242424242",  // 20 digits
-        "a4242424242424242",     // digits inside of a word
+        "a4242424242424242",     // adjacent to a letter
         "4242424242424242f",
         "00004242424242424242",
-        "4242-4242 4242-4242",  // two kinds of joints
+        "4242-4242 4242-4242",  // mixed separators
         "4242--4242-4242-4242",
         "42424242-4242-4242",  // grouped like part of a UUID
         "20260131-120000",
@@ -96,7 +95,7 @@ TEST_CASE("other digits make no payment card number") {
     CHECK(find_personal_data(text) == PersonalData::none);
 }
 
-TEST_CASE("US social security numbers are found with their dashes only and in ranges that were issued") {
+TEST_CASE("US social security numbers are detected only with dashes and in valid ranges") {
     for (const auto* text : {"123-45-6789", "ssn:078-05-1120", "001-01-0001", "899-99-9999", "a 123-45-6789 b"}) {
         INFO(text);
         CHECK(find_personal_data(text) == PersonalData::us_social_security);
@@ -108,11 +107,12 @@ TEST_CASE("US social security numbers are found with their dashes only and in ra
     }
 }
 
-TEST_CASE("Korean registration numbers are found by date and check digit") {
-    // Weighted sums by hand: 000101-300000? is 0*2+0*3+0*4+1*5+0*6+1*7+3*8 = 36, 36 mod 11 = 3, so the digit is 8.
-    // 900101-100000?: 9*2+0+0+1*5+0+1*7+1*8 = 38, mod 11 = 5, digit 6. A foreigner's, 900101-500000?: 9*2+5+7+5*8 = 70,
-    // mod 11 = 4, digit (13 - 4) mod 10 = 9. 000229-300000?: 2*5+2*6+... = 0+0+0+2*5+2*6+9*7+3*8 = 109, mod 11 = 10,
-    // digit 1.
+TEST_CASE("Korean registration numbers are detected by date and check digit") {
+    // The check digits were calculated by hand:
+    //   000101-300000: 1*5 + 1*7 + 3*8 = 36, remainder 3, check digit 8
+    //   900101-100000: 9*2 + 1*5 + 1*7 + 1*8 = 38, remainder 5, check digit 6
+    //   900101-500000: 9*2 + 1*5 + 1*7 + 5*8 = 70, remainder 4, check digit 13 - 4 = 9 (foreign resident)
+    //   000229-300000: 2*5 + 2*6 + 9*7 + 3*8 = 109, remainder 10, check digit 1
     for (const auto* text :
          {"000101-3000008", "0001013000008", "id_900101-1000006", "900101-5000009", "000229-3000001"}) {
         INFO(text);
@@ -123,11 +123,11 @@ TEST_CASE("Korean registration numbers are found by date and check digit") {
         INFO(text);
         CHECK(find_personal_data(text) != PersonalData::korean_registration);
     }
-    // 29 February: 2001 has none. 0*2+1*3+0*4+2*5+2*6+9*7+3*8 = 112, mod 11 = 2, digit 9.
+    // The check digit is valid (weighted sum 112, remainder 2), but 29 February 2001 does not exist.
     CHECK(find_personal_data("010229-3000009") == PersonalData::none);
 }
 
-TEST_CASE("random UUIDs never look like personal data", "[R33]") {
+TEST_CASE("random UUIDs are not detected as personal data", "[R33]") {
     std::mt19937 random(20261201);
     for (int i = 0; i < 10'000; ++i) {
         const auto uuid = random_uuid(random);
@@ -136,7 +136,7 @@ TEST_CASE("random UUIDs never look like personal data", "[R33]") {
     }
 }
 
-TEST_CASE("UUIDs of nothing but digits never look like personal data", "[R33]") {
+TEST_CASE("all-digit UUIDs are not detected as personal data", "[R33]") {
     std::mt19937 random(20261202);
     for (int i = 0; i < 10'000; ++i) {
         auto uuid = random_uuid(random);
@@ -148,7 +148,7 @@ TEST_CASE("UUIDs of nothing but digits never look like personal data", "[R33]") 
     }
 }
 
-TEST_CASE("every kind has words of its own and none has no words") {
+TEST_CASE("each kind of personal data has a description") {
     CHECK(describe(PersonalData::none).empty());
     CHECK(describe(PersonalData::email_address) == "an e-mail address");
     CHECK(describe(PersonalData::card_number) == "a payment card number");

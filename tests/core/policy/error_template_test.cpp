@@ -1,4 +1,4 @@
-// Errors in an API's own format: what goes where, escaped for the content type, and what a template may not be.
+// Tests the expansion, escaping and validation of error templates.
 
 #include "core/policy/error_template.hpp"
 
@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::string_view page = "https://api.example.com/.well-known/idempotency";
 
-ProblemResponse rendered(std::string content_type, std::string body, std::string detail = {}) {
+ProblemResponse render_template(std::string content_type, std::string body, std::string detail = {}) {
     Problem problem;
     problem.kind = ProblemKind::key_reused;
     problem.detail = std::move(detail);
@@ -26,28 +26,28 @@ ProblemResponse rendered(std::string content_type, std::string body, std::string
     return render(problem, page, {{ProblemKind::key_reused, ErrorTemplate{std::move(content_type), std::move(body)}}});
 }
 
-std::string fault(std::string content_type, std::string body) {
+std::string validation_error(std::string content_type, std::string body) {
     const auto valid = validate_template(ErrorTemplate{std::move(content_type), std::move(body)});
     return valid ? "" : valid.error().message;
 }
 
-constexpr std::string_view nasty = "a \"b\" \\ <c>&'d'\nend";
+constexpr std::string_view special_chars = "a \"b\" \\ <c>&'d'\nend";
 
 }  // namespace
 
-TEST_CASE("a template is filled with code and detail and status", "[R95]") {
-    const auto response = rendered("text/plain", "{status} {code}: {detail} {} {x y} {", "it differs");
+TEST_CASE("a template expands the code, detail and status placeholders", "[R95]") {
+    const auto response = render_template("text/plain", "{status} {code}: {detail} {} {x y} {", "it differs");
     CHECK(response.body == "409 key-reused: it differs {} {x y} {");
     CHECK(response.status == 409);
     CHECK(response.reason == "Conflict");
 }
 
-TEST_CASE("without a detail of its own a problem is explained as everywhere", "[R95]") {
-    CHECK(rendered("text/plain", "{detail}").body == explanation(ProblemKind::key_reused));
+TEST_CASE("the detail placeholder defaults to the standard explanation", "[R95]") {
+    CHECK(render_template("text/plain", "{detail}").body == explanation(ProblemKind::key_reused));
 }
 
-TEST_CASE("everything but content and its type stays as it is", "[R96][R99]") {
-    const auto response = rendered("application/vnd.api+json", "{\"errors\": [{\"code\": \"{code}\"}]}");
+TEST_CASE("a template changes no header except Content-Type", "[R96][R99]") {
+    const auto response = render_template("application/vnd.api+json", "{\"errors\": [{\"code\": \"{code}\"}]}");
     CHECK(response.fields ==
           Fields{{"Content-Type", "application/vnd.api+json"},
                  {"Cache-Control", "no-store"},
@@ -56,7 +56,7 @@ TEST_CASE("everything but content and its type stays as it is", "[R96][R99]") {
                  {"WWW-Authenticate", "Bearer"}});
 }
 
-TEST_CASE("a kind without a template is a problem document", "[R95]") {
+TEST_CASE("a problem without a template is rendered as a problem document", "[R95]") {
     Problem problem;
     problem.kind = ProblemKind::in_flight;
     const ErrorTemplates templates{{ProblemKind::key_reused, ErrorTemplate{"text/plain", "x"}}};
@@ -65,57 +65,59 @@ TEST_CASE("a kind without a template is a problem document", "[R95]") {
     CHECK(response.body == render(problem, page).body);
 }
 
-TEST_CASE("values are escaped as the content type asks", "[R95]") {
+TEST_CASE("placeholder values are escaped for JSON", "[R95]") {
     const auto type = GENERATE("application/json", "Application/JSON; charset=utf-8", "text/json",
                                "application/vnd.api+json", "application/problem+json");
     INFO(type);
-    const auto body = json::parse(rendered(type, "{\"m\": \"{detail}\", \"s\": {status}}", std::string(nasty)).body);
-    CHECK(body.at("m").as_string() == nasty);
+    const auto body =
+        json::parse(render_template(type, "{\"m\": \"{detail}\", \"s\": {status}}", std::string(special_chars)).body);
+    CHECK(body.at("m").as_string() == special_chars);
     CHECK(body.at("s").as_int64() == 409);
 }
 
-TEST_CASE("values are escaped in markup", "[R95]") {
+TEST_CASE("placeholder values are escaped for XML and HTML", "[R95]") {
     const auto type = GENERATE("application/xml", "text/xml", "application/soap+xml", "image/svg+xml", "text/html");
     INFO(type);
-    CHECK(rendered(type, "<e>{detail}</e>", std::string(nasty)).body ==
+    CHECK(render_template(type, "<e>{detail}</e>", std::string(special_chars)).body ==
           "<e>a &quot;b&quot; \\ &lt;c&gt;&amp;&#39;d&#39;\nend</e>");
 }
 
-TEST_CASE("values are left alone in other text", "[R95]") {
-    CHECK(rendered("text/plain", "{detail}", std::string(nasty)).body == nasty);
-    CHECK(rendered("application/jsonlines", "{detail}", std::string(nasty)).body == nasty);
+TEST_CASE("placeholder values are not escaped for other content types", "[R95]") {
+    CHECK(render_template("text/plain", "{detail}", std::string(special_chars)).body == special_chars);
+    CHECK(render_template("application/jsonlines", "{detail}", std::string(special_chars)).body == special_chars);
 }
 
-TEST_CASE("a value that looks like a placeholder is not filled again", "[R95]") {
-    CHECK(rendered("text/plain", "{detail}", "{status}").body == "{status}");
+TEST_CASE("placeholders are not expanded recursively", "[R95]") {
+    CHECK(render_template("text/plain", "{detail}", "{status}").body == "{status}");
 }
 
-TEST_CASE("sound templates have no fault") {
-    CHECK(fault("application/json", "{\"error\": \"{code}\", \"text\": \"{detail}\", \"status\": {status}}").empty());
-    CHECK(fault("application/json", "{\"a\":{\"b\":{}}}").empty());
-    CHECK(fault("text/plain", "{detail}").empty());
-    CHECK(fault("text/plain", "{ code } {0} {} { {{").empty());
+TEST_CASE("valid templates pass validation") {
+    CHECK(validation_error("application/json", "{\"error\": \"{code}\", \"text\": \"{detail}\", \"status\": {status}}")
+              .empty());
+    CHECK(validation_error("application/json", "{\"a\":{\"b\":{}}}").empty());
+    CHECK(validation_error("text/plain", "{detail}").empty());
+    CHECK(validation_error("text/plain", "{ code } {0} {} { {{").empty());
 }
 
-TEST_CASE("a name in braces that stands for nothing is a fault and the names that do are told") {
-    const auto why = fault("text/plain", "{titel}");
-    CHECK(why.find("{titel}") != std::string::npos);
-    CHECK(why.find("{detail}") != std::string::npos);
-    CHECK(!fault("application/json", "{\"a\": \"{message}\"}").empty());
-    CHECK(!fault("text/plain", "{Code}").empty());
+TEST_CASE("the error for an unknown placeholder lists the valid ones") {
+    const auto error = validation_error("text/plain", "{titel}");
+    CHECK(error.find("{titel}") != std::string::npos);
+    CHECK(error.find("{detail}") != std::string::npos);
+    CHECK(!validation_error("application/json", "{\"a\": \"{message}\"}").empty());
+    CHECK(!validation_error("text/plain", "{Code}").empty());
 }
 
-TEST_CASE("a JSON template that yields no JSON is a fault", "[R143]") {
-    CHECK(!fault("application/json", "{\"detail\": {detail}}").empty());
-    CHECK(!fault("application/json", "{\"detail\": \"{detail}\"").empty());
-    CHECK(!fault("application/vnd.api+json", "{detail}").empty());
-    CHECK(!fault("application/json", "not JSON").empty());
-    CHECK(fault("text/plain", "{\"detail\": {detail}").empty());
+TEST_CASE("a JSON template must expand to valid JSON", "[R143]") {
+    CHECK(!validation_error("application/json", "{\"detail\": {detail}}").empty());
+    CHECK(!validation_error("application/json", "{\"detail\": \"{detail}\"").empty());
+    CHECK(!validation_error("application/vnd.api+json", "{detail}").empty());
+    CHECK(!validation_error("application/json", "not JSON").empty());
+    CHECK(validation_error("text/plain", "{\"detail\": {detail}").empty());
 }
 
-TEST_CASE("an empty template is a fault", "[R143]") { CHECK(!fault("text/plain", "").empty()); }
+TEST_CASE("an empty template is rejected", "[R143]") { CHECK(!validation_error("text/plain", "").empty()); }
 
-TEST_CASE("a media type has a type and a subtype") {
+TEST_CASE("a media type requires a type and a subtype") {
     for (const auto good : {"application/json", "text/html; charset=utf-8", "application/vnd.api+json"}) {
         CHECK(validate_media_type(good).has_value());
     }
@@ -125,10 +127,10 @@ TEST_CASE("a media type has a type and a subtype") {
     }
 }
 
-TEST_CASE("problems that come before a route is known have no template") {
+TEST_CASE("problems that occur before routing cannot have a template") {
     for (const auto kind : all_problem_kinds()) {
-        const bool early = kind == ProblemKind::no_route || kind == ProblemKind::head_too_large;
-        CHECK(has_route(kind) == !early);
+        const bool before_routing = kind == ProblemKind::no_route || kind == ProblemKind::head_too_large;
+        CHECK(has_route(kind) == !before_routing);
     }
 }
 

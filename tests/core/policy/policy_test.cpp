@@ -7,7 +7,7 @@ namespace policy_policy_test {
 using oncegate::core::Policy;
 using oncegate::core::StatusSet;
 
-TEST_CASE("a status set is described by the shortest list of numbers and ranges", "[R91]") {
+TEST_CASE("a status set is formatted as a compact list of codes and ranges", "[R91]") {
     CHECK(StatusSet{}.describe().empty());
     CHECK(StatusSet{404}.describe() == "404");
     CHECK(StatusSet{308, 307}.describe() == "307, 308");
@@ -17,7 +17,7 @@ TEST_CASE("a status set is described by the shortest list of numbers and ranges"
     CHECK(StatusSet().add(100, 599).describe() == "100-599");
 }
 
-TEST_CASE("the status table has the documented defaults", "[R91][R144]") {
+TEST_CASE("the status lists have the documented defaults", "[R91][R144]") {
     const Policy policy;
     CHECK(policy.record.free_statuses.describe() == "307, 308, 401, 403, 407-409, 421, 423, 425, 429, 503");
     CHECK(policy.record.unknown_statuses.describe() == "502, 504");
@@ -26,7 +26,7 @@ TEST_CASE("the status table has the documented defaults", "[R91][R144]") {
     CHECK(!policy.record.free_statuses.contains(303));
 }
 
-TEST_CASE("a status outside the range of HTTP is in no set") {
+TEST_CASE("a status set does not contain out-of-range codes") {
     const auto all = StatusSet().add(100, 599);
     CHECK(!all.contains(-1));
     CHECK(!all.contains(99));

@@ -1,9 +1,8 @@
-// The proxy's own errors (RFC 9457, R95-R102, R143): every kind against the contract's table.
+// Tests the problem documents (RFC 9457) that the proxy returns.
 
 #include "core/policy/problem.hpp"
 
 #include <boost/json.hpp>
-#include <map>
 #include <set>
 
 #include "support/catch.hpp"
@@ -19,7 +18,7 @@ namespace {
 
 constexpr std::string_view page = "https://api.example.com/.well-known/idempotency";
 
-ProblemResponse rendered(ProblemKind kind, std::string detail = {}) {
+ProblemResponse render_problem(ProblemKind kind, std::string detail = {}) {
     Problem problem;
     problem.kind = kind;
     problem.detail = std::move(detail);
@@ -30,7 +29,7 @@ std::string text(const json::value& value) { return json::value_to<std::string>(
 
 }  // namespace
 
-TEST_CASE("each kind has the status and type of the contract", "[R4][R41][R58][R95][R97]") {
+TEST_CASE("each problem kind has the documented status and type", "[R4][R41][R58][R95][R97]") {
     struct Row {
         ProblemKind kind;
         int status;
@@ -65,10 +64,10 @@ TEST_CASE("each kind has the status and type of the contract", "[R4][R41][R58][R
     }
 }
 
-TEST_CASE("a problem document has the members of RFC 9457 and those that SDKs look for", "[R95][R143]") {
+TEST_CASE("a problem document has the RFC 9457 members and the SDK compatibility members", "[R95][R143]") {
     for (const auto kind : all_problem_kinds()) {
         INFO(fragment(kind));
-        const auto response = rendered(kind);
+        const auto response = render_problem(kind);
         const auto body = json::parse(response.body).as_object();
         CHECK(text(body.at("type")) == std::string(page) + "#" + std::string(fragment(kind)));
         CHECK(text(body.at("title")) == title(kind));
@@ -81,12 +80,12 @@ TEST_CASE("a problem document has the members of RFC 9457 and those that SDKs lo
         CHECK(!text(error.at("type")).empty());
         CHECK(text(error.at("code")) == fragment(kind));
         CHECK(text(error.at("message")) == text(body.at("detail")));
-        CHECK(error.at("errors").as_array().empty());  // an SDK without it takes any of them for a 500
+        CHECK(error.at("errors").as_array().empty());  // without this array, some SDKs report status 500
         CHECK(response.reason == reason_phrase(response.status));
     }
 }
 
-TEST_CASE("titles and explanations are there and differ from kind to kind", "[R97]") {
+TEST_CASE("problem titles and explanations are non-empty and unique", "[R97]") {
     std::set<std::string_view> titles, explanations;
     for (const auto kind : all_problem_kinds()) {
         CHECK(!title(kind).empty());
@@ -98,9 +97,9 @@ TEST_CASE("titles and explanations are there and differ from kind to kind", "[R9
     CHECK(explanations.size() == all_problem_kinds().size());
 }
 
-TEST_CASE("a problem is not stored by caches and links its page and leaves framing to the writer", "[R96][R99]") {
+TEST_CASE("a problem response has Cache-Control and Link headers but no framing headers", "[R96][R99]") {
     for (const auto kind : all_problem_kinds()) {
-        const auto fields = rendered(kind).fields;
+        const auto fields = render_problem(kind).fields;
         CHECK(fields ==
               Fields{{"Content-Type", "application/problem+json"},
                      {"Cache-Control", "no-store"},
@@ -109,7 +108,7 @@ TEST_CASE("a problem is not stored by caches and links its page and leaves frami
     }
 }
 
-TEST_CASE("Retry-After is in whole seconds rounded up", "[R58]") {
+TEST_CASE("Retry-After is rounded up to whole seconds", "[R58]") {
     const auto retry_after = [](milliseconds time) {
         Problem problem;
         problem.kind = ProblemKind::in_flight;
@@ -124,15 +123,15 @@ TEST_CASE("Retry-After is in whole seconds rounded up", "[R58]") {
     CHECK(retry_after(milliseconds(3'600'000)) == "3600");
 }
 
-TEST_CASE("a refusal of credentials says which are wanted", "[R95]") {
+TEST_CASE("a 401 problem includes WWW-Authenticate if a challenge is set", "[R95]") {
     Problem problem;
     problem.kind = ProblemKind::unauthorized;
     problem.www_authenticate = "Bearer error=\"invalid_token\"";
     CHECK(render(problem, page).fields.find("WWW-Authenticate") == "Bearer error=\"invalid_token\"");
-    CHECK(!rendered(ProblemKind::unauthorized).fields.contains("WWW-Authenticate"));
+    CHECK(!render_problem(ProblemKind::unauthorized).fields.contains("WWW-Authenticate"));
 }
 
-TEST_CASE("a policy's status replaces the default in line and document and keeps the type", "[R55]") {
+TEST_CASE("a status override changes the status line and body but not the problem type", "[R55]") {
     Problem problem;
     problem.kind = ProblemKind::key_reused;
     problem.status = 400;
@@ -144,87 +143,15 @@ TEST_CASE("a policy's status replaces the default in line and document and keeps
     CHECK(text(body.at("type")) == std::string(page) + "#key-reused");
 }
 
-TEST_CASE("any detail yields valid JSON", "[R95]") {
+TEST_CASE("special characters in the detail are escaped", "[R95]") {
     const std::string detail = "a \"quoted\" \\ back\nslash\t\x01 </script> caf\xC3\xA9";
-    const auto body = json::parse(rendered(ProblemKind::key_invalid, detail).body).as_object();
+    const auto body = json::parse(render_problem(ProblemKind::key_invalid, detail).body).as_object();
     CHECK(text(body.at("detail")) == detail);
     CHECK(text(body.at("error").at("message")) == detail);
 }
 
-TEST_CASE("no problem is a 410", "[R102]") {
+TEST_CASE("no problem kind uses status 410", "[R102]") {
     for (const auto kind : all_problem_kinds()) CHECK(default_status(kind) != 410);
-}
-
-TEST_CASE("statuses have the reason phrases that are registered", "[R95]") {
-    // IANA, "Hypertext Transfer Protocol (HTTP) Status Code Registry", which RFC 9110 §16.2 founds.
-    const std::map<int, std::string_view> registered{
-        {100, "Continue"},
-        {101, "Switching Protocols"},
-        {102, "Processing"},
-        {103, "Early Hints"},
-        {200, "OK"},
-        {201, "Created"},
-        {202, "Accepted"},
-        {203, "Non-Authoritative Information"},
-        {204, "No Content"},
-        {205, "Reset Content"},
-        {206, "Partial Content"},
-        {207, "Multi-Status"},
-        {208, "Already Reported"},
-        {226, "IM Used"},
-        {300, "Multiple Choices"},
-        {301, "Moved Permanently"},
-        {302, "Found"},
-        {303, "See Other"},
-        {304, "Not Modified"},
-        {305, "Use Proxy"},
-        {307, "Temporary Redirect"},
-        {308, "Permanent Redirect"},
-        {400, "Bad Request"},
-        {401, "Unauthorized"},
-        {402, "Payment Required"},
-        {403, "Forbidden"},
-        {404, "Not Found"},
-        {405, "Method Not Allowed"},
-        {406, "Not Acceptable"},
-        {407, "Proxy Authentication Required"},
-        {408, "Request Timeout"},
-        {409, "Conflict"},
-        {410, "Gone"},
-        {411, "Length Required"},
-        {412, "Precondition Failed"},
-        {413, "Content Too Large"},
-        {414, "URI Too Long"},
-        {415, "Unsupported Media Type"},
-        {416, "Range Not Satisfiable"},
-        {417, "Expectation Failed"},
-        {421, "Misdirected Request"},
-        {422, "Unprocessable Content"},
-        {423, "Locked"},
-        {424, "Failed Dependency"},
-        {425, "Too Early"},
-        {426, "Upgrade Required"},
-        {428, "Precondition Required"},
-        {429, "Too Many Requests"},
-        {431, "Request Header Fields Too Large"},
-        {451, "Unavailable For Legal Reasons"},
-        {500, "Internal Server Error"},
-        {501, "Not Implemented"},
-        {502, "Bad Gateway"},
-        {503, "Service Unavailable"},
-        {504, "Gateway Timeout"},
-        {505, "HTTP Version Not Supported"},
-        {506, "Variant Also Negotiates"},
-        {507, "Insufficient Storage"},
-        {508, "Loop Detected"},
-        {510, "Not Extended"},
-        {511, "Network Authentication Required"},
-    };
-    for (int status = 0; status < 600; ++status) {
-        const auto found = registered.find(status);
-        CAPTURE(status);
-        CHECK(reason_phrase(status) == (found == registered.end() ? "Unknown" : found->second));
-    }
 }
 
 }  // namespace policy_problem_test

@@ -1,4 +1,4 @@
-// What an attempt's end means for the record: failures by bytes on the wire, answers by the status table.
+// Tests the classification of upstream failures, responses and outcome probes.
 
 #include "core/record/classify.hpp"
 
@@ -16,16 +16,18 @@ using namespace std::chrono_literals;
 
 namespace {
 
-UpstreamOutcome answered(int status, std::string_view outcome_field = {}) {
-    UpstreamResponse answer;
-    answer.status = status;
-    answer.outcome_field = outcome_field;
-    return answer;
+UpstreamOutcome make_response(int status, std::string_view outcome_field = {}) {
+    UpstreamResponse response;
+    response.status = status;
+    response.outcome_field = outcome_field;
+    return response;
 }
 
-Disposition first(const Policy& policy, const UpstreamOutcome& outcome) { return classify(policy, outcome, 1); }
+Disposition classify_first(const Policy& policy, const UpstreamOutcome& outcome) {
+    return classify(policy, outcome, 1);
+}
 
-Policy with(UnknownOutcome rule) {
+Policy make_policy(UnknownOutcome rule) {
     Policy policy;
     policy.unknown_outcome = rule;
     return policy;
@@ -33,72 +35,74 @@ Policy with(UnknownOutcome rule) {
 
 }  // namespace
 
-TEST_CASE("a failure with nothing sent frees the key whatever the cause", "[R61]") {
+TEST_CASE("any failure before the request is sent releases the key", "[R61]") {
     for (const auto cause : {Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout}) {
         for (const auto rule :
              {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail}) {
-            CHECK(first(with(rule), Failure{cause, SendState::not_sent}) == Disposition::release);
+            CHECK(classify_first(make_policy(rule), Failure{cause, SendState::not_sent}) == Disposition::release);
         }
     }
 }
 
 TEST_CASE("a failure after the first byte leaves the outcome unknown", "[R62]") {
     for (const auto cause : {Failure::Cause::broken, Failure::Cause::timeout}) {
-        CHECK(first(with(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) == Disposition::unknown);
-        CHECK(first(with(UnknownOutcome::retry), Failure{cause, SendState::maybe_processed}) == Disposition::unknown);
-        CHECK(first(with(UnknownOutcome::fail), Failure{cause, SendState::maybe_processed}) ==
+        CHECK(classify_first(make_policy(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) ==
+              Disposition::unknown);
+        CHECK(classify_first(make_policy(UnknownOutcome::retry), Failure{cause, SendState::maybe_processed}) ==
+              Disposition::unknown);
+        CHECK(classify_first(make_policy(UnknownOutcome::fail), Failure{cause, SendState::maybe_processed}) ==
               Disposition::complete_failure);
     }
 }
 
-TEST_CASE("the default table frees and doubts exactly the listed statuses", "[R91][R144]") {
+TEST_CASE("by default a status is recorded unless it releases the key or means an unknown outcome", "[R91][R144]") {
     const Policy policy;
-    const std::vector<int> freeing{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
-    const std::vector<int> doubtful{502, 504};
+    const std::vector<int> free_statuses{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
+    const std::vector<int> unknown_statuses{502, 504};
     for (int status = 200; status < 600; ++status) {
         auto expected = Disposition::complete;
-        if (std::count(freeing.begin(), freeing.end(), status) > 0) expected = Disposition::release;
-        if (std::count(doubtful.begin(), doubtful.end(), status) > 0) expected = Disposition::unknown;
+        if (std::count(free_statuses.begin(), free_statuses.end(), status) > 0) expected = Disposition::release;
+        if (std::count(unknown_statuses.begin(), unknown_statuses.end(), status) > 0) expected = Disposition::unknown;
         INFO("status " << status);
-        CHECK(first(policy, answered(status)) == expected);
+        CHECK(classify_first(policy, make_response(status)) == expected);
     }
 }
 
-TEST_CASE("under fail a doubtful status is the result", "[R63]") {
-    CHECK(first(with(UnknownOutcome::fail), answered(502)) == Disposition::complete);
-    CHECK(first(with(UnknownOutcome::fail), answered(504)) == Disposition::complete);
+TEST_CASE("unknown_outcome: fail records an upstream 502 or 504", "[R63]") {
+    CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(502)) == Disposition::complete);
+    CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(504)) == Disposition::complete);
 }
 
-TEST_CASE("from the second attempt on nothing frees the key", "[R62]") {
-    const auto policy = with(UnknownOutcome::retry);
-    CHECK(classify(policy, answered(429), 2) == Disposition::unknown);
+TEST_CASE("only the first attempt can release the key", "[R62]") {
+    const auto policy = make_policy(UnknownOutcome::retry);
+    CHECK(classify(policy, make_response(429), 2) == Disposition::unknown);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 2) == Disposition::unknown);
-    CHECK(classify(policy, answered(201), 2) == Disposition::complete);
+    CHECK(classify(policy, make_response(201), 2) == Disposition::complete);
 }
 
-TEST_CASE("only an attempt that has told its name and would free its key may have noted more", "[R61][R62]") {
+TEST_CASE("a checkpoint lookup is needed only if the token was sent and the key would be released", "[R61][R62]") {
     Policy policy;
     const UpstreamOutcome unsent = Failure{Failure::Cause::unreachable, SendState::not_sent};
-    CHECK_FALSE(may_have_begun(policy, answered(503), Disposition::release));
+    CHECK_FALSE(may_have_checkpoint(policy, make_response(503), Disposition::release));
     policy.expose_token = true;
-    CHECK(may_have_begun(policy, answered(503), Disposition::release));
-    CHECK_FALSE(may_have_begun(policy, answered(503), Disposition::unknown));
-    CHECK_FALSE(may_have_begun(policy, answered(201), Disposition::complete));
-    CHECK_FALSE(may_have_begun(policy, unsent, Disposition::release));
+    CHECK(may_have_checkpoint(policy, make_response(503), Disposition::release));
+    CHECK_FALSE(may_have_checkpoint(policy, make_response(503), Disposition::unknown));
+    CHECK_FALSE(may_have_checkpoint(policy, make_response(201), Disposition::complete));
+    CHECK_FALSE(may_have_checkpoint(policy, unsent, Disposition::release));
 }
 
-TEST_CASE("what cannot be kept completes without a response", "[R86][R83]") {
-    UpstreamResponse answer;
-    answer.status = 200;
-    answer.storability = Storability::too_large;
-    CHECK(first(Policy(), answer) == Disposition::complete_unreplayable);
-    answer.storability = Storability::no_store;
-    CHECK(first(Policy(), answer) == Disposition::complete_unreplayable);
-    answer.status = 503;
-    CHECK(first(Policy(), answer) == Disposition::release);
+TEST_CASE("a response that cannot be stored completes the record as not replayable", "[R86][R83]") {
+    UpstreamResponse response;
+    response.status = 200;
+    response.storability = Storability::too_large;
+    CHECK(classify_first(Policy(), response) == Disposition::complete_unreplayable);
+    response.storability = Storability::no_store;
+    CHECK(classify_first(Policy(), response) == Disposition::complete_unreplayable);
+    response.status = 503;
+    CHECK(classify_first(Policy(), response) == Disposition::release);
 }
 
-TEST_CASE("a key is percent-encoded in the question about it", "[R62]") {
+TEST_CASE("the key is percent-encoded in the probe target", "[R62]") {
     AskRule rule;
     rule.get = "/payments/by-key/{key}/status?full=1";
     CHECK(probe_target(rule, "a b;c?\xC3\xA9") == "/payments/by-key/a%20b%3Bc%3F%C3%A9/status?full=1");
@@ -111,7 +115,7 @@ TEST_CASE("a key is percent-encoded in the question about it", "[R62]") {
     CHECK(probe_target(rule, "..") == "/by?key=..");
 }
 
-TEST_CASE("a key in which a server may see other segments is not put into a path", "[R62]") {
+TEST_CASE("a key that could allow path traversal is not inserted into a probe path", "[R62]") {
     using namespace std::string_view_literals;
     AskRule rule;
     for (const auto key : {"x/../../admin"sv, "a/b"sv, "..\\admin"sv, "..%2Fadmin"sv, "%2e%2e"sv, "a\0b"sv}) {
@@ -124,51 +128,50 @@ TEST_CASE("a key in which a server may see other segments is not put into a path
     CHECK(probe_target(rule, "x/..") == "/receipts?full=1&key=x%2F..");
 }
 
-TEST_CASE("an upstream that is asked can say done, not done, or nothing of use", "[R62]") {
+TEST_CASE("a probe response is classified by its status and the age of the record", "[R62]") {
     AskRule rule;
     rule.done = {200, 204};
     rule.not_done = {404};
     CHECK(classify_probe(rule, 204, 0ms) == ProbeResult::done);
     rule.not_done_after = 30s;
     CHECK(classify_probe(rule, 404, 30s) == ProbeResult::not_done);
-    CHECK(classify_probe(rule, 404, 29s) == ProbeResult::not_yet);  // it may still be at it
-    CHECK(classify_probe(rule, 500, 2h) == ProbeResult::unclear);
-    CHECK(classify_probe(rule, std::nullopt, 2h) == ProbeResult::unclear);
+    CHECK(classify_probe(rule, 404, 29s) == ProbeResult::not_yet);  // the request may still be running
+    CHECK(classify_probe(rule, 500, 2h) == ProbeResult::inconclusive);
+    CHECK(classify_probe(rule, std::nullopt, 2h) == ProbeResult::inconclusive);
 }
 
-TEST_CASE("an unknown record says for people why it is unknown", "[R62]") {
-    CHECK(reason_text(Failure{Failure::Cause::timeout, SendState::maybe_processed}) ==
-          "the upstream did not answer in time");
+TEST_CASE("each unknown outcome has a human-readable reason", "[R62]") {
+    CHECK(reason_text(Failure{Failure::Cause::timeout, SendState::maybe_processed}) == "the upstream timed out");
     CHECK(reason_text(Failure{Failure::Cause::broken, SendState::maybe_processed}) ==
-          "the upstream broke off after the request was sent");
+          "the upstream connection failed after the request was sent");
     CHECK(reason_text(Failure{Failure::Cause::unreachable, SendState::not_sent}) ==
           "the upstream could not be reached");
-    CHECK(reason_text(answered(502)) == "the upstream answered 502");
+    CHECK(reason_text(make_response(502)) == "the upstream returned status 502");
 }
 
-TEST_CASE("the upstream overrules the table only where the policy lets it", "[R91]") {
+TEST_CASE("Idempotency-Outcome overrides the status lists only with upstream_decides", "[R91]") {
     Policy policy;
-    CHECK(first(policy, answered(200, "free")) == Disposition::complete);
+    CHECK(classify_first(policy, make_response(200, "free")) == Disposition::complete);
     policy.record.upstream_decides = true;
-    CHECK(first(policy, answered(200, "free")) == Disposition::release);
-    CHECK(first(policy, answered(503, "record")) == Disposition::complete);
-    CHECK(first(policy, answered(200, "unknown")) == Disposition::unknown);
-    CHECK(first(policy, answered(200, "nonsense")) == Disposition::complete);
-    CHECK(classify(policy, answered(200, "free"), 2) == Disposition::unknown);
+    CHECK(classify_first(policy, make_response(200, "free")) == Disposition::release);
+    CHECK(classify_first(policy, make_response(503, "record")) == Disposition::complete);
+    CHECK(classify_first(policy, make_response(200, "unknown")) == Disposition::unknown);
+    CHECK(classify_first(policy, make_response(200, "nonsense")) == Disposition::complete);
+    CHECK(classify(policy, make_response(200, "free"), 2) == Disposition::unknown);
 }
 
-TEST_CASE("a request that the server refused counts as not sent", "[R61]") {
+TEST_CASE("a refused stream counts as not sent", "[R61]") {
     const auto cause = GENERATE(Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout);
     auto policy =
-        with(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));
+        make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));
     const Failure refused{cause, SendState::refused};
     const Failure not_sent{cause, SendState::not_sent};
-    CHECK(first(policy, refused) == Disposition::release);
+    CHECK(classify_first(policy, refused) == Disposition::release);
     CHECK(classify(policy, refused, 2) == classify(policy, not_sent, 2));
     policy.expose_token = true;
-    CHECK_FALSE(may_have_begun(policy, refused, Disposition::release));
+    CHECK_FALSE(may_have_checkpoint(policy, refused, Disposition::release));
     policy.delivery = Delivery::async;
-    CHECK(first(policy, refused) == Disposition::retryable);
+    CHECK(classify_first(policy, refused) == Disposition::retryable);
 }
 
 }  // namespace record_classify_test

@@ -1,5 +1,4 @@
-// Every state against every policy answer: first the rules that must hold for all of them, then the documented cases
-// one by one.
+// Tests decide(): first the invariants for all combinations of state and policy, then the documented cases.
 
 #include "core/record/decide.hpp"
 
@@ -20,7 +19,7 @@ constexpr std::array in_flight_actions{InFlightRule::Action::reject, InFlightRul
 constexpr std::array unknown_rules{UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry,
                                    UnknownOutcome::fail};
 
-Record standing_in(State state) {
+Record make_record(State state) {
     Record record;
     record.state = state;
     return record;
@@ -36,7 +35,7 @@ bool is_rejected_as(const Action& action, ProblemKind kind) {
     return reject != nullptr && reject->kind == kind;
 }
 
-/// Calls `check(policy, record, facts, action)` for the whole product of states, rules and facts.
+/// Calls `check(policy, record, input, action)` for every combination of state, policy and input.
 template <class Check>
 void for_every_case(Check check) {
     for (const auto state : states) {
@@ -47,9 +46,9 @@ void for_every_case(Check check) {
                         Policy policy;
                         policy.in_flight.action = action;
                         policy.unknown_outcome = rule;
-                        const auto record = standing_in(state);
-                        const DecisionInput facts{matches, may_wait};
-                        check(policy, record, facts, decide(policy, &record, facts));
+                        const auto record = make_record(state);
+                        const DecisionInput input{matches, may_wait};
+                        check(policy, record, input, decide(policy, &record, input));
                     }
                 }
             }
@@ -59,87 +58,87 @@ void for_every_case(Check check) {
 
 }  // namespace
 
-TEST_CASE("a claim that nothing stood against is forwarded", "[R57]") {
+TEST_CASE("a request is forwarded after a successful claim", "[R57]") {
     const Policy policy;
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
-TEST_CASE("only an unknown record of the same request is ever touched by another forward", "[R62][R63]") {
-    for_every_case([](const Policy& policy, const Record& record, const DecisionInput& facts, const Action& action) {
+TEST_CASE("a takeover or probe requires an unknown record with a matching fingerprint", "[R62][R63]") {
+    for_every_case([](const Policy& policy, const Record& record, const DecisionInput& input, const Action& action) {
         const bool expired = record.state == State::tombstone && policy.after_ttl == AfterTtl::execute;
         CHECK(std::holds_alternative<Forward>(action) == expired);
-        if (expired) return;  // a claim finds nothing there
+        if (expired) return;  // the key can be claimed as new
         if (!reaches_upstream(action) && !std::holds_alternative<RecordFailure>(action)) return;
         CHECK(record.state == State::unknown);
-        CHECK(facts.fingerprint_matches);
+        CHECK(input.fingerprint_matches);
         CHECK(policy.unknown_outcome != UnknownOutcome::hold);
     });
 }
 
-TEST_CASE("another request under the same key is refused whatever became of the first", "[R41][R53]") {
-    for_every_case([](const Policy&, const Record& record, const DecisionInput& facts, const Action& action) {
-        if (facts.fingerprint_matches || record.state == State::tombstone) return;
+TEST_CASE("a fingerprint mismatch is rejected in every live state", "[R41][R53]") {
+    for_every_case([](const Policy&, const Record& record, const DecisionInput& input, const Action& action) {
+        if (input.fingerprint_matches || record.state == State::tombstone) return;
         CHECK(is_rejected_as(action, ProblemKind::key_reused));
     });
 }
 
-TEST_CASE("a replay is given for a completed record of the same request and for nothing else", "[R74]") {
-    for_every_case([](const Policy&, const Record& record, const DecisionInput& facts, const Action& action) {
-        const bool due = record.state == State::completed && facts.fingerprint_matches;
-        CHECK(std::holds_alternative<Replay>(action) == due);
+TEST_CASE("only a completed record with a matching fingerprint is replayed", "[R74]") {
+    for_every_case([](const Policy&, const Record& record, const DecisionInput& input, const Action& action) {
+        const bool expected = record.state == State::completed && input.fingerprint_matches;
+        CHECK(std::holds_alternative<Replay>(action) == expected);
     });
 }
 
-TEST_CASE("waiting needs a policy that waits and a request that still may", "[R59]") {
-    for_every_case([](const Policy& policy, const Record& record, const DecisionInput& facts, const Action& action) {
-        const bool due = record.state == State::in_flight && facts.fingerprint_matches &&
-                         policy.in_flight.action == InFlightRule::Action::wait && facts.may_wait;
-        CHECK(std::holds_alternative<Wait>(action) == due);
+TEST_CASE("a duplicate waits only if the policy allows it and time remains", "[R59]") {
+    for_every_case([](const Policy& policy, const Record& record, const DecisionInput& input, const Action& action) {
+        const bool expected = record.state == State::in_flight && input.fingerprint_matches &&
+                              policy.in_flight.action == InFlightRule::Action::wait && input.may_wait;
+        CHECK(std::holds_alternative<Wait>(action) == expected);
     });
 }
 
-TEST_CASE("with the fingerprint off no request is ever another one", "[R50]") {
+TEST_CASE("fingerprint: off ignores a mismatch", "[R50]") {
     Policy policy;
     policy.fingerprint.off = true;
-    const auto record = standing_in(State::completed);
+    const auto record = make_record(State::completed);
     CHECK(std::holds_alternative<Replay>(decide(policy, &record, {.fingerprint_matches = false})));
 }
 
-TEST_CASE("an unknown outcome is answered by the policy", "[R62][R63]") {
-    const auto record = standing_in(State::unknown);
-    const auto under = [&](UnknownOutcome rule) {
+TEST_CASE("unknown_outcome selects the action for an unknown record", "[R62][R63]") {
+    const auto record = make_record(State::unknown);
+    const auto decide_with = [&](UnknownOutcome rule) {
         Policy policy;
         policy.unknown_outcome = rule;
         return decide(policy, &record, {});
     };
-    CHECK(is_rejected_as(under(UnknownOutcome::hold), ProblemKind::outcome_unknown));
-    CHECK(std::holds_alternative<Probe>(under(UnknownOutcome::ask)));
-    CHECK(std::holds_alternative<TakeOver>(under(UnknownOutcome::retry)));
-    CHECK(std::holds_alternative<RecordFailure>(under(UnknownOutcome::fail)));
+    CHECK(is_rejected_as(decide_with(UnknownOutcome::hold), ProblemKind::outcome_unknown));
+    CHECK(std::holds_alternative<Probe>(decide_with(UnknownOutcome::ask)));
+    CHECK(std::holds_alternative<TakeOver>(decide_with(UnknownOutcome::retry)));
+    CHECK(std::holds_alternative<RecordFailure>(decide_with(UnknownOutcome::fail)));
 }
 
-TEST_CASE("a running request is answered 409 at once or when patience is over", "[R58][R59]") {
-    const auto record = standing_in(State::in_flight);
+TEST_CASE("a duplicate of an in-flight request is rejected if it cannot wait", "[R58][R59]") {
+    const auto record = make_record(State::in_flight);
     Policy policy;
     CHECK(is_rejected_as(decide(policy, &record, {}), ProblemKind::in_flight));
     policy.in_flight.action = InFlightRule::Action::wait;
     CHECK(is_rejected_as(decide(policy, &record, {.may_wait = false}), ProblemKind::in_flight));
 }
 
-TEST_CASE("what is executed but not kept has a problem of its own", "[R86]") {
-    const auto record = standing_in(State::not_replayable);
+TEST_CASE("a retry is rejected if the record is not replayable", "[R86]") {
+    const auto record = make_record(State::not_replayable);
     CHECK(is_rejected_as(decide(Policy(), &record, {}), ProblemKind::not_replayable));
 }
 
-TEST_CASE("a remembered key is refused as expired without comparing requests", "[R106]") {
-    const auto record = standing_in(State::tombstone);
+TEST_CASE("after_ttl: reject reports an expired key regardless of the fingerprint", "[R106]") {
+    const auto record = make_record(State::tombstone);
     Policy policy;
     policy.after_ttl = AfterTtl::reject;
     CHECK(is_rejected_as(decide(policy, &record, {.fingerprint_matches = false}), ProblemKind::key_expired));
 }
 
-TEST_CASE("a key that expires while it is looked at is claimed anew where it may be", "[R106]") {
-    const auto record = standing_in(State::tombstone);
+TEST_CASE("after_ttl: execute allows an expired key to be claimed again", "[R106]") {
+    const auto record = make_record(State::tombstone);
     CHECK(std::holds_alternative<Forward>(decide(Policy(), &record, {.fingerprint_matches = false})));
 }
 

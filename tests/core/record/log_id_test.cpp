@@ -1,4 +1,4 @@
-// Names for logs: stable under one secret, useless without it, and a way back to the record for who has it.
+// Tests the pseudonymous IDs of records and fingerprints in logs.
 
 #include "core/record/log_id.hpp"
 
@@ -13,7 +13,7 @@ using namespace oncegate::core;
 
 namespace {
 
-RecordId some_id(std::uint8_t seed) {
+RecordId make_id(std::uint8_t seed) {
     RecordId id{};
     for (std::size_t i = 0; i < id.size(); ++i) id[i] = static_cast<std::uint8_t>(seed + i);
     return id;
@@ -21,41 +21,41 @@ RecordId some_id(std::uint8_t seed) {
 
 }  // namespace
 
-TEST_CASE("a name is the same under one secret and another under another", "[R40]") {
-    const LogIdCodec one("secret");
-    const LogIdCodec again("secret");
-    const LogIdCodec other("Secret");
-    const auto id = some_id(1);
-    CHECK(one.of_record(id).size() == 32);
-    CHECK(one.of_record(id) == again.of_record(id));
-    CHECK(one.of_record(id) != other.of_record(id));
-    CHECK(one.of_record(id) != one.of_record(some_id(2)));
-    CHECK(one.of_record(id) != to_hex(id, 32));
-    CHECK(one.of_fingerprint(id).size() == 16);
-    CHECK(one.of_fingerprint(id) == again.of_fingerprint(id));
-    CHECK(one.of_fingerprint(id) != other.of_fingerprint(id));
-    CHECK(one.of_fingerprint(id) != to_hex(id, 16));
+TEST_CASE("log IDs are deterministic and depend on the secret", "[R40]") {
+    const LogIdCodec codec("secret");
+    const LogIdCodec same_secret("secret");
+    const LogIdCodec other_secret("Secret");
+    const auto id = make_id(1);
+    CHECK(codec.encode_record(id).size() == 32);
+    CHECK(codec.encode_record(id) == same_secret.encode_record(id));
+    CHECK(codec.encode_record(id) != other_secret.encode_record(id));
+    CHECK(codec.encode_record(id) != codec.encode_record(make_id(2)));
+    CHECK(codec.encode_record(id) != to_hex(id, 32));
+    CHECK(codec.hash_fingerprint(id).size() == 16);
+    CHECK(codec.hash_fingerprint(id) == same_secret.hash_fingerprint(id));
+    CHECK(codec.hash_fingerprint(id) != other_secret.hash_fingerprint(id));
+    CHECK(codec.hash_fingerprint(id) != to_hex(id, 16));
 }
 
-TEST_CASE("a name leads back to its record, for who has the secret", "[R40]") {
-    const LogIdCodec names("secret");
-    const auto id = some_id(7);
-    const auto found = names.decode(names.of_record(id));
-    REQUIRE(found);
-    CHECK(std::equal(found->begin(), found->end(), id.begin()));
-    CHECK(LogIdCodec("another").decode(names.of_record(id)) != found);
-    for (const auto* none : {"", "91ab", "no hexadecimal digits are in here", "0123456789abcdef0123456789abcdeg"})
-        CHECK_FALSE(names.decode(none));
+TEST_CASE("a log ID decodes to its record only with the same secret", "[R40]") {
+    const LogIdCodec codec("secret");
+    const auto id = make_id(7);
+    const auto decoded = codec.decode(codec.encode_record(id));
+    REQUIRE(decoded);
+    CHECK(std::equal(decoded->begin(), decoded->end(), id.begin()));
+    CHECK(LogIdCodec("another").decode(codec.encode_record(id)) != decoded);
+    for (const auto* invalid : {"", "91ab", "no hexadecimal digits are in here", "0123456789abcdef0123456789abcdeg"})
+        CHECK_FALSE(codec.decode(invalid));
 }
 
-TEST_CASE("a secret that was learned counts from then on, and no other after it", "[R40]") {
-    LogIdCodec names("random at first");
-    const auto id = some_id(3);
-    names.set_shared_secret("shared");
-    CHECK(names.of_record(id) == LogIdCodec("shared").of_record(id));
-    names.set_shared_secret("too late");
-    CHECK(names.of_record(id) == LogIdCodec("shared").of_record(id));
-    CHECK(names.of_fingerprint(id) == LogIdCodec("shared").of_fingerprint(id));
+TEST_CASE("the shared secret can be set only once", "[R40]") {
+    LogIdCodec codec("random at first");
+    const auto id = make_id(3);
+    codec.set_shared_secret("shared");
+    CHECK(codec.encode_record(id) == LogIdCodec("shared").encode_record(id));
+    codec.set_shared_secret("too late");
+    CHECK(codec.encode_record(id) == LogIdCodec("shared").encode_record(id));
+    CHECK(codec.hash_fingerprint(id) == LogIdCodec("shared").hash_fingerprint(id));
 }
 
 }  // namespace record_log_id_test

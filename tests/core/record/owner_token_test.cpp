@@ -1,4 +1,4 @@
-// Names of claims: nobody can guess one, and those of one time lie side by side in an index.
+// Tests the time prefix and randomness of owner tokens.
 
 #include <set>
 #include <thread>
@@ -14,28 +14,28 @@ using core::OwnerToken;
 using std::chrono::seconds;
 using std::chrono::system_clock;
 
-TEST_CASE("a claim's name begins with the seconds since 1970") {
+TEST_CASE("an owner token starts with the Unix time") {
     const auto token = core::new_owner_token(system_clock::time_point(seconds(0x6A0B0C0D)));
     CHECK(std::vector<int>(token.begin(), token.begin() + 4) == std::vector<int>{0x6A, 0x0B, 0x0C, 0x0D});
 }
 
-TEST_CASE("claims of one second that are made side by side have names of their own") {
-    constexpr std::size_t each = 200;  // more than are drawn at a time
+TEST_CASE("owner tokens generated concurrently in the same second are unique") {
+    constexpr std::size_t per_thread = 200;  // enough to refill the pool of random bytes
     const system_clock::time_point now{seconds(1)};
-    std::vector<std::vector<OwnerToken>> made(2);
+    std::vector<std::vector<OwnerToken>> results(2);
     std::vector<std::thread> threads;
-    for (auto& tokens : made) {
+    for (auto& tokens : results) {
         threads.emplace_back([&tokens, now] {
-            for (std::size_t i = 0; i < each; ++i) tokens.push_back(core::new_owner_token(now));
+            for (std::size_t i = 0; i < per_thread; ++i) tokens.push_back(core::new_owner_token(now));
         });
     }
     for (auto& thread : threads) thread.join();
     std::set<OwnerToken> distinct;
-    for (const auto& tokens : made) distinct.insert(tokens.begin(), tokens.end());
-    CHECK(distinct.size() == 2 * each);
+    for (const auto& tokens : results) distinct.insert(tokens.begin(), tokens.end());
+    CHECK(distinct.size() == 2 * per_thread);
 }
 
-TEST_CASE("all twelve random bytes of a claim's name vary") {
+TEST_CASE("every random bit of an owner token varies") {
     const system_clock::time_point now{seconds(1)};
     OwnerToken seen_set{};
     OwnerToken seen_clear{};

@@ -8,13 +8,13 @@ using namespace oncegate::core;
 using namespace oncegate::http;
 
 constexpr std::string_view now = "Mon, 30 Nov 2026 18:00:00 GMT";
-constexpr std::string_view then = "Mon, 30 Nov 2026 12:00:00 GMT";
+constexpr std::string_view original_date = "Mon, 30 Nov 2026 12:00:00 GMT";
 
-TEST_CASE("a replay is what was stored and the marker", "[R74][R79][R80][R81][R82]") {
-    const Fields stored{{"Set-Cookie", "a=1"}, {"Date", then},  {"content-TYPE", "x"},
-                        {"set-cookie", "b=2"}, {"Link", "<a>"}, {"link", "<b>"}};
+TEST_CASE("a replay contains the stored headers followed by the marker", "[R74][R79][R80][R81][R82]") {
+    const Fields stored{{"Set-Cookie", "a=1"}, {"Date", original_date}, {"content-TYPE", "x"},
+                        {"set-cookie", "b=2"}, {"Link", "<a>"},         {"link", "<b>"}};
     CHECK(for_replay(stored, ReplayRule{}, now) == Fields{{"Set-Cookie", "a=1"},
-                                                          {"Date", then},
+                                                          {"Date", original_date},
                                                           {"content-TYPE", "x"},
                                                           {"set-cookie", "b=2"},
                                                           {"Link", "<a>"},
@@ -22,27 +22,27 @@ TEST_CASE("a replay is what was stored and the marker", "[R74][R79][R80][R81][R8
                                                           {"Idempotent-Replayed", "true"}});
 }
 
-TEST_CASE("a replay carries exactly one marker as the policy names it", "[R81]") {
+TEST_CASE("the replay marker appears once and can be renamed or disabled", "[R81]") {
     const Fields stored{{"idempotent-replayed", "false"}, {"A", "b"}, {"Idempotent-Replayed", "true"}};
     CHECK(for_replay(stored, ReplayRule{}, now) == Fields{{"A", "b"}, {"Idempotent-Replayed", "true"}});
-    ReplayRule named;
-    named.marker = "X-Replayed";
-    CHECK(for_replay(Fields{{"A", "b"}}, named, now) == Fields{{"A", "b"}, {"X-Replayed", "true"}});
-    ReplayRule without;
-    without.marker.clear();
-    CHECK(for_replay(Fields{{"A", "b"}}, without, now) == Fields{{"A", "b"}});
+    ReplayRule custom_marker;
+    custom_marker.marker = "X-Replayed";
+    CHECK(for_replay(Fields{{"A", "b"}}, custom_marker, now) == Fields{{"A", "b"}, {"X-Replayed", "true"}});
+    ReplayRule no_marker;
+    no_marker.marker.clear();
+    CHECK(for_replay(Fields{{"A", "b"}}, no_marker, now) == Fields{{"A", "b"}});
 }
 
-TEST_CASE("with a date of now a replay carries one Date where the first one stood", "[R80]") {
+TEST_CASE("replay.date: now replaces the first Date header and removes the others", "[R80]") {
     ReplayRule rule;
     rule.date = ReplayRule::Date::now;
     rule.marker.clear();
-    CHECK(for_replay(Fields{{"A", "b"}, {"date", then}, {"C", "d"}, {"Date", then}}, rule, now) ==
+    CHECK(for_replay(Fields{{"A", "b"}, {"date", original_date}, {"C", "d"}, {"Date", original_date}}, rule, now) ==
           Fields{{"A", "b"}, {"date", now}, {"C", "d"}});
     CHECK(for_replay(Fields{{"A", "b"}}, rule, now) == Fields{{"A", "b"}, {"Date", now}});
 }
 
-TEST_CASE("a replay leaves out what the policy excludes", "[R82]") {
+TEST_CASE("a replay omits excluded headers", "[R82]") {
     ReplayRule rule;
     rule.marker.clear();
     rule.exclude_headers = {"Set-Cookie", "x-trace"};
@@ -50,7 +50,7 @@ TEST_CASE("a replay leaves out what the policy excludes", "[R82]") {
           Fields{{"A", "b"}});
 }
 
-TEST_CASE("a replay does not ask for a retry", "[R146]") {
+TEST_CASE("a replay sets should-retry headers to false", "[R146]") {
     ReplayRule rule;
     rule.marker.clear();
     CHECK(for_replay(Fields{{"X-Should-Retry", "true"}, {"stripe-should-retry", "True"}}, rule, now) ==

@@ -1,5 +1,4 @@
-// What becomes of requests that the proxy sends by itself: by record, by the end of an attempt, and by how often it was
-// tried.
+// Tests the scheduling rules for background delivery.
 
 #include "core/record/retry_schedule.hpp"
 
@@ -15,7 +14,7 @@ namespace {
 
 constexpr std::int64_t created_ms = 1'000;
 
-Policy inbox(UnknownOutcome rule) {
+Policy async_policy(UnknownOutcome rule) {
     Policy policy;
     policy.delivery = Delivery::async;
     policy.unknown_outcome = rule;
@@ -23,7 +22,7 @@ Policy inbox(UnknownOutcome rule) {
     return policy;
 }
 
-Record standing_in(State state) {
+Record make_record(State state) {
     Record record;
     record.state = state;
     record.created_ms = created_ms;
@@ -32,129 +31,129 @@ Record standing_in(State state) {
     return record;
 }
 
-Disposition after_status(int status, std::string_view outcome_field = {}, UnknownOutcome rule = UnknownOutcome::retry) {
-    auto policy = inbox(rule);
+Disposition classify_status(int status, std::string_view outcome_field = {},
+                            UnknownOutcome rule = UnknownOutcome::retry) {
+    auto policy = async_policy(rule);
     policy.record.upstream_decides = !outcome_field.empty();
-    UpstreamResponse answer;
-    answer.status = status;
-    answer.outcome_field = outcome_field;
-    return classify(policy, answer, 1);
+    UpstreamResponse response;
+    response.status = status;
+    response.outcome_field = outcome_field;
+    return classify(policy, response, 1);
 }
 
-RetryDecision::Kind step_after(UnknownOutcome rule, Disposition verdict) {
-    return after_attempt(inbox(rule), verdict, 1, {}).kind;
+RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
+    return decide_retry(async_policy(rule), disposition, 1, {}).kind;
 }
 
 }  // namespace
 
-TEST_CASE("duplicates of a message get the accepted answer whatever became of it") {
-    const auto policy = inbox(UnknownOutcome::retry);
+TEST_CASE("a duplicate asynchronous request is acknowledged in every live state") {
+    const auto policy = async_policy(UnknownOutcome::retry);
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
-        const auto record = standing_in(state);
+        const auto record = make_record(state);
         CHECK(std::holds_alternative<Accept>(decide(policy, &record, {})));
         const auto other = decide(policy, &record, {.fingerprint_matches = false});
         CHECK(std::get<Reject>(other).kind == ProblemKind::key_reused);
     }
-    const auto expired = standing_in(State::tombstone);
+    const auto expired = make_record(State::tombstone);
     CHECK(std::holds_alternative<Forward>(decide(policy, &expired, {})));
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
-TEST_CASE("only success completes a message, and nothing frees its key") {
-    CHECK(after_status(200) == Disposition::complete);
-    CHECK(after_status(204) == Disposition::complete);
-    CHECK(after_status(302) == Disposition::permanent_failure);
-    CHECK(after_status(400) == Disposition::permanent_failure);
-    CHECK(after_status(410) == Disposition::permanent_failure);
-    CHECK(after_status(429) == Disposition::retryable);
-    CHECK(after_status(503) == Disposition::retryable);
-    CHECK(after_status(500) == Disposition::unknown);
-    CHECK(after_status(502) == Disposition::unknown);
-    CHECK(after_status(400, "record") == Disposition::complete);
-    CHECK(after_status(200, "free") == Disposition::retryable);
-    CHECK(after_status(200, "unknown") == Disposition::unknown);
-    const auto policy = inbox(UnknownOutcome::retry);
+TEST_CASE("asynchronous delivery completes only on success and never releases the key") {
+    CHECK(classify_status(200) == Disposition::complete);
+    CHECK(classify_status(204) == Disposition::complete);
+    CHECK(classify_status(302) == Disposition::permanent_failure);
+    CHECK(classify_status(400) == Disposition::permanent_failure);
+    CHECK(classify_status(410) == Disposition::permanent_failure);
+    CHECK(classify_status(429) == Disposition::retryable);
+    CHECK(classify_status(503) == Disposition::retryable);
+    CHECK(classify_status(500) == Disposition::unknown);
+    CHECK(classify_status(502) == Disposition::unknown);
+    CHECK(classify_status(400, "record") == Disposition::complete);
+    CHECK(classify_status(200, "free") == Disposition::retryable);
+    CHECK(classify_status(200, "unknown") == Disposition::unknown);
+    const auto policy = async_policy(UnknownOutcome::retry);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 1) == Disposition::retryable);
     CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, 1) == Disposition::unknown);
 }
 
-TEST_CASE("a kept request is sent while its outcome is open, waited for while somebody is at it, else forgotten",
-          "[R63]") {
+TEST_CASE("a due request is sent, deferred or dropped according to the state of its record", "[R63]") {
     const auto step = [](State state) {
-        const auto record = standing_in(state);
-        return when_due(&record, created_ms).kind;
+        const auto record = make_record(state);
+        return due_action(&record, created_ms).kind;
     };
     CHECK(step(State::unknown) == DueAction::Kind::send);
     CHECK(step(State::in_flight) == DueAction::Kind::wait);
     for (const auto state : {State::completed, State::not_replayable, State::tombstone})
         CHECK(step(state) == DueAction::Kind::drop);
-    CHECK(when_due(nullptr, created_ms).kind == DueAction::Kind::drop);
-    const auto of_another_life = standing_in(State::unknown);
-    CHECK(when_due(&of_another_life, created_ms + 1).kind == DueAction::Kind::drop);
+    CHECK(due_action(nullptr, created_ms).kind == DueAction::Kind::drop);
+    const auto replaced_record = make_record(State::unknown);
+    CHECK(due_action(&replaced_record, created_ms + 1).kind == DueAction::Kind::drop);
 }
 
-TEST_CASE("one that runs is looked at again when its lease would have passed, and once a minute") {
-    auto record = standing_in(State::in_flight);
-    CHECK(when_due(&record, created_ms).pause == milliseconds(5'000));
+TEST_CASE("an in-flight record is checked at lease expiry and at least once a minute") {
+    auto record = make_record(State::in_flight);
+    CHECK(due_action(&record, created_ms).pause == milliseconds(5'000));
     record.lease_until_ms = record.now_ms + 3'600'000;
-    CHECK(when_due(&record, created_ms).pause == milliseconds(60'000));
+    CHECK(due_action(&record, created_ms).pause == milliseconds(60'000));
     record.lease_until_ms = record.now_ms;
-    CHECK(when_due(&record, created_ms).pause == milliseconds(1));
+    CHECK(due_action(&record, created_ms).pause == milliseconds(1));
 }
 
-TEST_CASE("what the upstream did not take is sent again, and what it may have done only under retry", "[R62][R63]") {
+TEST_CASE("retryable failures are always retried and unknown outcomes only if the policy allows it", "[R62][R63]") {
     for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::retry}) {
-        CHECK(step_after(rule, Disposition::complete) == RetryDecision::Kind::done);
-        CHECK(step_after(rule, Disposition::complete_unreplayable) == RetryDecision::Kind::done);
-        CHECK(step_after(rule, Disposition::retryable) == RetryDecision::Kind::again);
-        CHECK(step_after(rule, Disposition::permanent_failure) == RetryDecision::Kind::give_up);
+        CHECK(next_step(rule, Disposition::complete) == RetryDecision::Kind::done);
+        CHECK(next_step(rule, Disposition::complete_unreplayable) == RetryDecision::Kind::done);
+        CHECK(next_step(rule, Disposition::retryable) == RetryDecision::Kind::retry);
+        CHECK(next_step(rule, Disposition::permanent_failure) == RetryDecision::Kind::dead_letter);
     }
-    CHECK(step_after(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Kind::again);
-    CHECK(step_after(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Kind::give_up);
-    CHECK(sends_once(inbox(UnknownOutcome::hold)));
-    CHECK_FALSE(sends_once(inbox(UnknownOutcome::retry)));
+    CHECK(next_step(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Kind::retry);
+    CHECK(next_step(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Kind::dead_letter);
+    CHECK(sends_once(async_policy(UnknownOutcome::hold)));
+    CHECK_FALSE(sends_once(async_policy(UnknownOutcome::retry)));
 }
 
-TEST_CASE("an upstream that asks for more time gets it, up to the longest pause") {
-    auto policy = inbox(UnknownOutcome::retry);
+TEST_CASE("Retry-After extends the delay up to the maximum backoff") {
+    auto policy = async_policy(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
-    const auto pause = [&](milliseconds asked) {
-        return after_attempt(policy, Disposition::retryable, 2, asked).pause.count();
+    const auto pause = [&](milliseconds retry_after) {
+        return decide_retry(policy, Disposition::retryable, 2, retry_after).pause.count();
     };
     CHECK(pause(milliseconds(3'000)) == 10'000);
     CHECK(pause(milliseconds(12'000)) == 12'000);
     CHECK(pause(milliseconds(3'600'000)) == 30'000);
 }
 
-TEST_CASE("pauses double up to the longest, and after the last attempt a request is given up") {
-    auto policy = inbox(UnknownOutcome::retry);
+TEST_CASE("backoff doubles up to the maximum and the last failure creates a dead letter") {
+    auto policy = async_policy(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](std::uint32_t attempts) {
-        const auto sequel = after_attempt(policy, Disposition::unknown, attempts, {});
-        CHECK(sequel.kind == RetryDecision::Kind::again);
-        return sequel.pause.count();
+        const auto decision = decide_retry(policy, Disposition::unknown, attempts, {});
+        CHECK(decision.kind == RetryDecision::Kind::retry);
+        return decision.pause.count();
     };
     CHECK(pause(1) == 5'000);
     CHECK(pause(2) == 10'000);
     CHECK(pause(3) == 20'000);
     CHECK(pause(4) == 30'000);
     CHECK(pause(5) == 30'000);
-    CHECK(after_attempt(policy, Disposition::unknown, 6, {}).kind == RetryDecision::Kind::give_up);
-    CHECK(after_attempt(policy, Disposition::retryable, 7, {}).kind == RetryDecision::Kind::give_up);
+    CHECK(decide_retry(policy, Disposition::unknown, 6, {}).kind == RetryDecision::Kind::dead_letter);
+    CHECK(decide_retry(policy, Disposition::retryable, 7, {}).kind == RetryDecision::Kind::dead_letter);
     policy.completer->attempts = 1000;
-    CHECK(pause(999) == 30'000);  // no overflow on the way
+    CHECK(pause(999) == 30'000);  // the doubling must not overflow
 }
 
-TEST_CASE("the proxy's own attempts are never counted too low, whoever else was at the request", "[R63]") {
+TEST_CASE("the delivery attempt count is bounded by the dequeue count and the attempt number", "[R63]") {
     Policy completer;
     completer.completer.emplace();
-    CHECK(own_attempts(completer, 1, 2) == 1);   // the client's one, then the proxy's
-    CHECK(own_attempts(completer, 1, 7) == 1);   // clients came back five times
-    CHECK(own_attempts(completer, 40, 2) == 1);  // the client's one was long under way
-    CHECK(own_attempts(completer, 4, 5) == 4);
-    const auto messages = inbox(UnknownOutcome::retry);
-    CHECK(own_attempts(messages, 1, 2) == 2);    // the first was made when the message came
-    CHECK(own_attempts(messages, 500, 3) == 3);  // it waited long for room
+    CHECK(delivery_attempts(completer, 1, 2) == 1);   // one attempt by the client and one by the proxy
+    CHECK(delivery_attempts(completer, 1, 7) == 1);   // the client retried five times
+    CHECK(delivery_attempts(completer, 40, 2) == 1);  // dequeued repeatedly during a slow client attempt
+    CHECK(delivery_attempts(completer, 4, 5) == 4);
+    const auto policy = async_policy(UnknownOutcome::retry);
+    CHECK(delivery_attempts(policy, 1, 2) == 2);    // the first attempt needed no dequeue
+    CHECK(delivery_attempts(policy, 500, 3) == 3);  // dequeued repeatedly while waiting for capacity
 }
 
 }  // namespace record_retry_schedule_test

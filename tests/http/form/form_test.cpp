@@ -1,5 +1,4 @@
-// Form bodies (R46): which of them are the same, what they hold, and what is no form. Bodies are written as the WHATWG
-// URL standard, RFC 7578 and RFC 2046 §5.1.1 define them.
+// Tests for form digests, field lookup and malformed forms (WHATWG URL; RFC 7578; RFC 2046, section 5.1.1).
 
 #include "http/form/form.hpp"
 
@@ -19,27 +18,27 @@ namespace {
 
 constexpr std::string_view urlencoded = "application/x-www-form-urlencoded";
 
-std::optional<Digest> pairs(std::string_view body) { return form_digest(urlencoded, body); }
+std::optional<Digest> hash_pairs(std::string_view body) { return form_digest(urlencoded, body); }
 
 using Values = std::vector<std::string>;
 
-std::string replaced(std::string text, std::string_view what, std::string_view with) {
-    for (auto at = text.find(what); at != std::string::npos; at = text.find(what, at + with.size())) {
-        text.replace(at, what.size(), with);
+std::string replace_all(std::string text, std::string_view from, std::string_view to) {
+    for (auto offset = text.find(from); offset != std::string::npos; offset = text.find(from, offset + to.size())) {
+        text.replace(offset, from.size(), to);
     }
     return text;
 }
 
-/// `text` with its line feeds as CRLF.
-std::string crlf(std::string text) { return replaced(std::move(text), "\n", "\r\n"); }
+/// Converts LF to CRLF.
+std::string crlf(std::string text) { return replace_all(std::move(text), "\n", "\r\n"); }
 
 std::string multipart(std::string_view boundary) {
     return std::string("multipart/form-data; boundary=").append(boundary);
 }
 
-std::optional<Digest> parts(std::string_view body) { return form_digest(multipart("b"), crlf(std::string(body))); }
+std::optional<Digest> hash_parts(std::string_view body) { return form_digest(multipart("b"), crlf(std::string(body))); }
 
-/// A part with one field, as every client writes it.
+/// Returns a typical multipart part for one form field.
 std::string field(std::string_view name, std::string_view value) {
     std::string text = "--b\nContent-Disposition: form-data; name=\"";
     return text.append(name).append("\"\n\n").append(value).append("\n");
@@ -49,9 +48,9 @@ const std::string two_fields = field("amount", "100") + field("currency", "EUR")
 
 }  // namespace
 
-TEST_CASE("urlencoded bodies are the same whatever their escaping", "[R46]") {
+TEST_CASE("escaping does not affect the digest of a URL-encoded form", "[R46]") {
     using Pair = std::pair<std::string_view, std::string_view>;
-    const auto same = GENERATE(values<Pair>({
+    const auto bodies = GENERATE(values<Pair>({
         {"a=1&b=2", "%61=%31&b=2"},
         {"a=x+y", "a=x%20y"},
         {"a=%c3%a9", "a=%C3%A9"},
@@ -62,14 +61,14 @@ TEST_CASE("urlencoded bodies are the same whatever their escaping", "[R46]") {
         {"a=100%", "a=100%25"},
         {"a=b=c", "a=b%3Dc"},
     }));
-    INFO(same.first << " and " << same.second);
-    CHECK(pairs(same.first) == pairs(same.second));
-    CHECK(pairs(same.first).has_value());
+    INFO(bodies.first << " and " << bodies.second);
+    CHECK(hash_pairs(bodies.first) == hash_pairs(bodies.second));
+    CHECK(hash_pairs(bodies.first).has_value());
 }
 
-TEST_CASE("urlencoded bodies differ by names and values and order and number", "[R46]") {
+TEST_CASE("field names, values, order and count affect the digest of a URL-encoded form", "[R46]") {
     using Pair = std::pair<std::string_view, std::string_view>;
-    const auto other = GENERATE(values<Pair>({
+    const auto bodies = GENERATE(values<Pair>({
         {"a=1&b=2", "b=2&a=1"},
         {"a=1", "a=1&a=1"},
         {"a=1&b=2", "a=1%26b=2"},
@@ -80,67 +79,68 @@ TEST_CASE("urlencoded bodies differ by names and values and order and number", "
         {"a=%00", "a="},
         {"", "a="},
     }));
-    INFO(other.first << " and " << other.second);
-    CHECK(pairs(other.first) != pairs(other.second));
+    INFO(bodies.first << " and " << bodies.second);
+    CHECK(hash_pairs(bodies.first) != hash_pairs(bodies.second));
 }
 
-TEST_CASE("the type of a form is read without case and its parameters do not count", "[R46]") {
-    CHECK(form_digest("Application/X-WWW-Form-URLencoded; charset=UTF-8", "a=1") == pairs("a=1"));
+TEST_CASE("a form's media type is case-insensitive and its charset is ignored", "[R46]") {
+    CHECK(form_digest("Application/X-WWW-Form-URLencoded; charset=UTF-8", "a=1") == hash_pairs("a=1"));
     CHECK_FALSE(form_digest("application/json", "a=1"));
     CHECK_FALSE(form_digest("", "a=1"));
     CHECK_FALSE(form_digest("multipart/form-data", "--b--"));
     CHECK_FALSE(form_digest("multipart/mixed; boundary=b", "--b--"));
 }
 
-TEST_CASE("multipart bodies are the same whatever the boundary", "[R46]") {
+TEST_CASE("the boundary does not affect the digest of a multipart form", "[R46]") {
     const auto body = crlf(two_fields);
-    const auto one = form_digest(multipart("b"), body);
-    REQUIRE(one);
-    CHECK(form_digest(multipart("----WebKitFormBoundaryAbC"), replaced(body, "--b", "------WebKitFormBoundaryAbC")) ==
-          one);
-    CHECK(form_digest(multipart("\"with space: 'x'\""), replaced(body, "--b", "--with space: 'x'")) == one);
-    CHECK(form_digest("Multipart/Form-Data;BOUNDARY=b; charset=utf-8", body) == one);
+    const auto expected = form_digest(multipart("b"), body);
+    REQUIRE(expected);
+    CHECK(form_digest(multipart("----WebKitFormBoundaryAbC"),
+                      replace_all(body, "--b", "------WebKitFormBoundaryAbC")) == expected);
+    CHECK(form_digest(multipart("\"with space: 'x'\""), replace_all(body, "--b", "--with space: 'x'")) == expected);
+    CHECK(form_digest("Multipart/Form-Data;BOUNDARY=b; charset=utf-8", body) == expected);
 }
 
-TEST_CASE("what lies outside of the parts and their spelling does not count", "[R46]") {
-    const auto one = parts(two_fields);
-    REQUIRE(one);
-    CHECK(parts("This is a multipart message.\n" + two_fields) == one);
-    CHECK(parts(two_fields + "epilogue") == one);
-    CHECK(parts(two_fields.substr(0, two_fields.size() - 1)) == one);
-    CHECK(parts(replaced(two_fields, "--b\n", "--b \t\n")) == one);
-    CHECK(parts(replaced(two_fields, "Content-Disposition: form-data; name=\"amount\"",
-                         "content-disposition:FORM-DATA;name=amount")) == one);
+TEST_CASE("preamble, epilogue, padding and header case do not affect a multipart digest", "[R46]") {
+    const auto expected = hash_parts(two_fields);
+    REQUIRE(expected);
+    CHECK(hash_parts("This is a multipart message.\n" + two_fields) == expected);
+    CHECK(hash_parts(two_fields + "epilogue") == expected);
+    CHECK(hash_parts(two_fields.substr(0, two_fields.size() - 1)) == expected);
+    CHECK(hash_parts(replace_all(two_fields, "--b\n", "--b \t\n")) == expected);
+    CHECK(hash_parts(replace_all(two_fields, "Content-Disposition: form-data; name=\"amount\"",
+                                 "content-disposition:FORM-DATA;name=amount")) == expected);
 }
 
-TEST_CASE("multipart bodies differ by fields and files and their types", "[R46]") {
+TEST_CASE("fields, file names and part headers affect a multipart digest", "[R46]") {
     const std::string file =
         "--b\nContent-Disposition: form-data; name=\"f\"; filename=\"a.txt\"\nContent-Type: "
         "text/plain\n\nhello\n--b--\n";
-    const auto one = parts(file);
-    REQUIRE(one);
-    CHECK(parts(replaced(file, "hello", "hello ")) != one);
-    CHECK(parts(replaced(file, "a.txt", "b.txt")) != one);
-    CHECK(parts(replaced(file, "; filename=\"a.txt\"", "")) != one);
-    CHECK(parts(replaced(file, "text/plain", "text/html")) != one);
-    CHECK(parts(replaced(file, "Content-Type: text/plain\n", "")) != one);
-    CHECK(parts(replaced(file, "Content-Type: text/plain\n",
-                         "Content-Type: text/plain\nContent-Transfer-Encoding: base64\n")) != one);
-    CHECK(parts(field("a", "1") + field("b", "2") + "--b--") != parts(field("b", "2") + field("a", "1") + "--b--"));
-    CHECK(parts(field("a", "1") + "--b--") != parts(field("a", "1") + field("a", "1") + "--b--"));
-    CHECK(parts(field("ab", "c") + "--b--") != parts(field("a", "bc") + "--b--"));
-    CHECK(parts(field("a", "1") + "--b--") != pairs("a=1"));
+    const auto expected = hash_parts(file);
+    REQUIRE(expected);
+    CHECK(hash_parts(replace_all(file, "hello", "hello ")) != expected);
+    CHECK(hash_parts(replace_all(file, "a.txt", "b.txt")) != expected);
+    CHECK(hash_parts(replace_all(file, "; filename=\"a.txt\"", "")) != expected);
+    CHECK(hash_parts(replace_all(file, "text/plain", "text/html")) != expected);
+    CHECK(hash_parts(replace_all(file, "Content-Type: text/plain\n", "")) != expected);
+    CHECK(hash_parts(replace_all(file, "Content-Type: text/plain\n",
+                                 "Content-Type: text/plain\nContent-Transfer-Encoding: base64\n")) != expected);
+    CHECK(hash_parts(field("a", "1") + field("b", "2") + "--b--") !=
+          hash_parts(field("b", "2") + field("a", "1") + "--b--"));
+    CHECK(hash_parts(field("a", "1") + "--b--") != hash_parts(field("a", "1") + field("a", "1") + "--b--"));
+    CHECK(hash_parts(field("ab", "c") + "--b--") != hash_parts(field("a", "bc") + "--b--"));
+    CHECK(hash_parts(field("a", "1") + "--b--") != hash_pairs("a=1"));
 }
 
-TEST_CASE("names in quotes are the same in either spelling that clients have for a quote", "[R46]") {
-    const auto one = parts(field("a\\\"b", "1") + "--b--");
-    REQUIRE(one);
-    CHECK(parts(field("a%22b", "1") + "--b--") == one);
-    CHECK(parts(field("a%20b", "1") + "--b--") != parts(field("a b", "1") + "--b--"));
+TEST_CASE("backslash and percent escapes of a quote in a field name are equivalent", "[R46]") {
+    const auto expected = hash_parts(field("a\\\"b", "1") + "--b--");
+    REQUIRE(expected);
+    CHECK(hash_parts(field("a%22b", "1") + "--b--") == expected);
+    CHECK(hash_parts(field("a%20b", "1") + "--b--") != hash_parts(field("a b", "1") + "--b--"));
     CHECK(form_values(multipart("b"), crlf(field("a%22b", "1") + "--b--"), "a\"b") == Values{"1"});
 }
 
-TEST_CASE("content may hold everything but its delimiter", "[R46]") {
+TEST_CASE("a part may contain any bytes except the delimiter", "[R46]") {
     const std::string body =
         "--b\r\nContent-Disposition: form-data; name=\"f\"\r\n\r\n"
         "\r\n--a\r\n--\r\n-b\r--b\n--b" +
@@ -152,20 +152,20 @@ TEST_CASE("content may hold everything but its delimiter", "[R46]") {
           Values{""});
 }
 
-TEST_CASE("a form without fields is a form", "[R46]") {
-    CHECK(parts("--b--"));
-    CHECK(parts("--b--\n"));
-    CHECK(pairs(""));
+TEST_CASE("an empty form is valid", "[R46]") {
+    CHECK(hash_parts("--b--"));
+    CHECK(hash_parts("--b--\n"));
+    CHECK(hash_pairs(""));
 }
 
-TEST_CASE("a malformed multipart body is no form", "[R46]") {
+TEST_CASE("a malformed multipart body has no digest and no fields", "[R46]") {
     const auto body = GENERATE_COPY(values<std::string>({
         "",
         "no delimiter at all",
-        field("a", "1"),                                             // the closing delimiter is missing
-        field("a", "1") + "--b-",                                    // or cut off
-        field("a", "1") + "--b--x",                                  // or something else
-        field("a", "1") + "--bc\n" + field("a", "2") + "--b--",      // a line that only begins like the delimiter
+        field("a", "1"),                                             // missing closing delimiter
+        field("a", "1") + "--b-",                                    // truncated closing delimiter
+        field("a", "1") + "--b--x",                                  // text after the closing delimiter
+        field("a", "1") + "--bc\n" + field("a", "2") + "--b--",      // text after a delimiter
         "--b\nContent-Disposition: form-data; name=\"a\"\n\n--b--",  // no line end before the delimiter
         "--b\nContent-Disposition: form-data; name=\"a\"\n",         // no empty line
         "--b\n\n1\n--b--",                                           // no Content-Disposition
@@ -175,47 +175,47 @@ TEST_CASE("a malformed multipart body is no form", "[R46]") {
         "--b\nContent-Disposition: form-data; name=\"a\"; name=\"b\"\n\n1\n--b--",
         "--b\nContent-Disposition: form-data; name=\"a\nContent-Type: x/y\n\n1\n--b--",
         "--b\nContent-Disposition: form-data; name=\"a\"\nContent-Disposition: form-data; name=\"b\"\n\n1\n--b--",
-        "--b\nContent-Disposition: form-data;\n name=\"a\"\n\n1\n--b--",  // folded
+        "--b\nContent-Disposition: form-data;\n name=\"a\"\n\n1\n--b--",  // folded header
         "--b\nContent-Disposition : form-data; name=\"a\"\n\n1\n--b--",
         "--b\nno field line\nContent-Disposition: form-data; name=\"a\"\n\n1\n--b--",
     }));
     INFO(body);
-    CHECK_FALSE(parts(body));
+    CHECK_FALSE(hash_parts(body));
     CHECK(form_values(multipart("b"), crlf(body), "a").empty());
 }
 
-TEST_CASE("headers and parameters without end make no form and cost nothing", "[R46]") {
+TEST_CASE("a part that exceeds the header or parameter limits is rejected", "[R46]") {
     const std::string disposition = "--b\nContent-Disposition: form-data; name=\"a\"";
-    const auto with = [&](std::string more) { return parts(disposition + more + "\n\n1\n--b--"); };
-    const auto repeated = [](const std::string& text, int times) {
-        std::string all;
-        for (int i = 0; i < times; ++i) all += replaced(text, "#", std::to_string(i));
-        return all;
+    const auto hash_with = [&](std::string extra) { return hash_parts(disposition + extra + "\n\n1\n--b--"); };
+    const auto repeat = [](const std::string& text, int count) {
+        std::string result;
+        for (int i = 0; i < count; ++i) result += replace_all(text, "#", std::to_string(i));
+        return result;
     };
-    CHECK(with(repeated("; p#=1", 20)));
-    CHECK(with(repeated("\nX-#: 1", 20)));
-    CHECK(with("\nX: " + std::string(8000, 'x')));
-    CHECK_FALSE(with(repeated("; p#=1", 1000)));
-    CHECK_FALSE(with(repeated("\nX-#: 1", 1000)));
-    CHECK_FALSE(with("\nX: " + std::string(20000, 'x')));
+    CHECK(hash_with(repeat("; p#=1", 20)));
+    CHECK(hash_with(repeat("\nX-#: 1", 20)));
+    CHECK(hash_with("\nX: " + std::string(8000, 'x')));
+    CHECK_FALSE(hash_with(repeat("; p#=1", 1000)));
+    CHECK_FALSE(hash_with(repeat("\nX-#: 1", 1000)));
+    CHECK_FALSE(hash_with("\nX: " + std::string(20000, 'x')));
 }
 
-TEST_CASE("lines that end in a bare line feed make no form", "[R46]") {
+TEST_CASE("a multipart body with bare LF line endings is rejected", "[R46]") {
     CHECK_FALSE(form_digest(multipart("b"), two_fields));
 }
 
-TEST_CASE("a boundary that RFC 2046 does not allow makes no form", "[R46]") {
+TEST_CASE("a boundary that violates RFC 2046 is rejected", "[R46]") {
     const auto body = crlf(two_fields);
     const std::string longest(70, 'x');
-    CHECK(form_digest(multipart(longest), replaced(body, "--b", "--" + longest)));
+    CHECK(form_digest(multipart(longest), replace_all(body, "--b", "--" + longest)));
     const auto boundary = GENERATE_COPY(
         values<std::string>({"\"\"", "\"b \"", std::string(71, 'x'), "\"a\\\"b\"", "b; boundary=c", "\"b"}));
     INFO(boundary);
-    CHECK_FALSE(form_digest(multipart(boundary), replaced(body, "--b", "--" + boundary)));
+    CHECK_FALSE(form_digest(multipart(boundary), replace_all(body, "--b", "--" + boundary)));
     CHECK_FALSE(form_digest(multipart(boundary), body));
 }
 
-TEST_CASE("values are found by the decoded name in both kinds of form", "[R8]") {
+TEST_CASE("form fields and query parameters are looked up by their decoded name", "[R8]") {
     CHECK(form_values(urlencoded, "x=1&Client%54oken=a+b%2B&y", "ClientToken") == Values{"a b+"});
     CHECK(form_values(urlencoded, "x=1", "ClientToken").empty());
     CHECK(form_values(urlencoded, "clienttoken=1", "ClientToken").empty());
@@ -226,17 +226,17 @@ TEST_CASE("values are found by the decoded name in both kinds of form", "[R8]") 
     CHECK(query_values("", "ClientToken").empty());
 }
 
-TEST_CASE("a repeated field is told as such without gathering all of it", "[R13]") {
-    std::string many;
-    for (int i = 0; i < 1000; ++i) many += "k=v&";
-    CHECK(form_values(urlencoded, many, "k").size() == form_values_max);
+TEST_CASE("form lookup limits the number and size of returned values", "[R13]") {
+    std::string body;
+    for (int i = 0; i < 1000; ++i) body += "k=v&";
+    CHECK(form_values(urlencoded, body, "k").size() == form_values_max);
     CHECK(
         form_values(multipart("b"), crlf(field("k", "1") + field("k", "1") + field("k", "2") + "--b--"), "k").size() ==
         form_values_max);
     CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k").front().size() == form_value_bytes_max);
 }
 
-TEST_CASE("only the boundary is taken out of a content type", "[R46]") {
+TEST_CASE("without_boundary removes only the boundary parameter of multipart/form-data", "[R46]") {
     CHECK(without_boundary("multipart/form-data; boundary=x") == "multipart/form-data");
     CHECK(without_boundary("multipart/form-data; boundary=\"x y\"; charset=utf-8") ==
           "multipart/form-data; charset=utf-8");
@@ -247,7 +247,7 @@ TEST_CASE("only the boundary is taken out of a content type", "[R46]") {
     CHECK(without_boundary("") == "");
 }
 
-TEST_CASE("forms that are meant to be slow are read in one pass", "[R46]") {
+TEST_CASE("adversarial multipart bodies are parsed in linear time", "[R46]") {
     // A quadratic reader would need minutes for these eight megabytes.
     constexpr std::size_t bytes = 8U << 20;
     std::string near_delimiters = crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\n");
@@ -260,34 +260,34 @@ TEST_CASE("forms that are meant to be slow are read in one pass", "[R46]") {
     CHECK(std::chrono::steady_clock::now() - start < std::chrono::seconds(60));
 }
 
-TEST_CASE("more pairs or parts than any form has make none", "[R46]") {
-    const auto repeated = [](std::string_view text, std::size_t times) {
-        std::string all;
-        for (; times > 0; --times) all += text;
-        return all;
+TEST_CASE("a form that exceeds the pair, part or size limit is rejected", "[R46]") {
+    const auto repeat = [](std::string_view text, std::size_t count) {
+        std::string result;
+        for (; count > 0; --count) result += text;
+        return result;
     };
-    CHECK(pairs(repeated("a&", 9'999)));
-    CHECK_FALSE(pairs(repeated("a&", 10'001)));
-    CHECK_FALSE(pairs(repeated("&", 10'001)));
-    CHECK(pairs("a=" + std::string((1U << 20) - 2, 'x')));
-    CHECK_FALSE(pairs("a=" + std::string(1U << 20, 'x')));
-    CHECK(form_values("application/x-www-form-urlencoded", "k=1&" + repeated("&", 10'001), "k").empty());
+    CHECK(hash_pairs(repeat("a&", 9'999)));
+    CHECK_FALSE(hash_pairs(repeat("a&", 10'001)));
+    CHECK_FALSE(hash_pairs(repeat("&", 10'001)));
+    CHECK(hash_pairs("a=" + std::string((1U << 20) - 2, 'x')));
+    CHECK_FALSE(hash_pairs("a=" + std::string(1U << 20, 'x')));
+    CHECK(form_values("application/x-www-form-urlencoded", "k=1&" + repeat("&", 10'001), "k").empty());
 
     const auto part = crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\nx\n");
-    CHECK(form_digest(multipart("b"), repeated(part, 1'000) + "--b--"));
-    CHECK_FALSE(form_digest(multipart("b"), repeated(part, 1'001) + "--b--"));
+    CHECK(form_digest(multipart("b"), repeat(part, 1'000) + "--b--"));
+    CHECK_FALSE(form_digest(multipart("b"), repeat(part, 1'001) + "--b--"));
 }
 
 namespace {
 
 using Form = std::vector<std::pair<std::string, std::string>>;
 
-/// Names, no two alike, and values of any bytes, the special ones more often than chance would have them.
+/// Generates a form with unique names and arbitrary byte values, biased towards special characters.
 Form random_form(std::mt19937& random) {
     constexpr std::string_view special = "&=%+ \"\\\r\n-;b";
-    const auto text = [&](std::size_t most) {
+    const auto text = [&](std::size_t max_length) {
         std::string bytes;
-        for (auto left = random() % (most + 1); left > 0; --left) {
+        for (auto remaining = random() % (max_length + 1); remaining > 0; --remaining) {
             bytes += random() % 2 == 0 ? special[random() % special.size()] : static_cast<char>(random() % 256);
         }
         return bytes;
@@ -297,12 +297,12 @@ Form random_form(std::mt19937& random) {
     return form;
 }
 
-/// In one of the many spellings: everything may be escaped, letters and digits need not be.
-std::string spell_urlencoded(const Form& form, std::mt19937& random) {
+/// URL-encodes `form`, choosing randomly between equivalent encodings of each byte.
+std::string encode_urlencoded(const Form& form, std::mt19937& random) {
     constexpr std::string_view upper = "0123456789ABCDEF";
     constexpr std::string_view lower = "0123456789abcdef";
     std::string body;
-    const auto spell = [&](const std::string& text) {
+    const auto encode = [&](const std::string& text) {
         for (const char c : text) {
             const auto byte = static_cast<unsigned char>(c);
             const auto digits = random() % 2 == 0 ? upper : lower;
@@ -317,20 +317,20 @@ std::string spell_urlencoded(const Form& form, std::mt19937& random) {
     };
     for (const auto& [name, value] : form) {
         body.append(random() % 4 == 0 ? "&" : "");
-        spell(name);
+        encode(name);
         body += '=';
-        spell(value);
+        encode(value);
         body += '&';
     }
     return body;
 }
 
-std::string spell_multipart(const Form& form, const std::string& boundary, std::mt19937& random) {
+std::string encode_multipart(const Form& form, const std::string& boundary, std::mt19937& random) {
     std::string body = random() % 2 == 0 ? "" : "a preamble\r\n";
     for (const auto& [name, value] : form) {
-        auto quoted = replaced(replaced(name, "\r", "%0D"), "\n", "%0A");
-        quoted = replaced(quoted, "\\", "\\\\");
-        quoted = replaced(quoted, "\"", random() % 2 == 0 ? "%22" : "\\\"");
+        auto quoted = replace_all(replace_all(name, "\r", "%0D"), "\n", "%0A");
+        quoted = replace_all(quoted, "\\", "\\\\");
+        quoted = replace_all(quoted, "\"", random() % 2 == 0 ? "%22" : "\\\"");
         body.append("--").append(boundary).append("\r\nContent-Disposition: form-data; name=\"");
         body.append(quoted).append("\"\r\n\r\n").append(value).append("\r\n");
     }
@@ -339,27 +339,27 @@ std::string spell_multipart(const Form& form, const std::string& boundary, std::
 
 }  // namespace
 
-TEST_CASE("random urlencoded forms stay the same however they are escaped and differ when a value does", "[R46]") {
+TEST_CASE("the digest of a random URL-encoded form depends on its values but not its escaping", "[R46]") {
     std::mt19937 random(20261203);
     for (int i = 0; i < 2000; ++i) {
         auto form = random_form(random);
-        const auto body = spell_urlencoded(form, random);
+        const auto body = encode_urlencoded(form, random);
         INFO(body);
-        const auto digest = pairs(body);
+        const auto digest = hash_pairs(body);
         REQUIRE(digest);
-        REQUIRE(pairs(spell_urlencoded(form, random)) == digest);
+        REQUIRE(hash_pairs(encode_urlencoded(form, random)) == digest);
         REQUIRE(form_values(urlencoded, body, form.back().first).back() == form.back().second);
         form[random() % form.size()].second += 'x';
-        REQUIRE(pairs(spell_urlencoded(form, random)) != digest);
+        REQUIRE(hash_pairs(encode_urlencoded(form, random)) != digest);
     }
 }
 
-TEST_CASE("random multipart forms stay the same under any boundary and differ when a value does", "[R46]") {
+TEST_CASE("the digest of a random multipart form depends on its values but not its boundary", "[R46]") {
     std::mt19937 random(20261204);
     for (int i = 0; i < 2000; ++i) {
         auto form = random_form(random);
         for (auto& [name, value] : form) {
-            // What a quoted-string cannot hold; clients drop or replace it.
+            // Remove characters that cannot be represented in a quoted name. Real clients drop or replace them.
             name.erase(std::remove_if(name.begin(), name.end(),
                                       [](char c) {
                                           const auto byte = static_cast<unsigned char>(c);
@@ -367,16 +367,16 @@ TEST_CASE("random multipart forms stay the same under any boundary and differ wh
                                       }),
                        name.end());
         }
-        const std::string one = "----boundary" + std::to_string(random());
-        const std::string other = "'" + std::to_string(random()) + "'";
-        const auto digest = form_digest(multipart(one), spell_multipart(form, one, random));
+        const std::string boundary = "----boundary" + std::to_string(random());
+        const std::string other_boundary = "'" + std::to_string(random()) + "'";
+        const auto digest = form_digest(multipart(boundary), encode_multipart(form, boundary, random));
         REQUIRE(digest);
-        const auto again = spell_multipart(form, other, random);
-        INFO(again);
-        REQUIRE(form_digest(multipart(other), again) == digest);
-        REQUIRE(form_values(multipart(other), again, form.back().first).back() == form.back().second);
+        const auto reencoded = encode_multipart(form, other_boundary, random);
+        INFO(reencoded);
+        REQUIRE(form_digest(multipart(other_boundary), reencoded) == digest);
+        REQUIRE(form_values(multipart(other_boundary), reencoded, form.back().first).back() == form.back().second);
         form[random() % form.size()].second += 'x';
-        REQUIRE(form_digest(multipart(one), spell_multipart(form, one, random)) != digest);
+        REQUIRE(form_digest(multipart(boundary), encode_multipart(form, boundary, random)) != digest);
     }
 }
 

@@ -1,4 +1,4 @@
-// What Connection says, and what it may not say (RFC 9110 §7.6.1).
+// Tests for the Connection header and hop-by-hop fields (RFC 9110, section 7.6.1).
 
 #include "http/routing/connection_options.hpp"
 
@@ -9,7 +9,7 @@ namespace routing_connection_options_test {
 
 using namespace oncegate::http;
 
-TEST_CASE("fields of one connection are known by name whatever Connection says", "[R75]") {
+TEST_CASE("standard hop-by-hop fields are recognised by name", "[R75]") {
     for (const auto* name :
          {"Connection", "keep-alive", "Proxy-Connection", "TE", "Trailer", "TRANSFER-ENCODING", "Upgrade",
           "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization", "HTTP2-Settings", "Close"}) {
@@ -24,7 +24,7 @@ TEST_CASE("fields of one connection are known by name whatever Connection says",
     }
 }
 
-TEST_CASE("each known field is found under its own name", "[R75]") {
+TEST_CASE("known_field returns the ID and traits of a field", "[R75]") {
     CHECK(known_field("via").id == FieldId::via);
     CHECK(known_field("TE").id == FieldId::te);
     CHECK(known_field("idempotency-recovery-point").id == FieldId::idempotency_recovery_point);
@@ -35,7 +35,7 @@ TEST_CASE("each known field is found under its own name", "[R75]") {
     CHECK(known_field("Transfer-Encoding").is(FieldTrait::framing));
 }
 
-TEST_CASE("options of all Connection lines nominate fields without case", "[R121]") {
+TEST_CASE("options from all Connection lines match field names case-insensitively", "[R121]") {
     const Fields fields{{"Connection", "close, X-Foo"}, {"A", "b"}, {"connection", ",x-BAR ,, X-Foo, Authorization"}};
     const ConnectionOptions options(fields);
     for (const auto* name : {"X-Foo", "x-foo", "X-BAR", "authorization"}) {
@@ -48,7 +48,7 @@ TEST_CASE("options of all Connection lines nominate fields without case", "[R121
     }
 }
 
-TEST_CASE("what is meant for every recipient cannot be nominated", "[R121]") {
+TEST_CASE("Connection cannot mark protected end-to-end fields as hop-by-hop", "[R121]") {
     const Fields fields{{"Connection",
                          "Host, Via, Forwarded, X-Forwarded-For, X-Forwarded-Proto, X-Forwarded-Host, Cache-Control, "
                          "Idempotency-Key"}};
@@ -60,14 +60,14 @@ TEST_CASE("what is meant for every recipient cannot be nominated", "[R121]") {
     }
 }
 
-TEST_CASE("the option upgrade is seen among others", "[R135]") {
+TEST_CASE("the upgrade option is detected among other connection options", "[R135]") {
     CHECK(ConnectionOptions(Fields{{"Connection", "keep-alive, Upgrade"}}).upgrade());
     CHECK(ConnectionOptions(Fields{{"Connection", "close"}, {"Connection", "UPGRADE"}}).upgrade());
     CHECK_FALSE(ConnectionOptions(Fields{{"Connection", "upgrades"}, {"Upgrade", "x"}}).upgrade());
     CHECK_FALSE(ConnectionOptions(Fields{}).upgrade());
 }
 
-TEST_CASE("ten thousand options beside as many fields are looked through quickly", "[R121]") {
+TEST_CASE("lookup scales to ten thousand connection options", "[R121]") {
     std::string list;
     Fields fields;
     for (int i = 0; i < 10'000; ++i) list.append(i == 0 ? "" : ",").append("x-").append(std::to_string(i));

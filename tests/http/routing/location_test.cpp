@@ -1,4 +1,4 @@
-// Where a Location leads (RFC 3986 §5.4), and whose credentials may go there.
+// Tests for resolving Location headers (RFC 3986, section 5.4) without sending credentials to another server.
 
 #include "http/routing/location.hpp"
 #include "support/catch.hpp"
@@ -9,15 +9,15 @@ using oncegate::http::local_target;
 
 namespace {
 
-const std::vector<std::string> here{"api.example.com", "payments:9000"};
+const std::vector<std::string> authorities{"api.example.com", "payments:9000"};
 
 std::optional<std::string> target(std::string_view location) {
-    return local_target(location, "/v1/payments?x=1", here);
+    return local_target(location, "/v1/payments?x=1", authorities);
 }
 
 }  // namespace
 
-TEST_CASE("a reference is resolved against the request's own target") {
+TEST_CASE("a relative Location is resolved against the request target") {
     CHECK(target("/v1/payments/17") == "/v1/payments/17");
     CHECK(target("payments/17") == "/v1/payments/17");
     CHECK(target("../v2/payments/17?full=1#top") == "/v2/payments/17?full=1");
@@ -32,7 +32,7 @@ TEST_CASE("a reference is resolved against the request's own target") {
     CHECK(target("/a%2Fb?q=%20") == "/a%2Fb?q=%20");
 }
 
-TEST_CASE("an absolute Location leads here when it names this host or the upstream's") {
+TEST_CASE("an absolute Location is accepted if it points to the requested host or the upstream") {
     CHECK(target("http://api.example.com/v1/payments/17") == "/v1/payments/17");
     CHECK(target("https://API.example.com:443/v1/payments/17") == "/v1/payments/17");
     CHECK(target("http://payments:9000/17") == "/17");
@@ -40,7 +40,7 @@ TEST_CASE("an absolute Location leads here when it names this host or the upstre
     CHECK(target("http://api.example.com") == "/");
 }
 
-TEST_CASE("a Location elsewhere is not followed") {
+TEST_CASE("an external or malformed Location is rejected") {
     CHECK(target("http://other.example.com/v1/payments/17") == std::nullopt);
     CHECK(target("http://api.example.com:8080/17") == std::nullopt);
     CHECK(target("//other.example.com/17") == std::nullopt);

@@ -1,4 +1,4 @@
-// What an intermediary takes away and adds (RFC 9110 §7.6, RFC 7239, contract "Replay" and "To the upstream").
+// Tests for header rewriting in forwarded requests and responses (RFC 9110, section 7.6; RFC 7239).
 
 #include "http/routing/rewrite.hpp"
 #include "http/date.hpp"
@@ -11,7 +11,7 @@ using namespace oncegate::http;
 
 namespace {
 
-constexpr std::string_view us = "oncegate-3f9a1c";
+constexpr std::string_view pseudonym = "oncegate-3f9a1c";
 const Peer peer{"192.0.2.7", "http"};
 
 RequestHead request(Fields fields, std::string_view target = "/p?q", std::string_view method = "POST") {
@@ -22,27 +22,27 @@ RequestHead request(Fields fields, std::string_view target = "/p?q", std::string
     return head;
 }
 
-Fields sent(Fields fields, const Peer& from = peer) {
-    return for_upstream(request(std::move(fields)), from, us).fields;
+Fields upstream_fields(Fields fields, const Peer& sender = peer) {
+    return for_upstream(request(std::move(fields)), sender, pseudonym).fields;
 }
 
 ResponseHead response(Fields fields) {
     ResponseHead head;
     head.status = 201;
-    head.reason = "Made";
+    head.reason = "Custom";
     head.fields = std::move(fields);
     return head;
 }
 
 constexpr std::string_view now = "Mon, 30 Nov 2026 18:00:00 GMT";
-constexpr std::string_view then = "Mon, 30 Nov 2026 12:00:00 GMT";
+constexpr std::string_view earlier = "Mon, 30 Nov 2026 12:00:00 GMT";
 
-Fields delivered(Fields fields) { return for_client(response(std::move(fields)), now).fields; }
+Fields client_fields(Fields fields) { return for_client(response(std::move(fields)), now).fields; }
 
 }  // namespace
 
-TEST_CASE("Connection cannot take away what is meant for every recipient", "[R121]") {
-    const auto fields = sent(Fields{
+TEST_CASE("protected end-to-end fields are forwarded even if Connection lists them", "[R121]") {
+    const auto fields = upstream_fields(Fields{
         {"Host", "a"},
         {"Connection", "Host, Via, Forwarded, X-Forwarded-For, X-Forwarded-Proto, X-Forwarded-Host, Cache-Control"},
         {"X-Forwarded-For", "198.51.100.1"},
@@ -52,114 +52,118 @@ TEST_CASE("Connection cannot take away what is meant for every recipient", "[R12
     CHECK(fields.find("Cache-Control") == "no-transform");
 }
 
-TEST_CASE("a forwarded request keeps end-to-end fields in order and loses the others", "[R75][R121][R133][R150]") {
-    const auto fields = sent(Fields{{"host", "api.example.com"},
-                                    {"Connection", "keep-alive, X-Foo"},
-                                    {"X-Foo", "1"},
-                                    {"Keep-Alive", "timeout=5"},
-                                    {"Authorization", "Bearer t"},
-                                    {"TE", "trailers"},
-                                    {"Idempotency-Key", "\"k\";p=1"},
-                                    {"Transfer-Encoding", "chunked"},
-                                    {"Upgrade", "websocket"},
-                                    {"Expect", "100-continue"},
-                                    {"Proxy-Authorization", "Basic x"},
-                                    {"X-Repeat", "1"},
-                                    {"content-TYPE", "application/json"},
-                                    {"x-repeat", "2"},
-                                    {"CDN-Loop", "other"}});
-    const Fields kept{
+TEST_CASE("a forwarded request preserves end-to-end fields in order and drops hop-by-hop fields",
+          "[R75][R121][R133][R150]") {
+    const auto fields = upstream_fields(Fields{{"host", "api.example.com"},
+                                               {"Connection", "keep-alive, X-Foo"},
+                                               {"X-Foo", "1"},
+                                               {"Keep-Alive", "timeout=5"},
+                                               {"Authorization", "Bearer t"},
+                                               {"TE", "trailers"},
+                                               {"Idempotency-Key", "\"k\";p=1"},
+                                               {"Transfer-Encoding", "chunked"},
+                                               {"Upgrade", "websocket"},
+                                               {"Expect", "100-continue"},
+                                               {"Proxy-Authorization", "Basic x"},
+                                               {"X-Repeat", "1"},
+                                               {"content-TYPE", "application/json"},
+                                               {"x-repeat", "2"},
+                                               {"CDN-Loop", "other"}});
+    const Fields expected{
         {"host", "api.example.com"}, {"Authorization", "Bearer t"},        {"Idempotency-Key", "\"k\";p=1"},
         {"X-Repeat", "1"},           {"content-TYPE", "application/json"}, {"x-repeat", "2"},
         {"CDN-Loop", "other"}};
-    REQUIRE(fields.size() >= kept.size());
-    for (std::size_t i = 0; i < kept.size(); ++i) CHECK(fields[i] == kept[i]);
+    REQUIRE(fields.size() >= expected.size());
+    for (std::size_t i = 0; i < expected.size(); ++i) CHECK(fields[i] == expected[i]);
     CHECK(!fields.contains("Content-Length"));
-    CHECK(!sent(Fields{{"Host", "a"}, {"Content-Length", "5"}}).contains("Content-Length"));
+    CHECK(!upstream_fields(Fields{{"Host", "a"}, {"Content-Length", "5"}}).contains("Content-Length"));
 }
 
-TEST_CASE("fields that only the proxy may send are taken from a client", "[R121]") {
-    const auto fields = sent(Fields{{"Host", "a"},
-                                    {"Idempotency-Attempt", "9"},
-                                    {"idempotency-token", "forged"},
-                                    {"Idempotency-Recovery-Point", "paid"},
-                                    {"Idempotency-Key", "k"}});
+TEST_CASE("proxy-only fields are stripped from client requests", "[R121]") {
+    const auto fields = upstream_fields(Fields{{"Host", "a"},
+                                               {"Idempotency-Attempt", "9"},
+                                               {"idempotency-token", "forged"},
+                                               {"Idempotency-Recovery-Point", "paid"},
+                                               {"Idempotency-Key", "k"}});
     CHECK(!fields.contains("Idempotency-Attempt"));
     CHECK(!fields.contains("Idempotency-Token"));
     CHECK(!fields.contains("Idempotency-Recovery-Point"));
     CHECK(fields.find("Idempotency-Key") == "k");
 }
 
-TEST_CASE("method and target go upstream byte for byte", "[R126]") {
-    const auto head = for_upstream(request(Fields{{"Host", "a"}}, "/a/%7Eb/../c//d?x=%20&y", "PATCH"), peer, us);
+TEST_CASE("the method and target are forwarded unchanged", "[R126]") {
+    const auto head = for_upstream(request(Fields{{"Host", "a"}}, "/a/%7Eb/../c//d?x=%20&y", "PATCH"), peer, pseudonym);
     CHECK(head.method == "PATCH");
     CHECK(head.target == "/a/%7Eb/../c//d?x=%20&y");
 }
 
 TEST_CASE("an absolute-form target becomes origin-form and its authority replaces Host", "[R118]") {
-    const auto head = for_upstream(
-        request(Fields{{"A", "b"}, {"hOst", "two.example"}, {"C", "d"}}, "http://one.example:81/x//y?z"), peer, us);
+    const auto head =
+        for_upstream(request(Fields{{"A", "b"}, {"hOst", "two.example"}, {"C", "d"}}, "http://one.example:81/x//y?z"),
+                     peer, pseudonym);
     CHECK(head.target == "/x//y?z");
     CHECK(head.fields[1] == FieldView{"hOst", "one.example:81"});
     CHECK(head.fields.find("X-Forwarded-Host") == "one.example:81");
-    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example"), peer, us).target == "/");
-    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example?q"), peer, us).target == "/?q");
-    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example", "OPTIONS"), peer, us).target == "*");
-    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example/", "OPTIONS"), peer, us).target == "/");
-    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "*", "OPTIONS"), peer, us).target == "*");
+    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example"), peer, pseudonym).target == "/");
+    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example?q"), peer, pseudonym).target == "/?q");
+    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example", "OPTIONS"), peer, pseudonym).target == "*");
+    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "http://one.example/", "OPTIONS"), peer, pseudonym).target ==
+          "/");
+    CHECK(for_upstream(request(Fields{{"Host", "a"}}, "*", "OPTIONS"), peer, pseudonym).target == "*");
 }
 
-TEST_CASE("Via gets the protocol that was received and our name as its last element", "[R122]") {
-    CHECK(sent(Fields{{"Host", "a"}}).find("Via") == "1.1 oncegate-3f9a1c");
-    CHECK(sent(Fields{{"Host", "a"}, {"Via", "1.0 fred"}}).combined("Via") == "1.0 fred, 1.1 oncegate-3f9a1c");
-    auto old = request(Fields{{"Host", "a"}});
-    old.version = HttpVersion::http10;
-    CHECK(for_upstream(old, peer, us).fields.find("Via") == "1.0 oncegate-3f9a1c");
-    CHECK(for_upstream(old, peer, us).version == HttpVersion::http11);
+TEST_CASE("the received HTTP version and the proxy's pseudonym are appended to Via", "[R122]") {
+    CHECK(upstream_fields(Fields{{"Host", "a"}}).find("Via") == "1.1 oncegate-3f9a1c");
+    CHECK(upstream_fields(Fields{{"Host", "a"}, {"Via", "1.0 fred"}}).combined("Via") ==
+          "1.0 fred, 1.1 oncegate-3f9a1c");
+    auto http10_request = request(Fields{{"Host", "a"}});
+    http10_request.version = HttpVersion::http10;
+    CHECK(for_upstream(http10_request, peer, pseudonym).fields.find("Via") == "1.0 oncegate-3f9a1c");
+    CHECK(for_upstream(http10_request, peer, pseudonym).version == HttpVersion::http11);
 }
 
-TEST_CASE("a request that already carries our name is running in a circle", "[R122]") {
-    const auto carries = [](std::string_view via) { return has_via_loop(Fields{{"Via", via}}, us); };
-    CHECK(carries("1.1 oncegate-3f9a1c"));
-    CHECK(carries("1.0 fred, HTTP/1.1 OnceGate-3F9A1C (a comment)"));
-    CHECK(carries("1.0 fred (a, b), 1.1 oncegate-3f9a1c"));
-    CHECK(carries("1.0 fred (a (nested, \\) ,) b),1.1\toncegate-3f9a1c"));
-    CHECK(has_via_loop(Fields{{"Via", "1.1 a"}, {"via", "1.1 oncegate-3f9a1c"}}, us));
-    CHECK(!carries("1.1 oncegate-3f9a1d"));
-    CHECK(!carries("1.1 oncegate-3f9a1c0"));
-    CHECK(!carries("1.1 fred (1.1 oncegate-3f9a1c)"));
-    CHECK(!carries("1.1 fred (x, 1.1 oncegate-3f9a1c)"));
-    CHECK(!carries("oncegate-3f9a1c"));
-    CHECK(!carries(""));
-    CHECK(!carries(",,"));
-    CHECK(!has_via_loop(Fields{{"X-Via", "1.1 oncegate-3f9a1c"}}, us));
+TEST_CASE("a loop is detected if Via already contains the proxy's pseudonym", "[R122]") {
+    const auto is_loop = [](std::string_view via) { return has_via_loop(Fields{{"Via", via}}, pseudonym); };
+    CHECK(is_loop("1.1 oncegate-3f9a1c"));
+    CHECK(is_loop("1.0 fred, HTTP/1.1 OnceGate-3F9A1C (a comment)"));
+    CHECK(is_loop("1.0 fred (a, b), 1.1 oncegate-3f9a1c"));
+    CHECK(is_loop("1.0 fred (a (nested, \\) ,) b),1.1\toncegate-3f9a1c"));
+    CHECK(has_via_loop(Fields{{"Via", "1.1 a"}, {"via", "1.1 oncegate-3f9a1c"}}, pseudonym));
+    CHECK(!is_loop("1.1 oncegate-3f9a1d"));
+    CHECK(!is_loop("1.1 oncegate-3f9a1c0"));
+    CHECK(!is_loop("1.1 fred (1.1 oncegate-3f9a1c)"));
+    CHECK(!is_loop("1.1 fred (x, 1.1 oncegate-3f9a1c)"));
+    CHECK(!is_loop("oncegate-3f9a1c"));
+    CHECK(!is_loop(""));
+    CHECK(!is_loop(",,"));
+    CHECK(!has_via_loop(Fields{{"X-Via", "1.1 oncegate-3f9a1c"}}, pseudonym));
 }
 
-TEST_CASE("the client and what it asked for are added as X-Forwarded fields", "[R134]") {
-    const auto fields = sent(Fields{{"Host", "api.example.com:8080"}}, Peer{"192.0.2.7", "https"});
+TEST_CASE("X-Forwarded fields report the client address, scheme and requested host", "[R134]") {
+    const auto fields = upstream_fields(Fields{{"Host", "api.example.com:8080"}}, Peer{"192.0.2.7", "https"});
     CHECK(fields.find("X-Forwarded-For") == "192.0.2.7");
     CHECK(fields.find("X-Forwarded-Proto") == "https");
     CHECK(fields.find("X-Forwarded-Host") == "api.example.com:8080");
 }
 
-TEST_CASE("the list of addresses grows at its end, and nobody else says how the request came here", "[R134]") {
-    const auto fields = sent(Fields{{"Host", "inner"},
-                                    {"x-forwarded-for", "198.51.100.1"},
-                                    {"X-Forwarded-For", "198.51.100.2"},
-                                    {"X-Forwarded-Proto", "https"},
-                                    {"X-Forwarded-Host", "outer"}});
+TEST_CASE("for an untrusted peer, X-Forwarded-For is extended and the scheme and host are overwritten", "[R134]") {
+    const auto fields = upstream_fields(Fields{{"Host", "inner"},
+                                               {"x-forwarded-for", "198.51.100.1"},
+                                               {"X-Forwarded-For", "198.51.100.2"},
+                                               {"X-Forwarded-Proto", "https"},
+                                               {"X-Forwarded-Host", "outer"}});
     CHECK(fields.count("X-Forwarded-For") == 1);
     CHECK(fields.find("X-Forwarded-For") == "198.51.100.1, 198.51.100.2, 192.0.2.7");
-    CHECK(fields.combined("X-Forwarded-Proto") == "http");  // the word of a stranger does not count
+    CHECK(fields.combined("X-Forwarded-Proto") == "http");  // The untrusted value is discarded.
     CHECK(fields.combined("X-Forwarded-Host") == "inner");
 }
 
-TEST_CASE("the word of a trusted proxy on scheme and host stays when it is well formed", "[R134]") {
+TEST_CASE("valid X-Forwarded-Proto and X-Forwarded-Host values from a trusted proxy are preserved", "[R134]") {
     struct Row {
         std::string_view proto;
         std::string_view host;
-        std::string_view proto_sent;
-        std::string_view host_sent;
+        std::string_view expected_proto;
+        std::string_view expected_host;
     };
     const auto row = GENERATE(values<Row>({
         {"https", "outer", "https", "outer"},
@@ -171,40 +175,41 @@ TEST_CASE("the word of a trusted proxy on scheme and host stays when it is well 
         {"https", "user@outer", "https", "inner"},
     }));
     const Fields received{{"Host", "inner"}, {"X-Forwarded-Proto", row.proto}, {"X-Forwarded-Host", row.host}};
-    const auto fields = sent(received, Peer{"10.0.0.1", "http", Peer::Trust::trusted});
-    CHECK(fields.combined("X-Forwarded-Proto") == row.proto_sent);
-    CHECK(fields.combined("X-Forwarded-Host") == row.host_sent);
+    const auto fields = upstream_fields(received, Peer{"10.0.0.1", "http", Peer::Trust::trusted});
+    CHECK(fields.combined("X-Forwarded-Proto") == row.expected_proto);
+    CHECK(fields.combined("X-Forwarded-Host") == row.expected_host);
     CHECK(fields.find("X-Forwarded-For") == "10.0.0.1");
-    const auto unsaid = sent(Fields{{"Host", "inner"}}, Peer{"10.0.0.1", "https", Peer::Trust::trusted});
-    CHECK(unsaid.find("X-Forwarded-Proto") == "https");
-    CHECK(unsaid.find("X-Forwarded-Host") == "inner");
+    const auto defaults = upstream_fields(Fields{{"Host", "inner"}}, Peer{"10.0.0.1", "https", Peer::Trust::trusted});
+    CHECK(defaults.find("X-Forwarded-Proto") == "https");
+    CHECK(defaults.find("X-Forwarded-Host") == "inner");
 }
 
-TEST_CASE("a peer without an address is unknown and hides nobody before it", "[R134]") {
-    CHECK(sent(Fields{{"Host", "a"}, {"X-Forwarded-For", "198.51.100.1"}}, Peer{}).find("X-Forwarded-For") ==
+TEST_CASE("a peer without an address is appended to X-Forwarded-For as unknown", "[R134]") {
+    CHECK(upstream_fields(Fields{{"Host", "a"}, {"X-Forwarded-For", "198.51.100.1"}}, Peer{}).find("X-Forwarded-For") ==
           "198.51.100.1, unknown");
-    CHECK(sent(Fields{{"Host", "a"}, {"X-Forwarded-For", ""}}).find("X-Forwarded-For") == "192.0.2.7");
+    CHECK(upstream_fields(Fields{{"Host", "a"}, {"X-Forwarded-For", ""}}).find("X-Forwarded-For") == "192.0.2.7");
 }
 
-TEST_CASE("Host goes upstream as sent or by the route's name or is left to the writer") {
+TEST_CASE("a forwarding rule can preserve, replace or omit Host") {
     const auto received = request(Fields{{"A", "b"}, {"host", "api.example.com"}, {"C", "d"}});
-    const auto host_of = [&](std::optional<std::string_view> host) {
-        return for_upstream(received, peer, us, {host, Upgrade::drop}).fields;
+    const auto with_host = [&](std::optional<std::string_view> host) {
+        return for_upstream(received, peer, pseudonym, {host, Upgrade::drop}).fields;
     };
-    CHECK(host_of(std::nullopt)[1] == FieldView{"host", "api.example.com"});
-    CHECK(host_of("internal:9000")[1] == FieldView{"host", "internal:9000"});
-    CHECK(host_of("internal:9000").count("Host") == 1);
-    CHECK(host_of("internal:9000").find("X-Forwarded-Host") == "api.example.com");
-    CHECK(host_of("internal:9000").find("Forwarded") == "for=192.0.2.7;host=api.example.com;proto=http");
-    CHECK_FALSE(host_of("").contains("Host"));
-    CHECK(host_of("").find("X-Forwarded-Host") == "api.example.com");
-    CHECK(for_upstream(request(Fields{}), peer, us, {"internal", Upgrade::drop}).fields.find("Host") == "internal");
-    CHECK_FALSE(for_upstream(request(Fields{}), peer, us, {"", Upgrade::drop}).fields.contains("Host"));
+    CHECK(with_host(std::nullopt)[1] == FieldView{"host", "api.example.com"});
+    CHECK(with_host("internal:9000")[1] == FieldView{"host", "internal:9000"});
+    CHECK(with_host("internal:9000").count("Host") == 1);
+    CHECK(with_host("internal:9000").find("X-Forwarded-Host") == "api.example.com");
+    CHECK(with_host("internal:9000").find("Forwarded") == "for=192.0.2.7;host=api.example.com;proto=http");
+    CHECK_FALSE(with_host("").contains("Host"));
+    CHECK(with_host("").find("X-Forwarded-Host") == "api.example.com");
+    CHECK(for_upstream(request(Fields{}), peer, pseudonym, {"internal", Upgrade::drop}).fields.find("Host") ==
+          "internal");
+    CHECK_FALSE(for_upstream(request(Fields{}), peer, pseudonym, {"", Upgrade::drop}).fields.contains("Host"));
 }
 
-TEST_CASE("Forwarded gets one element at its end", "[R134]") {
+TEST_CASE("one element is appended to Forwarded", "[R134]") {
     struct Row {
-        Peer from;
+        Peer sender;
         std::string_view host;
         std::string_view element;
     };
@@ -215,36 +220,37 @@ TEST_CASE("Forwarded gets one element at its end", "[R134]") {
         {{"192.0.2.7", "http"}, "[::1]", "for=192.0.2.7;host=\"[::1]\";proto=http"},
         {{"", "http"}, "example.com", "for=unknown;host=example.com;proto=http"},
     }));
-    CHECK(sent(Fields{{"Host", row.host}}, row.from).find("Forwarded") == row.element);
-    CHECK(sent(Fields{{"Forwarded", "for=\"_a,b\""}, {"Host", row.host}, {"forwarded", "for=x"}}, row.from)
+    CHECK(upstream_fields(Fields{{"Host", row.host}}, row.sender).find("Forwarded") == row.element);
+    CHECK(upstream_fields(Fields{{"Forwarded", "for=\"_a,b\""}, {"Host", row.host}, {"forwarded", "for=x"}}, row.sender)
               .combined("Forwarded") == "for=\"_a,b\", for=x, " + std::string(row.element));
 }
 
-TEST_CASE("an HTTP/1.0 request without Host is forwarded without naming one", "[R134]") {
-    const auto fields = sent(Fields{{"A", "b"}});
+TEST_CASE("forwarding headers omit the host if the request has no Host header", "[R134]") {
+    const auto fields = upstream_fields(Fields{{"A", "b"}});
     CHECK(!fields.contains("X-Forwarded-Host"));
     CHECK(fields.find("Forwarded") == "for=192.0.2.7;proto=http");
 }
 
-TEST_CASE("Max-Forwards of OPTIONS and TRACE is one less and otherwise untouched", "[R125]") {
+TEST_CASE("Max-Forwards is decremented only for OPTIONS and TRACE", "[R125]") {
     const auto hops = [](std::string_view method, std::string_view value) {
-        return std::string(*for_upstream(request(Fields{{"Host", "a"}, {"Max-Forwards", value}}, "/", method), peer, us)
-                                .fields.find("Max-Forwards"));
+        return std::string(
+            *for_upstream(request(Fields{{"Host", "a"}, {"Max-Forwards", value}}, "/", method), peer, pseudonym)
+                 .fields.find("Max-Forwards"));
     };
     CHECK(hops("OPTIONS", "3") == "2");
     CHECK(hops("TRACE", "1") == "0");
     CHECK(hops("TRACE", "x") == "x");
     CHECK(hops("TRACE", "0") == "0");
-    CHECK(hops("TRACE", "99999999999999") == "999999999");  // the most that is supported
+    CHECK(hops("TRACE", "99999999999999") == "999999999");  // the maximum supported value
     CHECK(hops("POST", "3") == "3");
 }
 
-TEST_CASE("a first delivery keeps the end-to-end fields in order and nothing of the proxy's own", "[R74][R75][R81]") {
+TEST_CASE("a forwarded response preserves field order and drops hop-by-hop and internal fields", "[R74][R75][R81]") {
     const auto head = for_client(response(Fields{{"Set-Cookie", "a=1"},
                                                  {"Connection", "close, X-Hop"},
                                                  {"X-Hop", "1"},
                                                  {"content-TYPE", "text/plain"},
-                                                 {"Date", then},
+                                                 {"Date", earlier},
                                                  {"Content-Length", "5"},
                                                  {"Transfer-Encoding", "chunked"},
                                                  {"Keep-Alive", "timeout=5"},
@@ -256,10 +262,10 @@ TEST_CASE("a first delivery keeps the end-to-end fields in order and nothing of 
                                                  {"X-Empty", ""}}),
                                  now);
     CHECK(head.status == 201);
-    CHECK(head.reason == "Made");
+    CHECK(head.reason == "Custom");
     CHECK(head.fields == Fields{{"Set-Cookie", "a=1"},
                                 {"content-TYPE", "text/plain"},
-                                {"Date", then},
+                                {"Date", earlier},
                                 {"Content-Length", "5"},
                                 {"Idempotent-Replayed", "true"},
                                 {"x-should-retry", "true"},
@@ -267,10 +273,10 @@ TEST_CASE("a first delivery keeps the end-to-end fields in order and nothing of 
                                 {"X-Empty", ""}});
 }
 
-TEST_CASE("a response without Date gets one at first delivery", "[R79]") {
-    CHECK(delivered(Fields{{"A", "b"}}) == Fields{{"A", "b"}, {"Date", now}});
-    CHECK(delivered(Fields{{"date", then}}) == Fields{{"date", then}});
-    CHECK(delivered(Fields{{"Connection", "Date"}, {"Date", then}}) == Fields{{"Date", now}});
+TEST_CASE("Date is added to a forwarded response if it is missing", "[R79]") {
+    CHECK(client_fields(Fields{{"A", "b"}}) == Fields{{"A", "b"}, {"Date", now}});
+    CHECK(client_fields(Fields{{"date", earlier}}) == Fields{{"date", earlier}});
+    CHECK(client_fields(Fields{{"Connection", "Date"}, {"Date", earlier}}) == Fields{{"Date", now}});
 }
 
 TEST_CASE("an HTTP date is an IMF-fixdate", "[R79]") {
@@ -281,7 +287,7 @@ TEST_CASE("an HTTP date is an IMF-fixdate", "[R79]") {
     CHECK(http_date(-1) == "Wed, 31 Dec 1969 23:59:59 GMT");
 }
 
-TEST_CASE("trailers cannot carry what a recipient acts on before the body", "[R78][R121]") {
+TEST_CASE("control and authentication fields are removed from trailers", "[R78][R121]") {
     const Fields received{
         {"X-Checksum", "1"},           {"Idempotency-Attempt", "3"},   {"idempotency-outcome", "free"},
         {"Connection", "close"},       {"X-Forwarded-For", "1.1.1.1"}, {"Authorization", "x"},
@@ -289,7 +295,7 @@ TEST_CASE("trailers cannot carry what a recipient acts on before the body", "[R7
     CHECK(forwarded_trailers(received) == Fields{{"X-Checksum", "1"}, {"Server-Timing", "a"}});
 }
 
-TEST_CASE("trailers cannot carry what RFC 9110 section 6.5.1 keeps to the header section", "[R78]") {
+TEST_CASE("fields forbidden by RFC 9110 section 6.5.1 are removed from trailers", "[R78]") {
     for (const auto* name : {"Content-Length",
                              "Content-Type",
                              "Content-Encoding",
@@ -322,13 +328,13 @@ TEST_CASE("trailers cannot carry what RFC 9110 section 6.5.1 keeps to the header
     }
 }
 
-TEST_CASE("a trailer that Connection names goes no further", "[R121]") {
+TEST_CASE("a trailer listed in Connection is not forwarded", "[R121]") {
     const Fields head{{"Connection", "close, x-checksum"}};
     CHECK(forwarded_trailers(Fields{{"X-Checksum", "1"}, {"Server-Timing", "a"}}, head) ==
           Fields{{"Server-Timing", "a"}});
 }
 
-TEST_CASE("naming the key in Connection does not take it from the upstream", "[R121]") {
+TEST_CASE("Idempotency-Key is forwarded even if Connection lists it", "[R121]") {
     RequestHead received;
     received.method = "POST";
     received.target = "/";
@@ -339,17 +345,17 @@ TEST_CASE("naming the key in Connection does not take it from the upstream", "[R
     CHECK_FALSE(head.fields.contains("X-Hop"));
 }
 
-TEST_CASE("a Forwarded that cannot be read does not swallow our own element", "[R134]") {
-    const auto last = [](std::string_view received) {
-        return std::string(*sent(Fields{{"Host", "a"}, {"Forwarded", received}}).find("Forwarded"));
+TEST_CASE("a malformed Forwarded header is replaced with the proxy's element", "[R134]") {
+    const auto forwarded = [](std::string_view received) {
+        return std::string(*upstream_fields(Fields{{"Host", "a"}, {"Forwarded", received}}).find("Forwarded"));
     };
-    CHECK(last("for=9.9.9.9;by=\"") == last(""));
-    CHECK(last("for=9.9.9.9").starts_with("for=9.9.9.9, for="));
+    CHECK(forwarded("for=9.9.9.9;by=\"") == forwarded(""));
+    CHECK(forwarded("for=9.9.9.9").starts_with("for=9.9.9.9, for="));
 }
 
-TEST_CASE("an unclosed comment in Via hides nobody", "[R122]") {
-    CHECK(has_via_loop(Fields{{"Via", "1.1 x (, 1.1 oncegate-3f9a1c"}}, us));
-    CHECK(!has_via_loop(Fields{{"Via", "1.1 x (1.1 oncegate-3f9a1c, really)"}}, us));
+TEST_CASE("an unclosed comment in Via does not prevent loop detection", "[R122]") {
+    CHECK(has_via_loop(Fields{{"Via", "1.1 x (, 1.1 oncegate-3f9a1c"}}, pseudonym));
+    CHECK(!has_via_loop(Fields{{"Via", "1.1 x (1.1 oncegate-3f9a1c, really)"}}, pseudonym));
 }
 
 }  // namespace routing_rewrite_test

@@ -1,5 +1,4 @@
-// Matching (contract "Matching", R126): the normalised path selects, ambiguous separators are refused only when they
-// matter.
+// Tests for route matching, path normalisation and the rejection of ambiguous separators.
 
 #include "http/routing/route_table.hpp"
 
@@ -36,18 +35,18 @@ RequestHead request(std::string_view method, std::string_view target, std::strin
     return head;
 }
 
-constexpr int missing = -1;
+constexpr int no_route = -1;
 constexpr int ambiguous = -2;
 
-int found(const RouteTable& table, const RequestHead& head) {
+int find_route(const RouteTable& table, const RequestHead& head) {
     const auto index = table.find(head);
     if (index.has_value()) return static_cast<int>(*index);
-    return index.error() == RouteTable::Miss::none ? missing : ambiguous;
+    return index.error() == RouteTable::Miss::none ? no_route : ambiguous;
 }
 
 }  // namespace
 
-TEST_CASE("a path is normalised by RFC 3986 and duplicate slashes are merged", "[R126]") {
+TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are merged", "[R126]") {
     struct Row {
         std::string_view raw, normalised, section;
     };
@@ -87,7 +86,7 @@ TEST_CASE("a path is normalised by RFC 3986 and duplicate slashes are merged", "
     CHECK(normalise_path(row.normalised) == row.normalised);
 }
 
-TEST_CASE("a path pattern is exact or a subtree or has segments in braces", "[R126]") {
+TEST_CASE("path patterns match exact paths, subtrees and placeholders", "[R126]") {
     struct Row {
         std::string_view pattern, path;
         bool matches;
@@ -132,7 +131,7 @@ TEST_CASE("a path pattern is exact or a subtree or has segments in braces", "[R1
     CHECK(pattern(row.pattern).text() == row.pattern);
 }
 
-TEST_CASE("text that could never match is no pattern and the reason is told") {
+TEST_CASE("an invalid path pattern is rejected with an error message") {
     const auto text = GENERATE(values<std::string_view>(
         {"",       "v1",     "*",     "**",   "/a*",          "/*",  "/**/a",  "/a/**b", "/a//b",
          "//",     "/a/./b", "/a/..", "/{id", "/id}",         "/{}", "/a{id}", "/{id}b", "/{a}{b}",
@@ -143,59 +142,59 @@ TEST_CASE("text that could never match is no pattern and the reason is told") {
     CHECK(!parsed.error().message.empty());
 }
 
-TEST_CASE("the first route that matches method and host and path is taken") {
+TEST_CASE("the first route that matches the method, host and path is selected") {
     const RouteTable table({route("/v1/payments", {"POST", "PATCH"}, "api.example.com"),
                             route("/v1/payments", {"POST"}), route("/v1/**"), route({}, {"OPTIONS"})});
-    CHECK(found(table, request("POST", "/v1/payments", "api.example.com")) == 0);
-    CHECK(found(table, request("PATCH", "/v1/payments", "api.example.com")) == 0);
-    CHECK(found(table, request("POST", "/v1/payments?x=1", "api.example.com")) == 0);
-    CHECK(found(table, request("POST", "/v1/payments", "other.example.com")) == 1);
-    CHECK(found(table, request("GET", "/v1/payments", "api.example.com")) == 2);
-    CHECK(found(table, request("post", "/v1/payments", "api.example.com")) == 2);  // methods are case-sensitive
-    CHECK(found(table, request("GET", "/v2")) == missing);
-    CHECK(found(table, request("OPTIONS", "*")) == 3);
-    CHECK(found(table, request("OPTIONS", "/v2")) == 3);
-    CHECK(found(RouteTable({}), request("GET", "/")) == missing);
+    CHECK(find_route(table, request("POST", "/v1/payments", "api.example.com")) == 0);
+    CHECK(find_route(table, request("PATCH", "/v1/payments", "api.example.com")) == 0);
+    CHECK(find_route(table, request("POST", "/v1/payments?x=1", "api.example.com")) == 0);
+    CHECK(find_route(table, request("POST", "/v1/payments", "other.example.com")) == 1);
+    CHECK(find_route(table, request("GET", "/v1/payments", "api.example.com")) == 2);
+    CHECK(find_route(table, request("post", "/v1/payments", "api.example.com")) == 2);  // methods are case-sensitive
+    CHECK(find_route(table, request("GET", "/v2")) == no_route);
+    CHECK(find_route(table, request("OPTIONS", "*")) == 3);
+    CHECK(find_route(table, request("OPTIONS", "/v2")) == 3);
+    CHECK(find_route(RouteTable({}), request("GET", "/")) == no_route);
 }
 
-TEST_CASE("a table knows the common methods and each that a route names once") {
+TEST_CASE("a route table lists the standard and configured methods without duplicates") {
     const auto methods = RouteTable({route("/a", {"PURGE", "POST"}), route("/b", {"PURGE"})}).methods();
     CHECK(std::count(methods.begin(), methods.end(), "PURGE") == 1);
     CHECK(std::count(methods.begin(), methods.end(), "POST") == 1);
     CHECK(std::count(methods.begin(), methods.end(), "PATCH") == 1);
 }
 
-TEST_CASE("hosts compare without case or port or trailing dot") {
+TEST_CASE("host matching ignores case, the port and a trailing dot") {
     const RouteTable table({route({}, {}, "api.example.com"), route({}, {}, "*.example.com"), route({}, {}, "[::1]")});
-    CHECK(found(table, request("GET", "/", "API.Example.COM")) == 0);
-    CHECK(found(table, request("GET", "/", "api.example.com:8080")) == 0);
-    CHECK(found(table, request("GET", "/", "api.example.com.")) == 0);
-    CHECK(found(table, request("GET", "/", "www.example.com")) == 1);
-    CHECK(found(table, request("GET", "/", "a.b.EXAMPLE.com:80")) == 1);
-    CHECK(found(table, request("GET", "/", "example.com")) == missing);
-    CHECK(found(table, request("GET", "/", ".example.com")) == missing);
-    CHECK(found(table, request("GET", "/", "badexample.com")) == missing);
-    CHECK(found(table, request("GET", "/", "[::1]:8080")) == 2);
-    CHECK(found(table, request("GET", "/", "[::1]")) == 2);
+    CHECK(find_route(table, request("GET", "/", "API.Example.COM")) == 0);
+    CHECK(find_route(table, request("GET", "/", "api.example.com:8080")) == 0);
+    CHECK(find_route(table, request("GET", "/", "api.example.com.")) == 0);
+    CHECK(find_route(table, request("GET", "/", "www.example.com")) == 1);
+    CHECK(find_route(table, request("GET", "/", "a.b.EXAMPLE.com:80")) == 1);
+    CHECK(find_route(table, request("GET", "/", "example.com")) == no_route);
+    CHECK(find_route(table, request("GET", "/", ".example.com")) == no_route);
+    CHECK(find_route(table, request("GET", "/", "badexample.com")) == no_route);
+    CHECK(find_route(table, request("GET", "/", "[::1]:8080")) == 2);
+    CHECK(find_route(table, request("GET", "/", "[::1]")) == 2);
 }
 
 TEST_CASE("the host of an absolute-form target selects the route", "[R118]") {
     const RouteTable table({route("/x", {}, "one.example"), route("/x", {}, "two.example")});
-    CHECK(found(table, request("GET", "http://one.example/x", "two.example")) == 0);
-    CHECK(found(table, request("GET", "http://two.example:80/x?q", "one.example")) == 1);
+    CHECK(find_route(table, request("GET", "http://one.example/x", "two.example")) == 0);
+    CHECK(find_route(table, request("GET", "http://two.example:80/x?q", "one.example")) == 1);
 }
 
-TEST_CASE("no spelling of a path evades its route", "[R126]") {
+TEST_CASE("equivalent encodings of a path select the same route", "[R126]") {
     const RouteTable table({route("/v1/payments", {"POST"}), route("/**")});
     for (const auto* target :
          {"/v1/payments", "/v1/../v1/payments", "//v1//payments", "/%76%31/payments", "/v1/%2e/payments",
           "/x/%2E%2e/v1/payments", "/./v1/payments", "/v1/payments?a=/../b", "http://example.com/v1/payments"}) {
         INFO(target);
-        CHECK(found(table, request("POST", target)) == 0);
+        CHECK(find_route(table, request("POST", target)) == 0);
     }
 }
 
-TEST_CASE("an encoded separator is refused exactly when it would select another route", "[R126]") {
+TEST_CASE("an encoded separator is rejected if and only if decoding it would select another route", "[R126]") {
     const RouteTable table(
         {route("/v1/payments", {"POST"}), route("/files/**"), route("/v1/{id}"), route("/open/{id}/x")});
     struct Row {
@@ -211,7 +210,7 @@ TEST_CASE("an encoded separator is refused exactly when it would select another 
         {"/v1/payments%00.jpg", ambiguous},
         {"/files/..%2Fv1%2Fpayments", ambiguous},
         {"/files/..\\v1\\payments", ambiguous},
-        // Readings mixed: one separator is read, another is not, or the path ends at a NUL.
+        // These targets change route if a server decodes only some separators or truncates the path at NUL.
         {"/files/..%2fv1%2fpayments%5c..%5c..%5cx", ambiguous},
         {"/files/..%5cv1%5cpayments%2f..%2f..%2fx", ambiguous},
         {"/files/..%2fv1%2fpayments%00x", ambiguous},
@@ -220,25 +219,25 @@ TEST_CASE("an encoded separator is refused exactly when it would select another 
         {"/files/a%5cb%00", 1},
         {"/files%2Fa/b", ambiguous},
         {"/v1/a%2Fb", ambiguous},
-        {"/open/a%2Fb", missing},
-        {"/other%2Fa", missing},
+        {"/open/a%2Fb", no_route},
+        {"/other%2Fa", no_route},
         {"/files/a%20b", 1},
         {"/v1/a%252Fb", 2},
     }));
     INFO(row.target);
-    CHECK(found(table, request("POST", row.target)) == row.route);
+    CHECK(find_route(table, request("POST", row.target)) == row.route);
 }
 
 TEST_CASE("a separator in the query is never ambiguous", "[R126]") {
     const RouteTable table({route("/v1/payments"), route("/**")});
-    CHECK(found(table, request("POST", "/v1/payments?next=%2Fx%5C%00\\")) == 0);
+    CHECK(find_route(table, request("POST", "/v1/payments?next=%2Fx%5C%00\\")) == 0);
 }
 
-TEST_CASE("star and authority targets match only routes for every path", "[R135]") {
+TEST_CASE("asterisk-form and authority-form targets match only catch-all routes", "[R135]") {
     const RouteTable table({route("/"), route("/v1/**"), route("/**")});
-    CHECK(found(table, request("OPTIONS", "*")) == 2);
-    CHECK(found(table, request("CONNECT", "example.com:443")) == 2);
-    CHECK(found(RouteTable({route("/"), route("/v1/**")}), request("OPTIONS", "*")) == missing);
+    CHECK(find_route(table, request("OPTIONS", "*")) == 2);
+    CHECK(find_route(table, request("CONNECT", "example.com:443")) == 2);
+    CHECK(find_route(RouteTable({route("/"), route("/v1/**")}), request("OPTIONS", "*")) == no_route);
 }
 
 }  // namespace routing_route_table_test

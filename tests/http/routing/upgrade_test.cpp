@@ -1,4 +1,4 @@
-// Requests that ask for another protocol, and the answers to them (RFC 9110 §7.8, R135).
+// Tests for protocol upgrade requests and responses (RFC 9110, section 7.8).
 
 #include "http/routing/upgrade.hpp"
 
@@ -27,11 +27,11 @@ RequestHead websocket(std::string_view protocols = "websocket", std::string_view
                     {"Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="}});
 }
 
-Fields sent(const RequestHead& head, Upgrade upgrade) {
+Fields upstream_fields(const RequestHead& head, Upgrade upgrade) {
     return for_upstream(head, Peer{"192.0.2.7"}, "p", {std::nullopt, upgrade}).fields;
 }
 
-ResponseHead switching(std::string_view protocols, int status = 101) {
+ResponseHead upgrade_response(std::string_view protocols, int status = 101) {
     ResponseHead head;
     head.status = status;
     head.fields = {{"Connection", "Upgrade"}, {"Sec-WebSocket-Accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="}};
@@ -41,21 +41,21 @@ ResponseHead switching(std::string_view protocols, int status = 101) {
 
 }  // namespace
 
-TEST_CASE("an upgrade goes upstream only where the route keeps it", "[R135]") {
-    const auto dropped = sent(websocket(), Upgrade::drop);
+TEST_CASE("an upgrade is forwarded only if the route allows it", "[R135]") {
+    const auto dropped = upstream_fields(websocket(), Upgrade::drop);
     CHECK_FALSE(dropped.contains("Upgrade"));
     CHECK_FALSE(dropped.contains("Connection"));
-    const auto kept = sent(websocket(), Upgrade::keep);
-    CHECK(kept.combined("Upgrade") == "websocket");
-    CHECK(kept.combined("Connection") == "upgrade");
-    CHECK(kept.find("Sec-WebSocket-Key") == "dGhlIHNhbXBsZSBub25jZQ==");
-    CHECK_FALSE(kept.contains("HTTP2-Settings"));
+    const auto forwarded = upstream_fields(websocket(), Upgrade::keep);
+    CHECK(forwarded.combined("Upgrade") == "websocket");
+    CHECK(forwarded.combined("Connection") == "upgrade");
+    CHECK(forwarded.find("Sec-WebSocket-Key") == "dGhlIHNhbXBsZSBub25jZQ==");
+    CHECK_FALSE(forwarded.contains("HTTP2-Settings"));
 }
 
-TEST_CASE("what speaks HTTP in a tunnel is never passed on", "[R135]") {
+TEST_CASE("upgrades to protocols that can carry HTTP are never forwarded", "[R135]") {
     struct Row {
-        std::string_view asked;
-        std::string_view kept;  // empty: the whole upgrade is dropped
+        std::string_view offered;
+        std::string_view forwarded;  // empty if the upgrade is dropped
     };
     const auto row = GENERATE(values<Row>({
         {"websocket", "websocket"},
@@ -75,54 +75,54 @@ TEST_CASE("what speaks HTTP in a tunnel is never passed on", "[R135]") {
         {"websocket, \"h2c\"", ""},
         {"web\tsocket, x", ""},
     }));
-    INFO(row.asked);
-    const auto fields = sent(websocket(row.asked), Upgrade::keep);
-    CHECK(fields.combined("Upgrade").value_or("") == row.kept);
-    CHECK(fields.contains("Connection") == !row.kept.empty());
-    CHECK(wants_upgrade(websocket(row.asked)) == !row.kept.empty());
+    INFO(row.offered);
+    const auto fields = upstream_fields(websocket(row.offered), Upgrade::keep);
+    CHECK(fields.combined("Upgrade").value_or("") == row.forwarded);
+    CHECK(fields.contains("Connection") == !row.forwarded.empty());
+    CHECK(wants_upgrade(websocket(row.offered)) == !row.forwarded.empty());
 }
 
-TEST_CASE("several Upgrade lines are one list", "[R135]") {
+TEST_CASE("multiple Upgrade lines are read as one list", "[R135]") {
     auto head = websocket("h2c");
     head.fields.add("upgrade", "a");
     head.fields.add("Upgrade", "b/1");
     CHECK(tunnel_protocols(head.fields) == "a, b/1");
 }
 
-TEST_CASE("an upgrade needs the option and HTTP/1.1", "[R135]") {
+TEST_CASE("an upgrade requires HTTP/1.1 and the upgrade connection option", "[R135]") {
     CHECK(wants_upgrade(websocket()));
     CHECK_FALSE(wants_upgrade(websocket("websocket", "keep-alive")));
     CHECK_FALSE(wants_upgrade(request({{"Host", "a"}, {"Connection", "upgrade"}})));
-    auto old = websocket();
-    old.version = HttpVersion::http10;
-    CHECK_FALSE(wants_upgrade(old));
-    CHECK_FALSE(sent(old, Upgrade::keep).contains("Upgrade"));
-    CHECK_FALSE(sent(websocket("websocket", "close"), Upgrade::keep).contains("Upgrade"));
+    auto http10_request = websocket();
+    http10_request.version = HttpVersion::http10;
+    CHECK_FALSE(wants_upgrade(http10_request));
+    CHECK_FALSE(upstream_fields(http10_request, Upgrade::keep).contains("Upgrade"));
+    CHECK_FALSE(upstream_fields(websocket("websocket", "close"), Upgrade::keep).contains("Upgrade"));
 }
 
-TEST_CASE("a switch of protocols tells the client to which", "[R135]") {
-    const auto fields = for_client(switching("websocket"), {}, Upgrade::keep).fields;
+TEST_CASE("the Upgrade header of a 101 or 426 response is forwarded to the client", "[R135]") {
+    const auto fields = for_client(upgrade_response("websocket"), {}, Upgrade::keep).fields;
     CHECK(fields.combined("Connection") == "upgrade");
     CHECK(fields.combined("Upgrade") == "websocket");
     CHECK(fields.contains("Sec-WebSocket-Accept"));
     CHECK_FALSE(fields.contains("Date"));
-    CHECK(for_client(switching("websocket", 426), {}, Upgrade::keep).fields.find("Upgrade") == "websocket");
-    CHECK_FALSE(for_client(switching("websocket", 200), {}, Upgrade::keep).fields.contains("Upgrade"));
-    CHECK_FALSE(for_client(switching("websocket"), {}).fields.contains("Upgrade"));
+    CHECK(for_client(upgrade_response("websocket", 426), {}, Upgrade::keep).fields.find("Upgrade") == "websocket");
+    CHECK_FALSE(for_client(upgrade_response("websocket", 200), {}, Upgrade::keep).fields.contains("Upgrade"));
+    CHECK_FALSE(for_client(upgrade_response("websocket"), {}).fields.contains("Upgrade"));
 }
 
-TEST_CASE("only a protocol that was asked for is switched to", "[R135]") {
-    const auto asked = request(sent(websocket("chat/2, websocket"), Upgrade::keep));
-    CHECK(is_valid_upgrade_response(asked, switching("websocket")));
-    CHECK(is_valid_upgrade_response(asked, switching("WebSocket")));
-    CHECK(is_valid_upgrade_response(asked, switching("chat/2")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("chat/3")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("h2c")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("websocket, h2c")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("web socket")));
-    CHECK_FALSE(is_valid_upgrade_response(asked, switching("websocket", 200)));
-    CHECK_FALSE(is_valid_upgrade_response(request({{"Host", "a"}}), switching("websocket")));
+TEST_CASE("a 101 response is valid only for a protocol that the request offered", "[R135]") {
+    const auto head = request(upstream_fields(websocket("chat/2, websocket"), Upgrade::keep));
+    CHECK(is_valid_upgrade_response(head, upgrade_response("websocket")));
+    CHECK(is_valid_upgrade_response(head, upgrade_response("WebSocket")));
+    CHECK(is_valid_upgrade_response(head, upgrade_response("chat/2")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("chat/3")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("h2c")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("websocket, h2c")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("web socket")));
+    CHECK_FALSE(is_valid_upgrade_response(head, upgrade_response("websocket", 200)));
+    CHECK_FALSE(is_valid_upgrade_response(request({{"Host", "a"}}), upgrade_response("websocket")));
 }
 
 }  // namespace routing_upgrade_test

@@ -1,4 +1,4 @@
-// `completer`: the proxy itself sends again what no client came back for, under the rules that hold for clients.
+// The completer retries a request with an unknown outcome in the background if the client does not retry it.
 
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -14,28 +14,28 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
 namespace {
 
-void completes(config::Config& config) {
+void enable_completer(config::Config& config) {
     auto& policy = *config.routes[0].policy;
     policy.unknown_outcome = core::UnknownOutcome::retry;
     policy.completer.emplace();
 }
 
-void breaks_off(RawSocket& proxy) {
+void reset_after_request(RawSocket& proxy) {
     proxy.read_message();
     proxy.reset();
 }
 
-/// Pays, and tells by the body which attempt it was.
-void pays(RawSocket& proxy) {
+/// Responds with 201. The body is "second" if the request is attempt 2.
+void respond_with_attempt(RawSocket& proxy) {
     const auto message = proxy.read_message();
-    const bool second = has_line(message.head, "Idempotency-Attempt: 2");
-    if (message.body != "{\"amount\":1}") throw test::PeerFailure("another request");
+    const bool is_second_attempt = has_line(message.head, "Idempotency-Attempt: 2");
+    if (message.body != "{\"amount\":1}") throw test::PeerFailure("unexpected request body");
     proxy.send(std::string("HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 6\r\n\r\n") +
-               (second ? "second" : "other!"));
+               (is_second_attempt ? "second" : "other!"));
     proxy.wait_end();
 }
 
@@ -43,100 +43,99 @@ constexpr const char* delivered = "oncegate_deliveries_total{result=\"delivered\
 
 }  // namespace
 
-TEST_CASE("a request whose client never comes back is sent again after a while, and a late retry gets its answer",
-          "[R63][R74]") {
-    ScriptedPeer upstream({breaks_off, pays});
-    ProxyUnderTest proxy(upstream.port(), completes);
+TEST_CASE("the completer resends an abandoned request and a later retry gets the replay", "[R63][R74]") {
+    ScriptedPeer upstream({reset_after_request, respond_with_attempt});
+    ProxyUnderTest proxy(upstream.port(), enable_completer);
     const auto request = pay("k", "{\"amount\":1}");
-    CHECK(status_of(proxy.ask(request).head) == 502);
+    CHECK(status_code(proxy.send(request).head) == 502);
     proxy.store().advance(seconds(60));
     proxy.wait_for_metric(delivered);
-    const auto late = proxy.ask(request);
-    CHECK(status_of(late.head) == 201);
-    CHECK(late.body == "second");
-    CHECK(has_line(late.head, "Idempotent-Replayed: true"));
+    const auto retry = proxy.send(request);
+    CHECK(status_code(retry.head) == 201);
+    CHECK(retry.body == "second");
+    CHECK(has_line(retry.head, "Idempotent-Replayed: true"));
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("a client that comes back first takes its key over, and nothing is left to send", "[R63]") {
-    ScriptedPeer upstream({breaks_off, pays, [](RawSocket&) {}});
-    ProxyUnderTest proxy(upstream.port(), completes);
+TEST_CASE("the completer does not resend a request that a client retry has completed", "[R63]") {
+    ScriptedPeer upstream({reset_after_request, respond_with_attempt, [](RawSocket&) {}});
+    ProxyUnderTest proxy(upstream.port(), enable_completer);
     const auto request = pay("k", "{\"amount\":1}");
-    CHECK(status_of(proxy.ask(request).head) == 502);
-    CHECK(proxy.ask(request).body == "second");
-    const auto looks = proxy.store().tried("take_due");
+    CHECK(status_code(proxy.send(request).head) == 502);
+    CHECK(proxy.send(request).body == "second");
+    const auto polls = proxy.store().call_count("dequeue_due");
     proxy.store().advance(std::chrono::hours(1));
-    const auto limit = std::chrono::steady_clock::now() + seconds(20);
-    while (proxy.store().tried("take_due") < looks + 3 && std::chrono::steady_clock::now() < limit)
+    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
+    while (proxy.store().call_count("dequeue_due") < polls + 3 && std::chrono::steady_clock::now() < deadline)
         std::this_thread::yield();
-    CHECK(has_line(proxy.ask(request).head, "Idempotent-Replayed: true"));
+    CHECK(has_line(proxy.send(request).head, "Idempotent-Replayed: true"));
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("the proxy's own attempts have a last one, also when a client is at it whenever the next is due", "[R63]") {
-    Gate over;
-    std::atomic<int> own = 0;
+TEST_CASE("the completer enforces its attempt limit when a client retry delays an attempt", "[R63]") {
+    Gate resume;
+    std::atomic<int> attempts = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         const auto head = proxy.read_message().head;
         if (head.find("X-Retry") != std::string::npos) {
-            over.wait();
+            resume.wait();
         } else {
-            ++own;
+            ++attempts;
         }
         proxy.reset();
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
-        completes(config);
+        enable_completer(config);
         config.routes[0].policy->completer->attempts = 2;
     });
     auto request = pay("k");
-    CHECK(status_of(proxy.ask(request).head) == 502);
+    CHECK(status_code(proxy.send(request).head) == 502);
     proxy.store().advance(seconds(60));
     proxy.wait_for_metric("oncegate_deliveries_total{result=\"rescheduled\",route=\"pay\"} 1");
 
     request.insert(request.find("\r\n") + 2, "X-Retry: 1\r\n");
     auto client = proxy.connect();
     client.send(request);
-    const auto limit = std::chrono::steady_clock::now() + seconds(20);
-    while (upstream.connections() < 3 && std::chrono::steady_clock::now() < limit) std::this_thread::yield();
-    const auto put_off = proxy.store().tried("postpone");
+    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
+    while (upstream.connections() < 3 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
+    const auto reschedules = proxy.store().call_count("reschedule");
     proxy.store().advance(seconds(10));
-    while (proxy.store().tried("postpone") == put_off && std::chrono::steady_clock::now() < limit)
+    while (proxy.store().call_count("reschedule") == reschedules && std::chrono::steady_clock::now() < deadline)
         std::this_thread::yield();
-    over.open();
-    CHECK(status_of(client.read_message().head) == 502);
+    resume.open();
+    CHECK(status_code(client.read_message().head) == 502);
 
     proxy.store().advance(seconds(60));
     proxy.wait_for_metric("oncegate_deliveries_total{result=\"undelivered\",route=\"pay\"} 1");
-    CHECK(own == 3);  // the client's first one, and two
+    CHECK(attempts == 3);  // The original request and two completer attempts.
 }
 
-TEST_CASE("a route that keeps no requests asks the store for none") {
-    ScriptedPeer upstream(breaks_off);
+TEST_CASE("the proxy does not poll the queue if no route stores requests") {
+    ScriptedPeer upstream(reset_after_request);
     ProxyUnderTest proxy(upstream.port());
-    CHECK(status_of(proxy.ask(pay("k")).head) == 502);
-    CHECK(proxy.store().tried("take_due") == 0);
+    CHECK(status_code(proxy.send(pay("k")).head) == 502);
+    CHECK(proxy.store().call_count("dequeue_due") == 0);
 }
 
-TEST_CASE("a large answer to a request without its client is recorded whole", "[R64][R74]") {
+TEST_CASE("a large response to a completer attempt is recorded in full", "[R64][R74]") {
     const std::string large(1'000'000, 'x');
-    ScriptedPeer upstream({breaks_off, [&](RawSocket& proxy) {
+    ScriptedPeer upstream({reset_after_request, [&](RawSocket& proxy) {
                                proxy.read_message();
                                proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + large);
                                proxy.wait_end();
                            }});
-    ProxyUnderTest proxy(upstream.port(), completes);
-    CHECK(status_of(proxy.ask(pay("k")).head) == 502);
+    ProxyUnderTest proxy(upstream.port(), enable_completer);
+    CHECK(status_code(proxy.send(pay("k")).head) == 502);
     proxy.store().advance(seconds(60));
     proxy.wait_for_metric(delivered);
-    CHECK(proxy.ask(pay("k")).body == large);
+    CHECK(proxy.send(pay("k")).body == large);
 }
 
-TEST_CASE("a status that frees the key does not where the store cannot say what the attempt has noted", "[R62]") {
+TEST_CASE("a retryable status does not release the key if the checkpoint cannot be read", "[R62]") {
     const bool store_fails = GENERATE(false, true);
-    std::atomic<int> second = 0;
+    std::atomic<int> second_attempts = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
-        second += has_line(proxy.read_message().head, "Idempotency-Attempt: 2") ? 1 : 0;
+        second_attempts += has_line(proxy.read_message().head, "Idempotency-Attempt: 2") ? 1 : 0;
         proxy.send("HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
         proxy.wait_end();
     });
@@ -144,48 +143,48 @@ TEST_CASE("a status that frees the key does not where the store cannot say what 
         config.routes[0].policy->unknown_outcome = core::UnknownOutcome::retry;
         config.routes[0].policy->expose_token = true;
     });
-    store::StoreError away;
-    away.certainty = store::StoreError::Certainty::not_applied;
-    if (store_fails) proxy.store().fail_next(away, test::MemoryDatabase::When::before_applying, "get_checkpoint");
-    CHECK(status_of(proxy.ask(pay("k")).head) == 503);
-    CHECK(status_of(proxy.ask(pay("k")).head) == 503);
-    CHECK(second == (store_fails ? 1 : 0));
+    store::StoreError error;
+    error.certainty = store::StoreError::Certainty::not_applied;
+    if (store_fails) proxy.store().fail_next(error, test::MemoryDatabase::When::before_applying, "get_checkpoint");
+    CHECK(status_code(proxy.send(pay("k")).head) == 503);
+    CHECK(status_code(proxy.send(pay("k")).head) == 503);
+    CHECK(second_attempts == (store_fails ? 1 : 0));
 }
 
-TEST_CASE("the next attempt is told how far the last one came, and is not made when the store cannot say", "[R62]") {
+TEST_CASE("the next attempt carries the recovery point and is not sent if the checkpoint cannot be read", "[R62]") {
     const bool store_fails = GENERATE(false, true);
     std::atomic<int> attempts = 0;
-    std::function<void(std::string_view)> note;
+    std::function<void(std::string_view)> put_checkpoint;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         const auto head = proxy.read_message().head;
         if (++attempts == 1) {
             const std::string name = "Idempotency-Token: ";
-            const auto at = head.find(name) + name.size();
-            note(head.substr(at, head.find("\r\n", at) - at));
+            const auto pos = head.find(name) + name.size();
+            put_checkpoint(head.substr(pos, head.find("\r\n", pos) - pos));
             return proxy.reset();
         }
-        const bool told = has_line(head, "Idempotency-Recovery-Point: RIDE_CREATED");
+        const bool has_recovery_point = has_line(head, "Idempotency-Recovery-Point: RIDE_CREATED");
         proxy.send(std::string("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n") +
-                   (told ? "y" : "n"));
+                   (has_recovery_point ? "y" : "n"));
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
         config.routes[0].policy->unknown_outcome = core::UnknownOutcome::retry;
         config.routes[0].policy->expose_token = true;
     });
-    note = [&](std::string_view token) { proxy.note_checkpoint(token, "RIDE_CREATED"); };
+    put_checkpoint = [&](std::string_view token) { proxy.put_checkpoint(token, "RIDE_CREATED"); };
     auto first = pay("k");
     first.insert(first.find("\r\n") + 2, "Idempotency-Recovery-Point: FORGED\r\n");
-    CHECK(status_of(proxy.ask(first).head) == 502);
+    CHECK(status_code(proxy.send(first).head) == 502);
     if (store_fails) {
-        store::StoreError away;
-        away.certainty = store::StoreError::Certainty::not_applied;
-        proxy.store().fail_next(away, test::MemoryDatabase::When::before_applying, "get_checkpoint");
-        const auto refused = proxy.ask(pay("k"));
-        CHECK(status_of(refused.head) == 503);
+        store::StoreError error;
+        error.certainty = store::StoreError::Certainty::not_applied;
+        proxy.store().fail_next(error, test::MemoryDatabase::When::before_applying, "get_checkpoint");
+        const auto rejected = proxy.send(pay("k"));
+        CHECK(status_code(rejected.head) == 503);
         CHECK(attempts == 1);
     }
-    CHECK(proxy.ask(pay("k")).body == "y");
+    CHECK(proxy.send(pay("k")).body == "y");
     CHECK(attempts == 2);
 }
 

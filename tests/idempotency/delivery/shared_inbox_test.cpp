@@ -1,5 +1,5 @@
-// Messages of `delivery: async` that are not this instance's alone: whose claim or turn went to others while it waited,
-// or that wait in the store because their upstream has no room.
+// Asynchronous delivery under contention. A waiting message can lose its claim or entity lock to another instance, and
+// messages for a saturated upstream remain in the store.
 
 #include <algorithm>
 
@@ -17,44 +17,45 @@ using test::pay;
 using test::ProxyUnderTest;
 using test::RawSocket;
 using test::ScriptedPeer;
-using test::status_of;
+using test::status_code;
 
 namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-/// Answers `status` to every message, the first one only when it may.
+/// An upstream that responds to the first message with `first_status` after `resume` opens, and to the rest with 200.
 struct Receiver {
     std::atomic<int> messages = 0;
     int first_status = 200;
     Gate arrived;
-    Gate go;
+    Gate resume;
     ScriptedPeer peer{[this](RawSocket& proxy) {
         for (;;) {
             try {
                 proxy.read_message();
             } catch (const test::PeerFailure&) {
-                return;  // the proxy closed the connection
+                return;  // The proxy closed the connection.
             }
             const bool first = ++messages == 1;
             if (first) arrived.open();
-            if (first) go.wait();
-            proxy.send("HTTP/1.1 " + std::to_string(first ? first_status : 200) + " So\r\nContent-Length: 0\r\n\r\n");
+            if (first) resume.wait();
+            proxy.send("HTTP/1.1 " + std::to_string(first ? first_status : 200) +
+                       " Status\r\nContent-Length: 0\r\n\r\n");
         }
     }};
 };
 
-/// One message at a time: the upstream has two connections, and clients come first.
-ProxyUnderTest::Adjust one_by_one(const std::function<void(core::Policy&)>& more) {
-    return [more](config::Config& config) {
+/// Allows one delivery at a time: the upstream has two connections, one of which is reserved for clients.
+ProxyUnderTest::Adjust serial_delivery(const std::function<void(core::Policy&)>& adjust) {
+    return [adjust](config::Config& config) {
         auto& policy = *config.routes[0].policy;
         policy.delivery = core::Delivery::async;
         policy.unknown_outcome = core::UnknownOutcome::retry;
         policy.completer.emplace();
         policy.completer->after = std::chrono::hours(1);
         config.upstreams[0].max_connections = 2;
-        more(policy);
+        adjust(policy);
     };
 }
 
@@ -62,20 +63,20 @@ std::string deliveries(const char* result, int count) {
     return "oncegate_deliveries_total{result=\"" + std::string(result) + "\",route=\"pay\"} " + std::to_string(count);
 }
 
-void wait_until_tried(ProxyUnderTest& proxy, std::string_view operation, std::size_t times) {
-    const auto limit = std::chrono::steady_clock::now() + seconds(20);
-    while (proxy.store().tried(operation) < times) {
-        if (std::chrono::steady_clock::now() > limit) FAIL("never tried: " << operation);
+void wait_for_calls(ProxyUnderTest& proxy, std::string_view operation, std::size_t count) {
+    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
+    while (proxy.store().call_count(operation) < count) {
+        if (std::chrono::steady_clock::now() > deadline) FAIL("timed out waiting for store operation " << operation);
         std::this_thread::yield();
     }
 }
 
-/// Another instance takes over the one record that is not in `others`, marks its request as given up, as it does before
-/// it sends what must not be sent twice, and never hears what became of it.
-void send_elsewhere(ProxyUnderTest& proxy, const std::vector<store::RecordId>& others) {
+/// Simulates another instance that takes over the only record not in `excluded`. That instance marks the request as a
+/// dead letter, as is required before an attempt that must not be repeated, and then records an unknown outcome.
+void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store::RecordId>& excluded) {
     const auto ids = proxy.store().ids();
-    const auto id = *std::find_if(ids.begin(), ids.end(), [&](const store::RecordId& one) {
-        return std::find(others.begin(), others.end(), one) == others.end();
+    const auto id = *std::find_if(ids.begin(), ids.end(), [&](const store::RecordId& candidate) {
+        return std::find(excluded.begin(), excluded.end(), candidate) == excluded.end();
     });
     boost::asio::io_context io;
     const auto backend = proxy.store().connect(io.get_executor());
@@ -93,63 +94,64 @@ void send_elsewhere(ProxyUnderTest& proxy, const std::vector<store::RecordId>& o
     claim.take_over_unknown = true;
     const auto outcome = std::get<store::ClaimOutcome>(apply(claim));
     REQUIRE(std::get<store::Claimed>(outcome).attempt == 2);
-    const store::Reschedule dead_lettered{id, 0, std::nullopt, "it was being sent"};
+    const store::Reschedule dead_lettered{id, 0, std::nullopt, "delivery in progress"};
     REQUIRE(test::run(io, backend->run(store::Command(dead_lettered))).has_value());
-    apply(store::MarkUnknown{store::FencingToken{id, claim.owner, 2}, "the upstream broke off"});
+    apply(store::MarkUnknown{store::FencingToken{id, claim.owner, 2}, "upstream closed the connection"});
 }
 
 }  // namespace
 
-TEST_CASE("an instance that lost its claim does not have the message sent a second time", "[R62][R68]") {
+TEST_CASE("an instance that lost its claim does not cause a second delivery", "[R62][R68]") {
     Receiver upstream;
-    ProxyUnderTest proxy(upstream.peer.port(),
-                         one_by_one([](core::Policy& policy) { policy.unknown_outcome = core::UnknownOutcome::hold; }));
-    CHECK(status_of(proxy.ask(pay("first")).head) == 202);
+    ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
+                             policy.unknown_outcome = core::UnknownOutcome::hold;
+                         }));
+    CHECK(status_code(proxy.send(pay("first")).head) == 202);
     upstream.arrived.wait();
-    const auto before = proxy.store().ids();
-    CHECK(status_of(proxy.ask(pay("lost")).head) == 202);  // waits for its place
+    const auto existing_ids = proxy.store().ids();
+    CHECK(status_code(proxy.send(pay("lost")).head) == 202);  // Queued behind the first message.
     proxy.store().advance(seconds(61));
-    send_elsewhere(proxy, before);
-    const auto told = proxy.store().tried("postpone");
-    upstream.go.open();
+    attempt_from_other_instance(proxy, existing_ids);
+    const auto reschedules = proxy.store().call_count("reschedule");
+    upstream.resume.open();
     proxy.wait_for_metric(deliveries("delivered", 1));
-    wait_until_tried(proxy, "postpone", told + 2);
+    wait_for_calls(proxy, "reschedule", reschedules + 2);
     proxy.store().advance(std::chrono::hours(2));
-    wait_until_tried(proxy, "take_due", proxy.store().tried("take_due") + 3);
+    wait_for_calls(proxy, "dequeue_due", proxy.store().call_count("dequeue_due") + 3);
     CHECK(upstream.messages == 1);
 }
 
-TEST_CASE("a message whose turn may have passed with its lease is not sent before it has asked again", "[R66]") {
+TEST_CASE("a message whose lease expired reacquires the entity lock before it is sent", "[R66]") {
     Receiver upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), one_by_one([](core::Policy& policy) {
+    ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
                              policy.lease = milliseconds(1000);  // The lease must expire only when renewals fail.
                              policy.order = core::OrderRule{"/id", "/at"};
                          }));
-    CHECK(status_of(proxy.ask(pay("first", "{\"id\":1,\"at\":1}")).head) == 202);
+    CHECK(status_code(proxy.send(pay("first", "{\"id\":1,\"at\":1}")).head) == 202);
     upstream.arrived.wait();
-    CHECK(status_of(proxy.ask(pay("old", "{\"id\":2,\"at\":1}")).head) == 202);
-    wait_until_tried(proxy, "take_turn", 2);
-    // Two leases, each tried again after a tenth: both have passed when a renewal comes through again.
-    store::StoreError cut_off;
-    cut_off.certainty = store::StoreError::Certainty::not_applied;
-    const auto renewals = proxy.store().tried("renew");
-    proxy.store().fail_next(cut_off, MemoryDatabase::When::before_applying, "renew", 24);
-    wait_until_tried(proxy, "renew", renewals + 28);
-    upstream.go.open();
+    CHECK(status_code(proxy.send(pay("old", "{\"id\":2,\"at\":1}")).head) == 202);
+    wait_for_calls(proxy, "lock_entity", 2);
+    // A failed renewal is retried after a tenth of the lease, so 24 failures expire both leases.
+    store::StoreError error;
+    error.certainty = store::StoreError::Certainty::not_applied;
+    const auto renewals = proxy.store().call_count("renew");
+    proxy.store().fail_next(error, MemoryDatabase::When::before_applying, "renew", 24);
+    wait_for_calls(proxy, "renew", renewals + 28);
+    upstream.resume.open();
     proxy.wait_for_metric(deliveries("rescheduled", 1));
     CHECK(upstream.messages == 1);
     proxy.store().advance(seconds(5));
     proxy.wait_for_metric(deliveries("delivered", 2));
 }
 
-TEST_CASE("what waits for an upstream without room stays in the store and holds up nobody") {
-    constexpr int more_than_fit = 520;
+TEST_CASE("messages for a saturated upstream stay in the store and do not delay other upstreams") {
+    constexpr int message_count = 520;  // More than the in-memory delivery queue holds.
     Receiver hanging;
     Receiver upstream;
     upstream.first_status = 503;
-    upstream.go.open();
+    upstream.resume.open();
     ProxyUnderTest proxy(upstream.peer.port(), [&](config::Config& config) {
-        one_by_one([](core::Policy&) {})(config);
+        serial_delivery([](core::Policy&) {})(config);
         auto target = config.upstreams[0];
         target.name = "hanging";
         target.servers[0].port = hanging.peer.port();
@@ -162,28 +164,28 @@ TEST_CASE("what waits for an upstream without room stays in the store and holds 
         config.routes.insert(config.routes.begin(), route);
     });
     auto sender = proxy.connect();
-    for (int number = 0; number < more_than_fit; ++number) {
+    for (int number = 0; number < message_count; ++number) {
         sender.send(pay(std::to_string(number)).replace(0, 4, "PATCH"));
-        CHECK(status_of(sender.read_message().head) == 202);
+        CHECK(status_code(sender.read_message().head) == 202);
     }
     hanging.arrived.wait();
-    wait_until_tried(proxy, "postpone", more_than_fit - 500);
-    const auto put_back = proxy.store().tried("postpone");
-    wait_until_tried(proxy, "look_ahead", proxy.store().tried("look_ahead") + 3);
-    CHECK(proxy.store().tried("postpone") == put_back);
+    wait_for_calls(proxy, "reschedule", message_count - 500);
+    const auto reschedules = proxy.store().call_count("reschedule");
+    wait_for_calls(proxy, "find_scan_bound", proxy.store().call_count("find_scan_bound") + 3);
+    CHECK(proxy.store().call_count("reschedule") == reschedules);
 
-    CHECK(status_of(proxy.ask(pay("k")).head) == 202);
+    CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.wait_for_metric(deliveries("rescheduled", 1));
     proxy.store().advance(seconds(5));
     proxy.wait_for_metric(deliveries("delivered", 1));
     CHECK(hanging.messages == 1);
-    hanging.go.open();
-    const auto all = "{result=\"delivered\",route=\"hangs\"} " + std::to_string(more_than_fit) + "\n";
-    const auto limit = std::chrono::steady_clock::now() + seconds(20);
-    while (proxy.metrics().find(all) == std::string::npos) {
-        if (std::chrono::steady_clock::now() > limit) FAIL("not all were delivered once there was room");
-        wait_until_tried(proxy, "take_due", proxy.store().tried("take_due") + 3);
-        proxy.store().advance(seconds(2));  // some were taken together with the one that there was room for
+    hanging.resume.open();
+    const auto all_delivered = "{result=\"delivered\",route=\"hangs\"} " + std::to_string(message_count) + "\n";
+    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
+    while (proxy.metrics().find(all_delivered) == std::string::npos) {
+        if (std::chrono::steady_clock::now() > deadline) FAIL("the backlog was not delivered");
+        wait_for_calls(proxy, "dequeue_due", proxy.store().call_count("dequeue_due") + 3);
+        proxy.store().advance(seconds(2));  // Messages dequeued in excess of the free capacity were rescheduled.
     }
 }
 

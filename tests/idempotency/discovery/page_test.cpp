@@ -1,4 +1,4 @@
-// The policy page: what clients may rely on, for people and for programs.
+// The policy page publishes each route's idempotency policy as HTML and as JSON.
 
 #include "idempotency/discovery/page.hpp"
 
@@ -20,7 +20,7 @@ namespace {
 
 constexpr std::string_view page_url = "http://a/.well-known/idempotency";
 
-config::Config config_of(const std::function<void(config::Route&)>& change = {}) {
+config::Config make_config(const std::function<void(config::Route&)>& adjust = {}) {
     config::Config config;
     config.server.limits.request_body = 16U << 20;
     config::Route pay;
@@ -31,7 +31,7 @@ config::Config config_of(const std::function<void(config::Route&)>& change = {})
                          {core::ScopePart::Kind::header, "Authorization", true}};
     pay.policy->key.syntax = core::KeySyntax::any;
     pay.policy->ttl = std::chrono::hours(72);
-    if (change) change(pay);
+    if (adjust) adjust(pay);
     config.routes.push_back(pay);
     config::Route plain;
     plain.name = "plain";
@@ -45,14 +45,14 @@ json::object only_route(const config::Config& config) {
     return page.at("routes").as_array()[0].as_object();
 }
 
-bool html_says(const config::Config& config, std::string_view text) {
+bool html_contains(const config::Config& config, std::string_view text) {
     return idempotency::policy_page_html(config).find(text) != std::string::npos;
 }
 
 }  // namespace
 
-TEST_CASE("the JSON page states what the draft wants published for enforced routes only", "[R103]") {
-    const auto route = only_route(config_of());
+TEST_CASE("the JSON page lists the policy of keyed routes and omits pass-through routes", "[R103]") {
+    const auto route = only_route(make_config());
     const auto expected = json::parse(R"({
         "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "methods": ["POST"],
         "documentation": "http://a/.well-known/idempotency",
@@ -74,8 +74,8 @@ TEST_CASE("the JSON page states what the draft wants published for enforced rout
     CHECK(json::value(route) == expected);
 }
 
-TEST_CASE("the JSON page has the limits and every problem type", "[R97][R103]") {
-    auto config = config_of();
+TEST_CASE("the JSON page lists the limits and every problem type", "[R97][R103]") {
+    auto config = make_config();
     config.server.limits.request_body = 1234;
     const auto page = json::parse(idempotency::policy_page_json(config, page_url)).as_object();
     CHECK(page.at("limits").at("request_body").as_int64() == 1234);
@@ -90,8 +90,8 @@ TEST_CASE("the JSON page has the limits and every problem type", "[R97][R103]") 
     }
 }
 
-TEST_CASE("keys from several places and from a date on are published", "[R103]") {
-    const auto config = config_of([](config::Route& route) {
+TEST_CASE("the page lists all key sources and the date from which a key is required", "[R103]") {
+    const auto config = make_config([](config::Route& route) {
         auto& key = route.policy->key;
         key.from = {{{KeyLocation::Kind::header, "ce-source"}, {KeyLocation::Kind::header, "ce-id"}},
                     {{KeyLocation::Kind::json, "/id"}},
@@ -110,15 +110,14 @@ TEST_CASE("keys from several places and from a date on are published", "[R103]")
     CHECK(key.at("required_from").as_string() == "2027-01-31");
     CHECK(key.at("pattern").as_string() == "[a-z<]+");
     CHECK(key.at("reject_personal_data").as_bool());
-    CHECK(html_says(config,
-                    "the header ce-source together with the header ce-id; or, when that is not there, the member "
-                    "/id of a JSON body"));
-    CHECK(html_says(config, "from 2027-01-31 on"));
-    CHECK(html_says(config, "matching [a-z&lt;]+; e-mail addresses"));
+    CHECK(html_contains(config,
+                        "the header ce-source combined with the header ce-id or, if absent, the JSON body member /id"));
+    CHECK(html_contains(config, "Starting on 2027-01-31."));
+    CHECK(html_contains(config, "match [a-z&lt;]+. Email addresses"));
 }
 
-TEST_CASE("what makes a request the same is published", "[R103]") {
-    const auto json_body = config_of([](config::Route& route) {
+TEST_CASE("the page describes the fingerprint", "[R103]") {
+    const auto json_body = make_config([](config::Route& route) {
         auto& rule = route.policy->fingerprint;
         rule.include = {{core::FingerprintPart::Kind::json, "/amount", false},
                         {core::FingerprintPart::Kind::body, {}, false}};
@@ -129,41 +128,41 @@ TEST_CASE("what makes a request the same is published", "[R103]") {
     CHECK(only_route(json_body).at("fingerprint") ==
           json::parse(R"({"include": ["json:/amount", "body"], "body": "json", "ignore": ["/metadata/sent_at"],
                           "mismatch_status": 409})"));
-    CHECK(html_says(json_body, "left out of the body: /metadata/sent_at"));
-    CHECK(html_says(json_body, "is answered 409 (#key-reused)"));
-    const auto off = config_of([](config::Route& route) { route.policy->fingerprint.off = true; });
+    CHECK(html_contains(json_body, "Ignored body members: /metadata/sent_at"));
+    CHECK(html_contains(json_body, "returns 409 (#key-reused)"));
+    const auto off = make_config([](config::Route& route) { route.policy->fingerprint.off = true; });
     CHECK(only_route(off).at("fingerprint").is_null());
-    CHECK(html_says(off, "the key alone decides"));
+    CHECK(html_contains(off, "Only the key is compared"));
 }
 
-TEST_CASE("a route that takes messages in says what their senders get", "[R103]") {
-    const auto config = config_of([](config::Route& route) {
+TEST_CASE("the page describes asynchronous delivery and background retries", "[R103]") {
+    const auto config = make_config([](config::Route& route) {
         route.policy->delivery = core::Delivery::async;
         route.policy->completer.emplace();
     });
     CHECK(only_route(config).at("delivery").as_string() == "async");
-    CHECK(html_says(config, "202 as soon as the request is stored"));
-    CHECK(html_says(config, "up to 8MiB"));
-    CHECK_FALSE(html_says(config, "409 (#in-flight)"));
-    const auto completer = config_of([](config::Route& route) {
+    CHECK(html_contains(config, "202 as soon as the request is stored"));
+    CHECK(html_contains(config, "up to 8MiB"));
+    CHECK_FALSE(html_contains(config, "409 (#in-flight)"));
+    const auto completer = make_config([](config::Route& route) {
         route.policy->unknown_outcome = core::UnknownOutcome::retry;
         route.policy->completer.emplace();
     });
-    CHECK(html_says(completer, "so is the request itself when none comes"));
+    CHECK(html_contains(completer, "If the client does not retry, the proxy resends the request"));
 }
 
-TEST_CASE("a route in shadow mode is published as not in force yet and one that is off is not", "[R103]") {
-    const auto shadow = config_of([](config::Route& route) { route.policy->mode = core::Mode::shadow; });
+TEST_CASE("the page marks shadow routes as not enforced and omits disabled routes", "[R103]") {
+    const auto shadow = make_config([](config::Route& route) { route.policy->mode = core::Mode::shadow; });
     CHECK(only_route(shadow).at("mode").as_string() == "shadow");
-    CHECK(html_says(shadow, "Not in force yet"));
-    CHECK(!html_says(config_of(), "Not in force yet"));
-    const auto off = config_of([](config::Route& route) { route.policy->mode = core::Mode::off; });
+    CHECK(html_contains(shadow, "not enforced yet"));
+    CHECK(!html_contains(make_config(), "not enforced yet"));
+    const auto off = make_config([](config::Route& route) { route.policy->mode = core::Mode::off; });
     CHECK(json::parse(idempotency::policy_page_json(off, page_url)).at("routes").as_array().empty());
-    CHECK(html_says(off, "No route has an idempotency policy."));
+    CHECK(html_contains(off, "No route has an idempotency policy."));
 }
 
-TEST_CASE("expiry, waiting, outages and error formats are published", "[R103]") {
-    const auto config = config_of([](config::Route& route) {
+TEST_CASE("the page describes expiry, waiting, store outages and error formats", "[R103]") {
+    const auto config = make_config([](config::Route& route) {
         auto& policy = *route.policy;
         policy.after_ttl = core::AfterTtl::reject;
         policy.tombstone = std::chrono::hours(48);
@@ -186,14 +185,14 @@ TEST_CASE("expiry, waiting, outages and error formats are published", "[R103]") 
     CHECK(route.at("replay").at("marker").is_null());
     CHECK(route.at("errors") == json::parse(R"({"key-missing": "application/vnd.api+json"})"));
     CHECK(route.at("documentation").as_string() == "https://docs.example/idem?a&b");
-    CHECK(html_says(config, "waits up to 200ms"));
-    CHECK(html_says(config, "412, #key-expired"));
-    CHECK(html_says(config, "key-missing (application/vnd.api+json)"));
-    CHECK(html_says(config, "<a href=\"https://docs.example/idem?a&amp;b\">"));
+    CHECK(html_contains(config, "waits up to 200ms"));
+    CHECK(html_contains(config, "412, #key-expired"));
+    CHECK(html_contains(config, "key-missing (application/vnd.api+json)"));
+    CHECK(html_contains(config, "<a href=\"https://docs.example/idem?a&amp;b\">"));
 }
 
-TEST_CASE("every problem type is explained under its fragment", "[R97][R103]") {
-    const auto html = idempotency::policy_page_html(config_of());
+TEST_CASE("the HTML page has an anchor and an explanation for every problem type", "[R97][R103]") {
+    const auto html = idempotency::policy_page_html(make_config());
     for (const auto kind : core::all_problem_kinds()) {
         const auto anchor = "id=\"" + std::string(core::fragment(kind)) + "\"";
         INFO(anchor);
@@ -205,8 +204,8 @@ TEST_CASE("every problem type is explained under its fragment", "[R97][R103]") {
     CHECK(html.find("<script") == std::string::npos);
 }
 
-TEST_CASE("nothing of the inside is on the page", "[R101][R103]") {
-    auto config = config_of([](config::Route& route) {
+TEST_CASE("the page does not reveal upstream or store details", "[R101][R103]") {
+    auto config = make_config([](config::Route& route) {
         route.host.kind = config::HostRule::Kind::name;
         route.host.name = "secret-host.internal";
     });
@@ -222,49 +221,49 @@ TEST_CASE("nothing of the inside is on the page", "[R101][R103]") {
     CHECK(idempotency::policy_page_json(config, page_url).find("secret") == std::string::npos);
 }
 
-TEST_CASE("JSON is for those who prefer it to HTML", "[R103]") {
-    const auto wants = GENERATE(
+TEST_CASE("JSON is selected if Accept prefers it to HTML", "[R103]") {
+    const auto accept = GENERATE(
         "application/json", "application/json, text/plain, */*", "Application/JSON;q=0.9, text/*;q=0.1",
         "text/html;q=0.5, application/json", "application/*", "application/problem+json", "text/html;q=0, */*",
         "application/json;q=0.3,text/html;q=0.2,*/*;q=0.1", "application/json;charset=utf-8;q=1.0, text/html;q=0.999");
-    INFO(wants);
-    CHECK(idempotency::prefers_json(wants));
+    INFO(accept);
+    CHECK(idempotency::prefers_json(accept));
 }
 
-TEST_CASE("everybody else gets HTML", "[R103]") {
-    const auto wants = GENERATE(
+TEST_CASE("HTML is selected for any other Accept value", "[R103]") {
+    const auto accept = GENERATE(
         "", "*/*", "text/html", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
         "text/html, application/json", "application/json;q=0.9, text/html", "application/json;q=0",
         "text/*, application/json;q=0.5", "image/png", "application/jsonp", ",,", "*/*, application/json;q=0.1");
-    INFO(wants);
-    CHECK(!idempotency::prefers_json(wants));
+    INFO(accept);
+    CHECK(!idempotency::prefers_json(accept));
 }
 
-TEST_CASE("the page is served on the proxy's own listener as HTML or as JSON", "[R103]") {
-    test::RefusingPort nobody;
-    const test::ProxyUnderTest proxy(nobody.port());
-    const auto html = proxy.ask("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: text/html\r\n\r\n");
-    CHECK(test::status_of(html.head) == 200);
+TEST_CASE("the proxy listener serves the page as HTML or JSON", "[R103]") {
+    test::RefusingPort closed_port;
+    const test::ProxyUnderTest proxy(closed_port.port());
+    const auto html = proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: text/html\r\n\r\n");
+    CHECK(test::status_code(html.head) == 200);
     CHECK(test::has_line(html.head, "Content-Type: text/html; charset=utf-8"));
     CHECK(test::has_line(html.head, "Vary: Accept"));
     CHECK(html.head.find("Content-Security-Policy: default-src 'none';") != std::string::npos);
     const auto as_json =
-        proxy.ask("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: application/json\r\n\r\n");
+        proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: application/json\r\n\r\n");
     CHECK(test::has_line(as_json.head, "Content-Type: application/json"));
     CHECK_NOTHROW(json::parse(as_json.body));
 }
 
-TEST_CASE("HEAD of the page announces the page", "[R103]") {
-    test::RefusingPort nobody;
-    const test::ProxyUnderTest proxy(nobody.port());
+TEST_CASE("a HEAD request for the page returns its length and no body", "[R103]") {
+    test::RefusingPort closed_port;
+    const test::ProxyUnderTest proxy(closed_port.port());
     auto client = proxy.connect();
     client.send("HEAD /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
     const auto head = client.read_head();
-    CHECK(test::status_of(head) == 200);
-    const auto page = proxy.ask("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
+    CHECK(test::status_code(head) == 200);
+    const auto page = proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
     CHECK(test::has_line(head, "Content-Length: " + std::to_string(page.body.size())));
     client.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(test::status_of(client.read_head()) == 200);
+    CHECK(test::status_code(client.read_head()) == 200);
 }
 
 }  // namespace discovery_page_test

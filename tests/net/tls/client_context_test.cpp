@@ -1,4 +1,4 @@
-// The upstream's side of the handshake, against OpenSSL's own server.
+// Tests the TLS client handshake against a plain OpenSSL server.
 
 #include "net/tls/client_context.hpp"
 
@@ -23,7 +23,7 @@ namespace asio = boost::asio;
 using namespace std::chrono_literals;
 using net::TlsClient;
 using net::TlsClientOptions;
-using test::CertificateWish;
+using test::CertificateSpec;
 using test::Handshake;
 using test::in_background;
 using test::run;
@@ -32,11 +32,11 @@ using test::TlsPeer;
 
 namespace {
 
-CertificateWish with_names(const std::vector<std::string>& names) {
-    CertificateWish wish;
-    wish.common_name = "upstream.example";
-    wish.names = names;
-    return wish;
+CertificateSpec with_names(const std::vector<std::string>& names) {
+    CertificateSpec spec;
+    spec.common_name = "upstream.example";
+    spec.names = names;
+    return spec;
 }
 
 std::shared_ptr<const TlsClient> load(const TlsClientOptions& options) {
@@ -45,7 +45,7 @@ std::shared_ptr<const TlsClient> load(const TlsClientOptions& options) {
     return *loaded;
 }
 
-TlsClientOptions trusting(const TestAuthority& authority) {
+TlsClientOptions options_with_ca(const TestAuthority& authority) {
     TlsClientOptions options;
     options.ca = authority.certificate();
     return options;
@@ -54,12 +54,12 @@ TlsClientOptions trusting(const TestAuthority& authority) {
 TlsPeer::Options server_with(const test::CertificateFiles& files) {
     TlsPeer::Options options;
     options.role = TlsPeer::Role::server;
-    options.own = files;
+    options.credentials = files;
     return options;
 }
 
-Handshake shake(asio::io_context& io, const TlsClient& client, const TlsPeer::Options& server,
-                const std::string& name = "upstream.example") {
+Handshake handshake(asio::io_context& io, const TlsClient& client, const TlsPeer::Options& server,
+                    const std::string& name = "upstream.example") {
     return Handshake(io, server, [&](auto transport) { return client.connect(std::move(transport), name, 10s); });
 }
 
@@ -71,40 +71,40 @@ std::string read_some(asio::io_context& io, net::Stream& stream) {
     return text;
 }
 
-std::string fault_of(const TlsClientOptions& options) {
+std::string load_error(const TlsClientOptions& options) {
     auto loaded = TlsClient::load(options);
     return loaded ? "loaded" : loaded.error().message;
 }
 
 }  // namespace
 
-TEST_CASE("an upstream is verified by its chain and the name that was asked for") {
+TEST_CASE("the TLS client accepts an upstream with a trusted chain and a matching name") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
-    auto server = server_with(authority.issue_by_intermediate(with_names({"DNS:upstream.example"})));
-    server.lowest = server.highest = version;
+    const auto client = load(options_with_ca(authority));
+    auto server = server_with(authority.issue_with_intermediate(with_names({"DNS:upstream.example"})));
+    server.min_version = server.max_version = version;
     server.alpn = {"http/1.1"};
-    auto both = shake(io, *client, server);
-    REQUIRE(both.stream);
-    CHECK(both.peer_says.empty());
-    CHECK(both.peer.asked_name() == "upstream.example");
-    CHECK(both.peer.chosen_protocol() == "http/1.1");
-    CHECK(both.stream->encrypted());
-    CHECK(both.stream->bytes_written() == 0);
-    both.peer.write("hello");
-    CHECK(read_some(io, *both.stream) == "hello");
+    auto pair = handshake(io, *client, server);
+    REQUIRE(pair.stream);
+    CHECK(pair.peer_error.empty());
+    CHECK(pair.peer.sni_name() == "upstream.example");
+    CHECK(pair.peer.alpn_protocol() == "http/1.1");
+    CHECK(pair.stream->encrypted());
+    CHECK(pair.stream->bytes_written() == 0);
+    pair.peer.write("hello");
+    CHECK(read_some(io, *pair.stream) == "hello");
 }
 
-TEST_CASE("names match as RFC 6125 has it") {
+TEST_CASE("host name verification follows RFC 6125") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
+    const auto client = load(options_with_ca(authority));
     struct Row {
         std::string certificate;
-        std::string asked;
-        bool fine;
+        std::string server_name;
+        bool matches;
     };
     const std::vector<Row> rows{{"DNS:a.example", "a.example", true},
                                 {"DNS:a.example", "A.Example", true},
@@ -115,59 +115,61 @@ TEST_CASE("names match as RFC 6125 has it") {
                                 {"DNS:*.example.com", "a.b.example.com", false},
                                 {"DNS:*.example.com", "example.com", false},
                                 {"DNS:a*.example.com", "ab.example.com", false},
-                                {"DNS:other.example", "upstream.example", false},  // the common name does not count
+                                {"DNS:other.example", "upstream.example", false},  // The common name is ignored.
                                 {"IP:127.0.0.1", "127.0.0.1", true},
                                 {"IP:127.0.0.1", "127.0.0.2", false},
                                 {"DNS:127.0.0.1", "127.0.0.1", false},
                                 {"IP:2001:db8::1", "2001:db8:0::1", true}};
     for (const auto& row : rows) {
-        CAPTURE(row.certificate, row.asked);
-        auto both = shake(io, *client, server_with(authority.issue(with_names({row.certificate}))), row.asked);
-        CHECK((both.stream != nullptr) == row.fine);
-        if (!row.fine) CHECK(both.error.message().find("mismatch") != std::string::npos);
-        if (row.asked == "127.0.0.1") CHECK(both.peer.asked_name().empty());  // RFC 6066 §3: no addresses
+        CAPTURE(row.certificate, row.server_name);
+        auto pair =
+            handshake(io, *client, server_with(authority.issue(with_names({row.certificate}))), row.server_name);
+        CHECK((pair.stream != nullptr) == row.matches);
+        if (!row.matches) CHECK(pair.error.message().find("mismatch") != std::string::npos);
+        // SNI must not contain an IP address (RFC 6066, section 3).
+        if (row.server_name == "127.0.0.1") CHECK(pair.peer.sni_name().empty());
     }
 }
 
-TEST_CASE("an upstream that cannot be verified gets no byte of a request") {
+TEST_CASE("no request data is sent to an upstream that fails verification") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TestAuthority authority;
-    const TestAuthority stranger("Stranger");
-    const auto client = load(trusting(authority));
+    const TestAuthority untrusted_ca("Untrusted CA");
+    const auto client = load(options_with_ca(authority));
 
-    auto unknown = server_with(stranger.issue(with_names({"DNS:upstream.example"})));
-    unknown.lowest = unknown.highest = version;
-    auto both = shake(io, *client, unknown);
-    CHECK(both.error.message() == "unable to get local issuer certificate");
-    CHECK_THROWS_AS(both.peer.read(1), test::PeerFailure);
+    auto untrusted = server_with(untrusted_ca.issue(with_names({"DNS:upstream.example"})));
+    untrusted.min_version = untrusted.max_version = version;
+    auto pair = handshake(io, *client, untrusted);
+    CHECK(pair.error.message() == "unable to get local issuer certificate");
+    CHECK_THROWS_AS(pair.peer.read(1), test::PeerFailure);
 
-    auto wish = with_names({"DNS:upstream.example"});
-    wish.valid_from = -48h;
-    wish.valid_to = -1h;
-    CHECK(shake(io, *client, server_with(authority.issue(wish))).error.message() == "certificate has expired");
-    wish.valid_from = 1h;
-    wish.valid_to = 48h;
-    CHECK(shake(io, *client, server_with(authority.issue(wish))).error.message() == "certificate is not yet valid");
+    auto spec = with_names({"DNS:upstream.example"});
+    spec.valid_from = -48h;
+    spec.valid_to = -1h;
+    CHECK(handshake(io, *client, server_with(authority.issue(spec))).error.message() == "certificate has expired");
+    spec.valid_from = 1h;
+    spec.valid_to = 48h;
+    CHECK(handshake(io, *client, server_with(authority.issue(spec))).error.message() == "certificate is not yet valid");
 }
 
-TEST_CASE("without verification any certificate will do") {
+TEST_CASE("any certificate is accepted if verification is disabled") {
     asio::io_context io;
-    const TestAuthority stranger("Stranger");
+    const TestAuthority untrusted_ca("Untrusted CA");
     TlsClientOptions options;
     options.verify = false;
     const auto client = load(options);
     for (const std::string& name : {std::string("upstream.example"), std::string(), std::string("127.0.0.1")}) {
-        auto both = shake(io, *client, server_with(stranger.issue(with_names({"DNS:other.example"}))), name);
-        REQUIRE(both.stream);
-        CHECK(both.stream->peer_certificate() == nullptr);  // it proved nothing
+        auto pair = handshake(io, *client, server_with(untrusted_ca.issue(with_names({"DNS:other.example"}))), name);
+        REQUIRE(pair.stream);
+        CHECK(pair.stream->peer_certificate() == nullptr);  // An unverified certificate is not exposed.
     }
 }
 
-TEST_CASE("a name that cannot be verified is an error and not any name") {
+TEST_CASE("an empty server name is an error instead of disabling the name check") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
+    const auto client = load(options_with_ca(authority));
     for (const std::string& name : {std::string(), std::string(".")}) {
         test::Loopback loopback(io);
         test::RawSocket server(loopback.descriptor);
@@ -178,37 +180,37 @@ TEST_CASE("a name that cannot be verified is an error and not any name") {
     }
 }
 
-TEST_CASE("the system's authorities do not vouch for a private one") {
+TEST_CASE("the system trust store rejects a certificate from a private CA") {
     asio::io_context io;
     const TestAuthority authority;
     const auto client = load({});
-    auto both = shake(io, *client, server_with(authority.issue(with_names({"DNS:upstream.example"}))));
-    CHECK(both.error.message() == "unable to get local issuer certificate");
+    auto pair = handshake(io, *client, server_with(authority.issue(with_names({"DNS:upstream.example"}))));
+    CHECK(pair.error.message() == "unable to get local issuer certificate");
 }
 
-TEST_CASE("a client certificate is shown to an upstream that asks for it") {
+TEST_CASE("the client certificate is sent if the upstream requests it") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TestAuthority authority;
-    auto options = trusting(authority);
-    CertificateWish gateway;
+    auto options = options_with_ca(authority);
+    CertificateSpec gateway;
     gateway.common_name = "gateway";
-    const auto files = authority.issue_by_intermediate(gateway);
+    const auto files = authority.issue_with_intermediate(gateway);
     options.certificate = files.certificate;
     options.private_key = files.private_key;
     auto server = server_with(authority.issue(with_names({"DNS:upstream.example"})));
     server.ca = authority.certificate();
-    server.lowest = server.highest = version;
-    auto both = shake(io, *load(options), server);
-    REQUIRE(both.stream);
-    CHECK(both.peer_says.empty());
-    CHECK(both.peer.shown_name() == "gateway");
+    server.min_version = server.max_version = version;
+    auto pair = handshake(io, *load(options), server);
+    REQUIRE(pair.stream);
+    CHECK(pair.peer_error.empty());
+    CHECK(pair.peer.peer_common_name() == "gateway");
 }
 
-TEST_CASE("a handshake with a silent upstream ends at its limit") {
+TEST_CASE("a handshake with an unresponsive upstream times out") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
+    const auto client = load(options_with_ca(authority));
     test::Loopback loopback(io);
     test::RawSocket server(loopback.descriptor);
     const auto result = run(io, client->connect(std::move(loopback.stream), "upstream.example", 20ms));
@@ -216,18 +218,18 @@ TEST_CASE("a handshake with a silent upstream ends at its limit") {
     CHECK(result.error() == asio::error::timed_out);
 }
 
-TEST_CASE("an upstream that ends or speaks something else in the handshake is an error") {
+TEST_CASE("the handshake fails if the upstream closes or responds in plain text") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
-    test::Loopback ended(io);
-    test::RawSocket gone(ended.descriptor);
-    gone.half_close();
-    CHECK(run(io, client->connect(std::move(ended.stream), "upstream.example", 10s)).has_error());
+    const auto client = load(options_with_ca(authority));
+    test::Loopback closed(io);
+    test::RawSocket closed_peer(closed.descriptor);
+    closed_peer.half_close();
+    CHECK(run(io, client->connect(std::move(closed.stream), "upstream.example", 10s)).has_error());
 
     test::Loopback plain(io);
-    test::RawSocket talker(plain.descriptor);
-    talker.send("HTTP/1.1 400 Bad Request\r\n\r\n");
+    test::RawSocket plain_peer(plain.descriptor);
+    plain_peer.send("HTTP/1.1 400 Bad Request\r\n\r\n");
     const auto result = run(io, client->connect(std::move(plain.stream), "upstream.example", 10s));
     REQUIRE(result.has_error());
     CHECK(result.error().message() == "wrong version number");
@@ -235,31 +237,31 @@ TEST_CASE("an upstream that ends or speaks something else in the handshake is an
 
 namespace {
 
-/// A server that keeps its sessions, for several connections: OpenSSL needs one context for that.
-class Resuming {
+/// A server that uses one SSL_CTX for all connections, which session resumption requires.
+class ResumingServer {
  public:
-    Resuming(const test::CertificateFiles& files, int version) : context_(SSL_CTX_new(TLS_server_method())) {
+    ResumingServer(const test::CertificateFiles& files, int version) : context_(SSL_CTX_new(TLS_server_method())) {
         SSL_CTX_use_certificate_chain_file(context_, files.certificate.c_str());
         SSL_CTX_use_PrivateKey_file(context_, files.private_key.c_str(), SSL_FILETYPE_PEM);
         SSL_CTX_set_max_proto_version(context_, version);
         SSL_CTX_set_session_id_context(context_, reinterpret_cast<const unsigned char*>("test"), 4);
     }
-    ~Resuming() { SSL_CTX_free(context_); }
-    Resuming(const Resuming&) = delete;
-    Resuming& operator=(const Resuming&) = delete;
+    ~ResumingServer() { SSL_CTX_free(context_); }
+    ResumingServer(const ResumingServer&) = delete;
+    ResumingServer& operator=(const ResumingServer&) = delete;
 
-    /// Whether the connection resumed a session.
+    /// Serves one connection and returns true if it resumed a session.
     bool serve(asio::io_context& io, const TlsClient& client, const std::string& name) {
         test::Loopback loopback(io);
         SSL* ssl = SSL_new(context_);
         SSL_set_fd(ssl, loopback.descriptor);
-        auto served = in_background([&] {
-            const bool shaken = SSL_accept(ssl) == 1 && SSL_write(ssl, "x", 1) == 1;
-            return shaken && SSL_session_reused(ssl) == 1;
+        auto result = in_background([&] {
+            const bool connected = SSL_accept(ssl) == 1 && SSL_write(ssl, "x", 1) == 1;
+            return connected && SSL_session_reused(ssl) == 1;
         });
         auto stream = run(io, client.connect(std::move(loopback.stream), name, 10s));
-        const bool resumed = served.get();
-        if (!stream || read_some(io, **stream) != "x") throw std::runtime_error("no connection");
+        const bool resumed = result.get();
+        if (!stream || read_some(io, **stream) != "x") throw std::runtime_error("the TLS connection failed");
         (*stream)->close();
         SSL_set_shutdown(ssl, SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
         SSL_free(ssl);
@@ -273,24 +275,25 @@ class Resuming {
 
 }  // namespace
 
-TEST_CASE("sessions are resumed with the same server name and no other") {
+TEST_CASE("a session is resumed only for the same server name") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TestAuthority authority;
-    const auto client = load(trusting(authority));
-    Resuming server(authority.issue(with_names({"DNS:a.example", "DNS:b.example"})), version);
+    const auto client = load(options_with_ca(authority));
+    ResumingServer server(authority.issue(with_names({"DNS:a.example", "DNS:b.example"})), version);
     CHECK_FALSE(server.serve(io, *client, "a.example"));
     CHECK(server.serve(io, *client, "a.example"));
     CHECK(server.serve(io, *client, "a.example"));
     CHECK_FALSE(server.serve(io, *client, "b.example"));
     CHECK(server.serve(io, *client, "b.example"));
-    CHECK_FALSE(server.serve(io, *load(trusting(authority)), "a.example"));
+    CHECK_FALSE(server.serve(io, *load(options_with_ca(authority)), "a.example"));
 }
 
 namespace {
 
-/// Connects our client to our server in one loop; whether a byte came through.
-bool meet(asio::io_context& io, const net::TlsServer& server, const TlsClient& client, const std::string& name) {
+/// Connects `client` to `server` on one event loop. Returns true if the client receives the byte that the server sends.
+bool connect_and_read(asio::io_context& io, const net::TlsServer& server, const TlsClient& client,
+                      const std::string& name) {
     using asio::ip::tcp;
     net::TcpAcceptor acceptor(io, tcp::endpoint(asio::ip::address_v4::loopback(), 0));
     net::TcpSocket socket(io);
@@ -299,8 +302,8 @@ bool meet(asio::io_context& io, const net::TlsServer& server, const TlsClient& c
     const auto serve = [&]() -> Task<void> {
         auto accepted = co_await server.accept(net::make_socket_stream(acceptor.accept()), 10s);
         if (!accepted) co_return;
-        const std::array<asio::const_buffer, 1> pieces{asio::buffer("x", 1)};
-        const auto sent = co_await (*accepted)->write(pieces);
+        const std::array<asio::const_buffer, 1> buffers{asio::buffer("x", 1)};
+        const auto sent = co_await (*accepted)->write(buffers);
         (*accepted)->close();
         written = !sent.error;
     };
@@ -314,37 +317,39 @@ bool meet(asio::io_context& io, const net::TlsServer& server, const TlsClient& c
 
 }  // namespace
 
-TEST_CASE("one server and one client object serve several threads") {
+TEST_CASE("TlsServer and TlsClient can be shared between threads") {
     const TestAuthority authority;
     const auto files = authority.issue(with_names({"DNS:a.example", "DNS:b.example"}));
     net::TlsServerOptions options;
     options.certificates.push_back({files.certificate, files.private_key});
     const auto server = *net::TlsServer::load(options);
-    const auto client = load(trusting(authority));
+    const auto client = load(options_with_ca(authority));
     std::vector<std::future<int>> threads;
     for (int thread = 0; thread < 4; ++thread) {
         threads.push_back(in_background([&server, &client] {
             asio::io_context io;
-            int fine = 0;
-            for (int i = 0; i < 20; ++i) fine += meet(io, *server, *client, i % 2 == 0 ? "a.example" : "b.example");
-            return fine;
+            int successes = 0;
+            for (int i = 0; i < 20; ++i)
+                successes += connect_and_read(io, *server, *client, i % 2 == 0 ? "a.example" : "b.example");
+            return successes;
         }));
     }
     for (auto& thread : threads) CHECK(thread.get() == 20);
 }
 
-TEST_CASE("a client's files that cannot be used are named with what is wrong") {
+TEST_CASE("TlsClient load errors name the file and the problem") {
     const TestAuthority authority;
     const auto good = authority.issue(with_names({}));
     const auto other = authority.issue(with_names({}));
     TlsClientOptions options;
     options.ca = "/nowhere/ca.crt";
-    CHECK(fault_of(options) == "/nowhere/ca.crt: cannot be read: No such file or directory");
+    CHECK(load_error(options) == "/nowhere/ca.crt: cannot open the file: No such file or directory");
     options.ca = authority.certificate();
-    CHECK(fault_of(options) == "loaded");
+    CHECK(load_error(options) == "loaded");
     options.certificate = good.certificate;
     options.private_key = other.private_key;
-    CHECK(fault_of(options) == other.private_key + ": not the private key of the certificate in " + good.certificate);
+    CHECK(load_error(options) ==
+          other.private_key + ": the private key does not match the certificate in " + good.certificate);
 }
 
 }  // namespace tls_client_context_test

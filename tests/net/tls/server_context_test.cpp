@@ -1,4 +1,4 @@
-// The listener's side of the handshake, against OpenSSL's own client.
+// Tests the TLS server handshake against a plain OpenSSL client.
 
 #include "net/tls/server_context.hpp"
 
@@ -19,7 +19,7 @@ using namespace std::chrono_literals;
 using net::TlsServer;
 using net::TlsServerOptions;
 using test::CertificateFiles;
-using test::CertificateWish;
+using test::CertificateSpec;
 using test::Handshake;
 using test::in_background;
 using test::run;
@@ -29,11 +29,11 @@ using Auth = base::ClientAuth;
 
 namespace {
 
-CertificateWish named(const std::string& name) {
-    CertificateWish wish;
-    wish.common_name = name;
-    wish.names = {"DNS:" + name};
-    return wish;
+CertificateSpec spec_for(const std::string& name) {
+    CertificateSpec spec;
+    spec.common_name = name;
+    spec.names = {"DNS:" + name};
+    return spec;
 }
 
 std::shared_ptr<const TlsServer> load(const TlsServerOptions& options) {
@@ -48,7 +48,7 @@ TlsServerOptions options_with(const std::vector<CertificateFiles>& files) {
     return options;
 }
 
-Handshake shake(asio::io_context& io, const TlsServer& server, const TlsPeer::Options& options) {
+Handshake handshake(asio::io_context& io, const TlsServer& server, const TlsPeer::Options& options) {
     return Handshake(io, options, [&](auto transport) { return server.accept(std::move(transport), 10s); });
 }
 
@@ -61,57 +61,57 @@ std::string read_some(asio::io_context& io, net::Stream& stream) {
 }
 
 void write(asio::io_context& io, net::Stream& stream, const std::string& text) {
-    const std::array<asio::const_buffer, 1> pieces{asio::buffer(text)};
-    const auto result = run(io, stream.write(pieces));
+    const std::array<asio::const_buffer, 1> buffers{asio::buffer(text)};
+    const auto result = run(io, stream.write(buffers));
     if (result.error) throw std::runtime_error(result.error.message());
 }
 
-std::string fault_of(const TlsServerOptions& options) {
+std::string load_error(const TlsServerOptions& options) {
     auto loaded = TlsServer::load(options);
     return loaded ? "loaded" : loaded.error().message;
 }
 
 }  // namespace
 
-TEST_CASE("a client that verifies the chain is served in TLS 1.2 and 1.3 with every kind of key") {
+TEST_CASE("the TLS server supports TLS 1.2 and 1.3 with ECDSA, RSA and Ed25519 keys") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
-    const auto key = GENERATE(CertificateWish::Key::ecdsa, CertificateWish::Key::rsa, CertificateWish::Key::ed25519);
+    const auto key = GENERATE(CertificateSpec::Key::ecdsa, CertificateSpec::Key::rsa, CertificateSpec::Key::ed25519);
     asio::io_context io;
     const TestAuthority authority;
-    auto wish = named("api.example");
-    wish.key = key;
-    const auto server = load(options_with({authority.issue_by_intermediate(wish)}));
+    auto spec = spec_for("api.example");
+    spec.key = key;
+    const auto server = load(options_with({authority.issue_with_intermediate(spec)}));
     TlsPeer::Options options;
     options.ca = authority.certificate();
-    options.lowest = options.highest = version;
-    auto both = shake(io, *server, options);
-    REQUIRE(both.peer_says.empty());
-    REQUIRE(both.stream);
-    CHECK(both.peer.version() == version);
-    CHECK(both.stream->encrypted());
-    CHECK(both.stream->peer_certificate() == nullptr);
-    CHECK(both.stream->peer_address() == "127.0.0.1");
-    both.peer.write("hello");
-    CHECK(read_some(io, *both.stream) == "hello");
-    write(io, *both.stream, "world");
-    CHECK(both.peer.read(5) == "world");
+    options.min_version = options.max_version = version;
+    auto pair = handshake(io, *server, options);
+    REQUIRE(pair.peer_error.empty());
+    REQUIRE(pair.stream);
+    CHECK(pair.peer.version() == version);
+    CHECK(pair.stream->encrypted());
+    CHECK(pair.stream->peer_certificate() == nullptr);
+    CHECK(pair.stream->peer_address() == "127.0.0.1");
+    pair.peer.write("hello");
+    CHECK(read_some(io, *pair.stream) == "hello");
+    write(io, *pair.stream, "world");
+    CHECK(pair.peer.read(5) == "world");
 }
 
-TEST_CASE("TLS 1.1 is refused") {
+TEST_CASE("TLS 1.1 is rejected") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto server = load(options_with({authority.issue(named("a.example"))}));
+    const auto server = load(options_with({authority.issue(spec_for("a.example"))}));
     TlsPeer::Options options;
-    options.lowest = options.highest = TLS1_1_VERSION;
-    const auto both = shake(io, *server, options);
-    CHECK(both.peer_says.find("protocol version") != std::string::npos);
-    CHECK(both.error.message() == "unsupported protocol");
+    options.min_version = options.max_version = TLS1_1_VERSION;
+    const auto pair = handshake(io, *server, options);
+    CHECK(pair.peer_error.find("protocol version") != std::string::npos);
+    CHECK(pair.error.message() == "unsupported protocol");
 }
 
-TEST_CASE("what is not TLS is an error") {
+TEST_CASE("a plain HTTP request fails the TLS handshake") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto server = load(options_with({authority.issue(named("a.example"))}));
+    const auto server = load(options_with({authority.issue(spec_for("a.example"))}));
     test::Loopback loopback(io);
     test::RawSocket client(loopback.descriptor);
     client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
@@ -120,168 +120,169 @@ TEST_CASE("what is not TLS is an error") {
     CHECK(result.error().message() == "http request");
 }
 
-TEST_CASE("the certificate is chosen by the name that the client asks for") {
+TEST_CASE("the server certificate is selected by SNI") {
     asio::io_context io;
     const TestAuthority authority;
-    CertificateWish wildcard;
+    CertificateSpec wildcard;
     wildcard.common_name = "wildcard";
     wildcard.names = {"DNS:*.shop.example", "DNS:Shop.Example"};
-    CertificateWish by_common_name;
+    CertificateSpec by_common_name;
     by_common_name.common_name = "old.example";
     const auto server =
-        load(options_with({authority.issue(named("default.example")), authority.issue(wildcard),
-                           authority.issue(named("api.shop.example")), authority.issue(by_common_name)}));
+        load(options_with({authority.issue(spec_for("default.example")), authority.issue(wildcard),
+                           authority.issue(spec_for("api.shop.example")), authority.issue(by_common_name)}));
     const std::vector<std::pair<std::string, std::string>> expected{
         {"default.example", "default.example"}, {"api.shop.example", "api.shop.example"},
         {"www.shop.example", "wildcard"},       {"WWW.SHOP.example", "wildcard"},
         {"shop.example", "wildcard"},           {"a.b.shop.example", "default.example"},
         {"old.example", "old.example"},         {"unknown.example", "default.example"},
         {"wildcard", "default.example"},        {"", "default.example"}};
-    for (const auto& [asked, shown] : expected) {
-        CAPTURE(asked);
+    for (const auto& [requested_name, expected_name] : expected) {
+        CAPTURE(requested_name);
         TlsPeer::Options options;
-        options.server_name = asked;
+        options.server_name = requested_name;
         options.ca = authority.certificate();
-        auto both = shake(io, *server, options);
-        REQUIRE(both.stream);
-        CHECK(both.peer.shown_name() == shown);
+        auto pair = handshake(io, *server, options);
+        REQUIRE(pair.stream);
+        CHECK(pair.peer.peer_common_name() == expected_name);
     }
 }
 
-TEST_CASE("two certificates of one name serve clients of either key type") {
+TEST_CASE("one name can have both an RSA and an ECDSA certificate") {
     asio::io_context io;
     const TestAuthority authority;
-    auto rsa = named("a.example");
-    rsa.key = CertificateWish::Key::rsa;
+    auto rsa = spec_for("a.example");
+    rsa.key = CertificateSpec::Key::rsa;
     rsa.common_name = "rsa";
-    auto ecdsa = named("a.example");
+    auto ecdsa = spec_for("a.example");
     ecdsa.common_name = "ecdsa";
     const auto server = load(options_with({authority.issue(rsa), authority.issue(ecdsa)}));
     TlsPeer::Options options;
     options.server_name = "a.example";
-    options.lowest = options.highest = TLS1_2_VERSION;
+    options.min_version = options.max_version = TLS1_2_VERSION;
     options.tls12_ciphers = "ECDHE+aRSA";
-    CHECK(shake(io, *server, options).peer.shown_name() == "rsa");
+    CHECK(handshake(io, *server, options).peer.peer_common_name() == "rsa");
     options.tls12_ciphers = "ECDHE+aECDSA";
-    CHECK(shake(io, *server, options).peer.shown_name() == "ecdsa");
+    CHECK(handshake(io, *server, options).peer.peer_common_name() == "ecdsa");
 }
 
-TEST_CASE("of TLS 1.2 only ciphers with forward secrecy and authenticated encryption are spoken") {
+TEST_CASE("TLS 1.2 ciphers without forward secrecy or authenticated encryption are rejected") {
     asio::io_context io;
     const TestAuthority authority;
-    auto wish = named("a.example");
-    wish.key = CertificateWish::Key::rsa;
-    const auto server = load(options_with({authority.issue(wish)}));
+    auto spec = spec_for("a.example");
+    spec.key = CertificateSpec::Key::rsa;
+    const auto server = load(options_with({authority.issue(spec)}));
     TlsPeer::Options options;
-    options.lowest = options.highest = TLS1_2_VERSION;
+    options.min_version = options.max_version = TLS1_2_VERSION;
     for (const char* weak : {"AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA"}) {
         options.tls12_ciphers = weak;
-        CHECK(shake(io, *server, options).error.message() == "no shared cipher");
+        CHECK(handshake(io, *server, options).error.message() == "no shared cipher");
     }
 }
 
-TEST_CASE("the application protocol is http/1.1 and nothing else") {
+TEST_CASE("ALPN selects http/1.1 and rejects a client that offers only h2") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto server = load(options_with({authority.issue(named("a.example")), authority.issue(named("b.example"))}));
+    const auto server =
+        load(options_with({authority.issue(spec_for("a.example")), authority.issue(spec_for("b.example"))}));
     TlsPeer::Options options;
     options.server_name = GENERATE("a.example", "b.example");
 
     options.alpn = {"h2", "http/1.1"};
-    CHECK(shake(io, *server, options).peer.chosen_protocol() == "http/1.1");
+    CHECK(handshake(io, *server, options).peer.alpn_protocol() == "http/1.1");
 
     options.alpn = {};
-    const auto without = shake(io, *server, options);
-    CHECK(without.stream);
-    CHECK(without.peer.chosen_protocol().empty());
+    const auto no_alpn = handshake(io, *server, options);
+    CHECK(no_alpn.stream);
+    CHECK(no_alpn.peer.alpn_protocol().empty());
 
     options.alpn = {"h2"};
-    const auto refused = shake(io, *server, options);
-    CHECK(refused.peer_says == "tlsv1 alert no application protocol");
-    CHECK_FALSE(refused.stream);
+    const auto rejected = handshake(io, *server, options);
+    CHECK(rejected.peer_error == "tlsv1 alert no application protocol");
+    CHECK_FALSE(rejected.stream);
 }
 
-TEST_CASE("a client certificate that verifies is the client's identity") {
+TEST_CASE("a verified client certificate provides the subject, names and fingerprint") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     const auto auth = GENERATE(Auth::optional, Auth::required);
     asio::io_context io;
     const TestAuthority authority;
-    const TestAuthority clients("Clients");
-    auto options = options_with({authority.issue(named("a.example"))});
-    options.client_ca = clients.certificate();
+    const TestAuthority client_ca("Clients");
+    auto options = options_with({authority.issue(spec_for("a.example"))});
+    options.client_ca = client_ca.certificate();
     options.client_auth = auth;
     const auto server = load(options);
-    CertificateWish alice;
+    CertificateSpec alice;
     alice.common_name = "Alice, the first";
     alice.names = {"DNS:alice.example", "URI:spiffe://example/alice", "email:alice@example.com", "IP:192.0.2.7"};
     TlsPeer::Options client;
-    client.own = clients.issue(alice);
-    client.lowest = client.highest = version;
-    auto both = shake(io, *server, client);
-    REQUIRE(both.stream);
-    const auto* identity = both.stream->peer_certificate();
+    client.credentials = client_ca.issue(alice);
+    client.min_version = client.max_version = version;
+    auto pair = handshake(io, *server, client);
+    REQUIRE(pair.stream);
+    const auto* identity = pair.stream->peer_certificate();
     REQUIRE(identity != nullptr);
     CHECK(identity->subject == "CN=Alice\\, the first,O=Example");
     CHECK(identity->names == std::vector<std::string>{"dns:alice.example", "uri:spiffe://example/alice",
                                                       "email:alice@example.com", "ip:192.0.2.7"});
-    CHECK(identity->fingerprint == test::fingerprint_of(client.own.certificate));
+    CHECK(identity->fingerprint == test::certificate_fingerprint(client.credentials.certificate));
 }
 
-TEST_CASE("a client without a certificate is let in unless one is required") {
+TEST_CASE("a client without a certificate is accepted unless a certificate is required") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TestAuthority authority;
-    auto options = options_with({authority.issue(named("a.example"))});
+    auto options = options_with({authority.issue(spec_for("a.example"))});
     options.client_ca = authority.certificate();
     TlsPeer::Options client;
-    client.lowest = client.highest = version;
+    client.min_version = client.max_version = version;
 
     options.client_auth = Auth::optional;
-    auto let_in = shake(io, *load(options), client);
-    REQUIRE(let_in.stream);
-    CHECK(let_in.stream->peer_certificate() == nullptr);
+    auto accepted = handshake(io, *load(options), client);
+    REQUIRE(accepted.stream);
+    CHECK(accepted.stream->peer_certificate() == nullptr);
 
     options.client_auth = Auth::required;
-    auto refused = shake(io, *load(options), client);
-    CHECK(refused.error.message() == "peer did not return a certificate");
-    // In TLS 1.3 the client learns it when it reads.
+    auto rejected = handshake(io, *load(options), client);
+    CHECK(rejected.error.message() == "peer did not return a certificate");
+    // In TLS 1.3, the client receives the alert on its first read.
     const std::string reason =
-        refused.peer_says.empty() ? (refused.peer.wait_end(), refused.peer.fault()) : refused.peer_says;
+        rejected.peer_error.empty() ? (rejected.peer.wait_end(), rejected.peer.error()) : rejected.peer_error;
     const std::string expected = version == TLS1_3_VERSION ? "tlsv13 alert certificate required" : "handshake failure";
     CHECK(reason.find(expected) != std::string::npos);
 }
 
-TEST_CASE("a client certificate that does not verify is refused although it is optional") {
+TEST_CASE("an invalid client certificate is rejected even if authentication is optional") {
     const auto auth = GENERATE(Auth::optional, Auth::required);
     asio::io_context io;
     const TestAuthority authority;
-    const TestAuthority strangers("Strangers");
-    auto options = options_with({authority.issue(named("a.example"))});
+    const TestAuthority untrusted_ca("Untrusted CA");
+    auto options = options_with({authority.issue(spec_for("a.example"))});
     options.client_ca = authority.certificate();
     options.client_auth = auth;
     const auto server = load(options);
     TlsPeer::Options client;
 
-    client.own = strangers.issue(named("mallory"));
-    CHECK(shake(io, *server, client).error.message() == "unable to get local issuer certificate");
+    client.credentials = untrusted_ca.issue(spec_for("mallory"));
+    CHECK(handshake(io, *server, client).error.message() == "unable to get local issuer certificate");
 
-    auto old = named("alice");
-    old.valid_from = -48h;
-    old.valid_to = -1h;
-    client.own = authority.issue(old);
-    CHECK(shake(io, *server, client).error.message() == "certificate has expired");
+    auto expired = spec_for("alice");
+    expired.valid_from = -48h;
+    expired.valid_to = -1h;
+    client.credentials = authority.issue(expired);
+    CHECK(handshake(io, *server, client).error.message() == "certificate has expired");
 }
 
-TEST_CASE("a client certificate is not asked for when authentication is off") {
+TEST_CASE("no client certificate is requested if client authentication is disabled") {
     asio::io_context io;
     const TestAuthority authority;
-    auto options = options_with({authority.issue(named("a.example"))});
+    auto options = options_with({authority.issue(spec_for("a.example"))});
     options.client_ca = authority.certificate();
     TlsPeer::Options client;
-    client.own = authority.issue(named("alice"));
-    auto both = shake(io, *load(options), client);
-    REQUIRE(both.stream);
-    CHECK(both.stream->peer_certificate() == nullptr);
+    client.credentials = authority.issue(spec_for("alice"));
+    auto pair = handshake(io, *load(options), client);
+    REQUIRE(pair.stream);
+    CHECK(pair.stream->peer_certificate() == nullptr);
 }
 
 TEST_CASE("a resumed session keeps the client's identity") {
@@ -289,22 +290,22 @@ TEST_CASE("a resumed session keeps the client's identity") {
     const auto auth = GENERATE(Auth::none, Auth::optional, Auth::required);
     asio::io_context io;
     const TestAuthority authority;
-    auto options = options_with({authority.issue(named("a.example")), authority.issue(named("b.example"))});
+    auto options = options_with({authority.issue(spec_for("a.example")), authority.issue(spec_for("b.example"))});
     options.client_ca = authority.certificate();
     options.client_auth = auth;
     const auto server = load(options);
     TlsPeer::Options client;
-    client.own = authority.issue(named("alice"));
+    client.credentials = authority.issue(spec_for("alice"));
     client.server_name = GENERATE("a.example", "b.example");
-    client.lowest = client.highest = version;
-    auto first = shake(io, *server, client);
+    client.min_version = client.max_version = version;
+    auto first = handshake(io, *server, client);
     REQUIRE(first.stream);
-    write(io, *first.stream, "x");  // what the client reads the tickets with
+    write(io, *first.stream, "x");  // The client receives the session tickets when it reads this byte.
     first.peer.read(1);
-    client.resumed = first.peer.session();
+    client.session = first.peer.session();
 
-    auto second = shake(io, *server, client);
-    SSL_SESSION_free(client.resumed);
+    auto second = handshake(io, *server, client);
+    SSL_SESSION_free(client.session);
     REQUIRE(second.stream);
     CHECK(second.peer.resumed());
     const auto* identity = second.stream->peer_certificate();
@@ -312,125 +313,127 @@ TEST_CASE("a resumed session keeps the client's identity") {
     if (identity != nullptr) {
         CHECK(identity->subject == "CN=alice,O=Example");
         CHECK(identity->names == std::vector<std::string>{"dns:alice"});
-        CHECK(identity->fingerprint == test::fingerprint_of(client.own.certificate));
+        CHECK(identity->fingerprint == test::certificate_fingerprint(client.credentials.certificate));
     }
 }
 
-TEST_CASE("a session of one listener is not resumed at another") {
+TEST_CASE("a session cannot be resumed on a different listener") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto options = options_with({authority.issue(named("a.example"))});
+    const auto options = options_with({authority.issue(spec_for("a.example"))});
     TlsPeer::Options client;
-    auto first = shake(io, *load(options), client);
+    auto first = handshake(io, *load(options), client);
     write(io, *first.stream, "x");
     first.peer.read(1);
-    client.resumed = first.peer.session();
-    auto second = shake(io, *load(options), client);
-    SSL_SESSION_free(client.resumed);
+    client.session = first.peer.session();
+    auto second = handshake(io, *load(options), client);
+    SSL_SESSION_free(client.session);
     REQUIRE(second.stream);
     CHECK_FALSE(second.peer.resumed());
 }
 
-TEST_CASE("a session allows no early data", "[R132]") {
+TEST_CASE("session tickets do not allow early data", "[R132]") {
     asio::io_context io;
     const TestAuthority authority;
-    auto both = shake(io, *load(options_with({authority.issue(named("a.example"))})), {});
-    write(io, *both.stream, "x");
-    both.peer.read(1);
-    SSL_SESSION* session = both.peer.session();
+    auto pair = handshake(io, *load(options_with({authority.issue(spec_for("a.example"))})), {});
+    write(io, *pair.stream, "x");
+    pair.peer.read(1);
+    SSL_SESSION* session = pair.peer.session();
     CHECK(SSL_SESSION_is_resumable(session) == 1);
     CHECK(SSL_SESSION_get_max_early_data(session) == 0);
     SSL_SESSION_free(session);
 }
 
-TEST_CASE("a handshake that takes too long is cut off though the client sends on") {
+TEST_CASE("slow input does not extend the handshake timeout") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto server = load(options_with({authority.issue(named("a.example"))}));
+    const auto server = load(options_with({authority.issue(spec_for("a.example"))}));
     test::Loopback loopback(io);
     test::RawSocket client(loopback.descriptor);
-    // The start of a record with a handshake message of 512 bytes, a byte at a time.
-    Timer pace(io);
+    // The client sends the start of a 512-byte handshake record, one byte at a time.
+    Timer timer(io);
     std::string hello("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 11);
     std::size_t sent = 0;
-    std::function<void()> drip = [&] {
-        pace.expires_after(75ms);
-        pace.async_wait([&](auto) {
+    std::function<void()> send_byte = [&] {
+        timer.expires_after(75ms);
+        timer.async_wait([&](auto) {
             if (sent < hello.size()) client.send(hello.substr(sent++, 1));
-            drip();
+            send_byte();
         });
     };
-    drip();
+    send_byte();
     const auto begin = std::chrono::steady_clock::now();
     const auto result = run(io, server->accept(std::move(loopback.stream), 1s));
     REQUIRE(result.has_error());
     CHECK(result.error() == asio::error::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin >= 900ms);  // deadlines are as coarse as the system's tick
+    CHECK(std::chrono::steady_clock::now() - begin >= 900ms);  // Allows for the resolution of the coarse clock.
     CHECK(sent > 1);
     client.wait_end();
 }
 
-TEST_CASE("no deadline is left behind by the handshake") {
+TEST_CASE("the deadline is cleared after the handshake") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto server = load(options_with({authority.issue(named("a.example"))}));
-    Handshake both(io, {}, [&](auto transport) { return server->accept(std::move(transport), 1s); });
-    REQUIRE(both.stream);
-    Timer later(io, 1100ms);
-    later.async_wait([&](auto) { both.peer.write("late"); });
-    CHECK(read_some(io, *both.stream) == "late");
+    const auto server = load(options_with({authority.issue(spec_for("a.example"))}));
+    Handshake pair(io, {}, [&](auto transport) { return server->accept(std::move(transport), 1s); });
+    REQUIRE(pair.stream);
+    Timer timer(io, 1100ms);
+    timer.async_wait([&](auto) { pair.peer.write("late"); });
+    CHECK(read_some(io, *pair.stream) == "late");
 }
 
-TEST_CASE("a connection outlives the certificates it was made with") {
+TEST_CASE("a connection remains usable after its TlsServer is destroyed") {
     asio::io_context io;
     const TestAuthority authority;
-    auto server = load(options_with({authority.issue(named("a.example"))}));
-    auto both = shake(io, *server, {});
+    auto server = load(options_with({authority.issue(spec_for("a.example"))}));
+    auto pair = handshake(io, *server, {});
     server.reset();
-    both.peer.write("hello");
-    CHECK(read_some(io, *both.stream) == "hello");
+    pair.peer.write("hello");
+    CHECK(read_some(io, *pair.stream) == "hello");
 }
 
-TEST_CASE("files that cannot be used are named with what is wrong") {
+TEST_CASE("TlsServer load errors name the file and the problem") {
     const TestAuthority authority;
-    const auto good = authority.issue(named("a.example"));
-    const auto other = authority.issue(named("b.example"));
+    const auto good = authority.issue(spec_for("a.example"));
+    const auto other = authority.issue(spec_for("b.example"));
     const auto encrypted = authority.encrypted_key(good);
     const auto garbage = authority.write_file("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
     const auto text = authority.write_file("certificate to follow\n");
-    const auto half = authority.write_file(test::content_of(good.certificate) + test::content_of(garbage));
+    const auto bad_chain = authority.write_file(test::read_pem_file(good.certificate) + test::read_pem_file(garbage));
 
-    CHECK(fault_of({}) == "a TLS listener needs a certificate");
-    CHECK(fault_of(options_with({{"/nowhere/a.crt", good.private_key}})) ==
-          "/nowhere/a.crt: cannot be read: No such file or directory");
-    CHECK(fault_of(options_with({{good.certificate, "/nowhere/a.key"}})) ==
-          "/nowhere/a.key: cannot be read: No such file or directory");
-    CHECK(fault_of(options_with({{text, good.private_key}})) == text + ": no certificate in PEM form");
-    CHECK(fault_of(options_with({{good.certificate, text}})) == text + ": no usable private key in PEM form");
-    CHECK(fault_of(options_with({{good.certificate, good.certificate}})) ==
-          good.certificate + ": no usable private key in PEM form");
-    CHECK(fault_of(options_with({{garbage, good.private_key}})).find(garbage + ": a certificate in it cannot be") == 0);
-    CHECK(fault_of(options_with({{half, good.private_key}})).find(half + ": a certificate in it cannot be") == 0);
-    CHECK(fault_of(options_with({{good.certificate, other.private_key}})) ==
-          other.private_key + ": not the private key of the certificate in " + good.certificate);
-    CHECK(fault_of(options_with({good, {other.certificate, good.private_key}})) ==
-          good.private_key + ": not the private key of the certificate in " + other.certificate);
-    CHECK(fault_of(options_with({{good.certificate, encrypted}})) ==
-          encrypted + ": the private key is encrypted; one without a password is needed");
+    CHECK(load_error({}) == "a TLS listener requires at least one certificate");
+    CHECK(load_error(options_with({{"/nowhere/a.crt", good.private_key}})) ==
+          "/nowhere/a.crt: cannot open the file: No such file or directory");
+    CHECK(load_error(options_with({{good.certificate, "/nowhere/a.key"}})) ==
+          "/nowhere/a.key: cannot open the file: No such file or directory");
+    CHECK(load_error(options_with({{text, good.private_key}})) == text + ": no PEM certificate found");
+    CHECK(load_error(options_with({{good.certificate, text}})) == text + ": no valid PEM private key found");
+    CHECK(load_error(options_with({{good.certificate, good.certificate}})) ==
+          good.certificate + ": no valid PEM private key found");
+    CHECK(load_error(options_with({{garbage, good.private_key}})).find(garbage + ": cannot parse a certificate") == 0);
+    CHECK(load_error(options_with({{bad_chain, good.private_key}})).find(bad_chain + ": cannot parse a certificate") ==
+          0);
+    CHECK(load_error(options_with({{good.certificate, other.private_key}})) ==
+          other.private_key + ": the private key does not match the certificate in " + good.certificate);
+    CHECK(load_error(options_with({good, {other.certificate, good.private_key}})) ==
+          good.private_key + ": the private key does not match the certificate in " + other.certificate);
+    CHECK(load_error(options_with({{good.certificate, encrypted}})) ==
+          encrypted + ": the private key is encrypted; provide a key without a password");
 
     auto options = options_with({good});
     options.client_auth = Auth::required;
-    CHECK(fault_of(options) == "client certificates are asked for, but no client_ca is given");
+    CHECK(load_error(options) == "client_ca is required when client_auth is enabled");
     options.client_ca = text;
-    CHECK(fault_of(options) == text + ": no certificate in PEM form");
+    CHECK(load_error(options) == text + ": no PEM certificate found");
 }
 
-TEST_CASE("certificate and key may be in one file") {
+TEST_CASE("the certificate and the private key can be in the same file") {
     asio::io_context io;
     const TestAuthority authority;
-    const auto files = authority.issue(named("a.example"));
-    const auto one = authority.write_file(test::content_of(files.private_key) + test::content_of(files.certificate));
-    CHECK(shake(io, *load(options_with({{one, one}})), {}).stream);
+    const auto files = authority.issue(spec_for("a.example"));
+    const auto combined =
+        authority.write_file(test::read_pem_file(files.private_key) + test::read_pem_file(files.certificate));
+    CHECK(handshake(io, *load(options_with({{combined, combined}})), {}).stream);
 }
 
 }  // namespace tls_server_context_test

@@ -1,8 +1,8 @@
-"""Apache's mod_proxy_http, told to leave the target as it is."""
+"""Apache httpd with mod_proxy_http, configured to forward the request target unchanged."""
 
 import os
 
-from peer import Program, printed
+from peer import Program, command_output
 
 CONFIG = """ServerRoot @directory@
 ServerName localhost
@@ -23,9 +23,10 @@ class Definition(Program):
     name = "Apache httpd"
     debian = {"apache2": "apache2-bin"}
     files = {"apache.conf": CONFIG}
-    # It refuses to serve as root, and when it changes its user itself, it no longer ends with its parent.
-    command = (*(("setpriv", "--reuid=www-data", "--regid=www-data", "--clear-groups", "--pdeathsig=KILL") if os.geteuid() == 0 else ()),
-               "apache2", "-X", "-f", "@directory@/apache.conf")
+    # Apache does not serve requests as root. setpriv switches the user, because Apache's own switch would clear the
+    # parent-death signal.
+    command = (*(("setpriv", "--reuid=www-data", "--regid=www-data", "--clear-groups", "--pdeathsig=KILL")
+                 if os.geteuid() == 0 else ()), "apache2", "-X", "-f", "@directory@/apache.conf")
 
     def version(self):
-        return printed("apache2", "-v").split("Apache/")[1].split()[0]
+        return command_output("apache2", "-v").split("Apache/")[1].split()[0]

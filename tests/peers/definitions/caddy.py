@@ -1,6 +1,6 @@
-"""Caddy as a plain proxy, without its own ways to certificates."""
+"""Caddy as a reverse proxy, with automatic HTTPS disabled."""
 
-from peer import Program, printed
+from peer import Program, command_output
 
 CADDYFILE = """{
   admin off
@@ -21,4 +21,4 @@ class Definition(Program):
     environment = {"HOME": "@directory@", "XDG_DATA_HOME": "@directory@", "XDG_CONFIG_HOME": "@directory@"}
 
     def version(self):
-        return printed("caddy", "version").split()[0].lstrip("v")
+        return command_output("caddy", "version").split()[0].lstrip("v")

@@ -1,6 +1,6 @@
-"""HAProxy as a plain proxy in HTTP mode."""
+"""HAProxy as a reverse proxy in HTTP mode."""
 
-from peer import Program, printed
+from peer import Program, command_output
 
 CONFIG = """global
   maxconn 1000
@@ -20,12 +20,12 @@ backend app
 class Definition(Program):
     name = "HAProxy"
     debian = {"haproxy": "haproxy"}
-    declared = {
-        "answer fields: names as spelt, all lines in their order (more than asked)":
-            "names are written in lower case unless `h1-case-adjust` says otherwise",
+    notes = {
+        "preserves response header case and order (optional)":
+            "names are lowercased unless `h1-case-adjust` is set",
     }
     files = {"haproxy.cfg": CONFIG}
     command = ("haproxy", "-db", "-f", "@directory@/haproxy.cfg")
 
     def version(self):
-        return printed("haproxy", "-v").split()[2].split("-")[0]
+        return command_output("haproxy", "-v").split()[2].split("-")[0]

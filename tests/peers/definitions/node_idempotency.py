@@ -5,10 +5,11 @@ from node_layer import NodeLayer
 
 class Definition(NodeLayer):
     name = layer = "@node-idempotency/nestjs"
-    claims = "interceptor: one execution a key, free of races"
-    declared = {
-        "two callers with one key get an answer each": "records are found by method, path and key",
-        "... and within 10 s is told more than 'under way'": "the record of the first request lives for a day unless set",
+    description = "idempotency interceptor for NestJS"
+    notes = {
+        "two callers with the same key get separate responses": "records are identified by method, path and key",
+        "after a crash in mid-request, the in-flight state ends within 10 s":
+            "the record expires after one day by default",
     }
     application = "node_idempotency.cjs"
     npm = {"@nestjs/common": "10.4.22", "@nestjs/core": "10.4.22", "@nestjs/platform-express": "10.4.22",

@@ -1,31 +1,33 @@
-"""Oncegate with records in SQLite. A caller is known by Authorization, and an outcome that nobody knows stays unknown."""
+"""Oncegate with SQLite, keys scoped by Authorization, and the default `unknown_outcome: hold`."""
 
 import os
 
 from harness.blocked import locked_sqlite
 from harness.proxy import Oncegate, run_command
-from harness.waiting import PATIENCE
+from harness.waiting import DEFAULT_TIMEOUT
 from peer import Peer
 
 
 class Definition(Peer):
     name = "Oncegate"
-    claims = "one execution a key, one answer for ever after"
+    description = "idempotency proxy, with SQLite"
     keyed = can_restart = can_lose_store = must_pass = True
-    patience = PATIENCE
+    timeout = DEFAULT_TIMEOUT
     policy = {}
 
     def __init__(self, directory, upstream_port):
-        self._records = os.path.join(directory, "records.db")
-        idempotency = {"key": {"syntax": "any"}, "scope": ["route", "header:Authorization?"], "lease": "1s", **self.policy}
+        self._database_path = os.path.join(directory, "records.db")
+        idempotency = {"key": {"syntax": "any"}, "scope": ["route", "header:Authorization?"], "lease": "1s",
+                       **self.policy}
         self._proxy = Oncegate(directory, {
             "server": {"threads": 2, "timeouts": {"drain": "2s"}}, "store": {"url": self.store_url(), "timeout": "2s"},
             "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream_port}"]}},
-            "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay/**"}, "upstream": "app", "idempotency": idempotency},
+            "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay/**"}, "upstream": "app",
+                        "idempotency": idempotency},
                        {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}]})
 
     def store_url(self):
-        return f"sqlite:{self._records}"
+        return f"sqlite:{self._database_path}"
 
     @property
     def port(self):
@@ -44,10 +46,10 @@ class Definition(Peer):
     def restart(self):
         self._proxy.restart()
 
-    def store_away(self):
-        """Another process holds the write lock: nothing can be recorded."""
-        return locked_sqlite(self._records)
+    def store_outage(self):
+        """Blocks all writes by holding SQLite's write lock."""
+        return locked_sqlite(self._database_path)
 
     def stop(self):
-        """None, or what was wrong about its end."""
+        """Returns an error message if the proxy did not exit cleanly, and None otherwise."""
         return self._proxy.stop()

@@ -1,6 +1,6 @@
-"""Varnish with the VCL it has when a backend is all that is named. It passes POST on."""
+"""Varnish with one backend and the built-in VCL, which forwards POST requests without caching."""
 
-from peer import Program, printed
+from peer import Program, command_output
 
 VCL = """vcl 4.1;
 backend app { .host = "127.0.0.1"; .port = "@upstream@"; }
@@ -11,8 +11,8 @@ class Definition(Program):
     name = "Varnish"
     debian = {"varnishd": "varnish"}
     files = {"app.vcl": VCL}
-    command = ("varnishd", "-F", "-j", "none", "-n", "@directory@/varnish", "-a", "127.0.0.1:@port@", "-f", "@directory@/app.vcl",
-               "-s", "malloc,64m")
+    command = ("varnishd", "-F", "-j", "none", "-n", "@directory@/varnish", "-a", "127.0.0.1:@port@", "-f",
+               "@directory@/app.vcl", "-s", "malloc,64m")
 
     def version(self):
-        return printed("varnishd", "-V").split("varnish-")[1].split()[0]
+        return command_output("varnishd", "-V").split("varnish-")[1].split()[0]

@@ -1,5 +1,5 @@
-// Stores that share the process's memory of finished records: what they put into it, what they answer from it, and that
-// a withdrawal by one replica silences every other within the stated bound.
+// Tests the caching store layer: which records it caches, and that a deletion by one replica invalidates the caches of
+// the others within max_age.
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/post.hpp>
 #include <map>
@@ -25,7 +25,7 @@ using namespace std::chrono_literals;
 
 const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres};
 
-/// What one process has: a cache and, on this thread, a store that uses it.
+/// Simulates one process, with its own cache and a store that uses it.
 class Replica {
  public:
     explicit Replica(store::Database& database, store::milliseconds max_age = 1h)
@@ -33,11 +33,11 @@ class Replica {
         client.store = store::make_cached_store(std::move(client.store), cache);
     }
 
-    /// One round of what poll_invalidations() does.
-    void hear() {
-        const auto asked = Clock::now();
-        const auto seen = client.invalidations();
-        if (seen.has_value()) cache.apply_invalidations(*seen, asked, Clock::now());
+    /// Runs one iteration of poll_invalidations().
+    void poll() {
+        const auto started = Clock::now();
+        const auto result = client.invalidations();
+        if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
     }
 
     ResponseCache cache;
@@ -45,248 +45,249 @@ class Replica {
 };
 
 void complete(Client& client, const store::RecordId& id, const std::string& body) {
-    const auto claim = claim_of(id);
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), body))) == WriteResult::applied);
+    const auto claim = make_claim(id);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), body))) == WriteResult::applied);
 }
 
-TEST_CASE("what a claim or a look-up met is answered from memory as the store answered it", "[R73]") {
+TEST_CASE("a record read by a claim or lookup is cached unchanged", "[R73]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.hear();
-    complete(replica.client, id_of(1), "first");
-    complete(replica.client, id_of(2), "second");
-    CHECK(replica.client.store->peek(id_of(1)) == nullptr);  // nobody has read it yet
+    replica.poll();
+    complete(replica.client, make_id(1), "first");
+    complete(replica.client, make_id(2), "second");
+    CHECK(replica.client.store->peek(make_id(1)) == nullptr);  // completing a record does not cache it
 
-    const auto met = standing(replica.client.claim(claim_of(id_of(1), "another request")));
-    const auto seen = found(replica.client.lookup(id_of(2)));
-    for (const auto& record : {met, seen}) {
-        const auto known = replica.client.store->peek(record.id);
-        REQUIRE(known != nullptr);
-        CHECK(known->state == State::completed);
-        CHECK(known->route == record.route);
-        CHECK(known->attempt == record.attempt);
-        CHECK(known->fingerprint == record.fingerprint);
-        CHECK(known->created_ms == record.created_ms);
-        CHECK(known->expires_ms == record.expires_ms);
-        CHECK(known->completed_ms == record.completed_ms);
-        CHECK(known->response == record.response);  // the very same bytes
-        CHECK(replica.client.store->peek(record.id) == known);
+    const auto from_claim = require_existing(replica.client.claim(make_claim(make_id(1), "another request")));
+    const auto from_lookup = require_record(replica.client.lookup(make_id(2)));
+    for (const auto& record : {from_claim, from_lookup}) {
+        const auto cached = replica.client.store->peek(record.id);
+        REQUIRE(cached != nullptr);
+        CHECK(cached->state == State::completed);
+        CHECK(cached->route == record.route);
+        CHECK(cached->attempt == record.attempt);
+        CHECK(cached->fingerprint == record.fingerprint);
+        CHECK(cached->created_ms == record.created_ms);
+        CHECK(cached->expires_ms == record.expires_ms);
+        CHECK(cached->completed_ms == record.completed_ms);
+        CHECK(cached->response == record.response);  // the response is shared, not copied
+        CHECK(replica.client.store->peek(record.id) == cached);
     }
 }
 
-TEST_CASE("what is not finished is never answered from memory") {
+TEST_CASE("in-flight and unknown records are not cached") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.hear();
-    const auto claim = claim_of(id_of(1));
-    claimed(replica.client.claim(claim));
-    CHECK(standing(replica.client.claim(claim_of(id_of(1)))).state == State::in_flight);
-    CHECK(replica.client.store->peek(id_of(1)) == nullptr);
-    REQUIRE(changed(replica.client.mark_unknown(hold_of(claim), "broken")) == WriteResult::applied);
-    CHECK(found(replica.client.lookup(id_of(1))).state == State::unknown);
-    CHECK(replica.client.store->peek(id_of(1)) == nullptr);
+    replica.poll();
+    const auto claim = make_claim(make_id(1));
+    require_claimed(replica.client.claim(claim));
+    CHECK(require_existing(replica.client.claim(make_claim(make_id(1)))).state == State::in_flight);
+    CHECK(replica.client.store->peek(make_id(1)) == nullptr);
+    REQUIRE(write_status(replica.client.mark_unknown(make_token(claim), "broken")) == WriteResult::applied);
+    CHECK(require_record(replica.client.lookup(make_id(1))).state == State::unknown);
+    CHECK(replica.client.store->peek(make_id(1)) == nullptr);
 }
 
-TEST_CASE("whoever withdraws a record has it no more from then on") {
+TEST_CASE("deleting a record removes it from the local cache immediately") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.hear();
-    complete(replica.client, id_of(1), "done");
-    found(replica.client.lookup(id_of(1)));
-    REQUIRE(replica.client.store->peek(id_of(1)) != nullptr);
-    REQUIRE(changed(replica.client.delete_record(id_of(1))) == WriteResult::applied);
-    CHECK(replica.client.store->peek(id_of(1)) == nullptr);
-    complete(replica.client, id_of(1), "again");
-    found(replica.client.lookup(id_of(1)));
-    REQUIRE(replica.client.store->peek(id_of(1)) != nullptr);
-    CHECK(replica.client.store->peek(id_of(1))->response->body == "again");
+    replica.poll();
+    complete(replica.client, make_id(1), "done");
+    require_record(replica.client.lookup(make_id(1)));
+    REQUIRE(replica.client.store->peek(make_id(1)) != nullptr);
+    REQUIRE(write_status(replica.client.delete_record(make_id(1))) == WriteResult::applied);
+    CHECK(replica.client.store->peek(make_id(1)) == nullptr);
+    complete(replica.client, make_id(1), "again");
+    require_record(replica.client.lookup(make_id(1)));
+    REQUIRE(replica.client.store->peek(make_id(1)) != nullptr);
+    CHECK(replica.client.store->peek(make_id(1))->response->body == "again");
 }
 
-TEST_CASE("a withdrawal that may have been applied counts as one") {
+TEST_CASE("a failed delete invalidates the cache entry only if it may have been applied") {
     MemoryDatabase database;
     Replica replica(database);
-    replica.hear();
-    complete(replica.client, id_of(1), "done");
-    found(replica.client.lookup(id_of(1)));
-    store::StoreError broken;
-    broken.certainty = GENERATE(store::StoreError::Certainty::uncertain, store::StoreError::Certainty::not_applied);
-    database.fail_next(broken, MemoryDatabase::When::before_applying, "withdraw");
-    CHECK(replica.client.delete_record(id_of(1)).has_error());
-    const bool known = replica.client.store->peek(id_of(1)) != nullptr;
-    CHECK(known == (broken.certainty == store::StoreError::Certainty::not_applied));
+    replica.poll();
+    complete(replica.client, make_id(1), "done");
+    require_record(replica.client.lookup(make_id(1)));
+    store::StoreError error;
+    error.certainty = GENERATE(store::StoreError::Certainty::uncertain, store::StoreError::Certainty::not_applied);
+    database.fail_next(error, MemoryDatabase::When::before_applying, "delete");
+    CHECK(replica.client.delete_record(make_id(1)).has_error());
+    const bool cached = replica.client.store->peek(make_id(1)) != nullptr;
+    CHECK(cached == (error.certainty == store::StoreError::Certainty::not_applied));
 }
 
-TEST_CASE("another replica has a withdrawn record no more once it has heard of that") {
+TEST_CASE("another replica drops a deleted record at its next poll") {
     const auto sut = make_store(GENERATE(values(every_store)));
-    Replica mine(sut->database());
-    Replica other(sut->database());
-    mine.hear();
-    other.hear();
-    complete(mine.client, id_of(1), "done");
-    complete(mine.client, id_of(2), "done");
-    found(other.client.lookup(id_of(1)));
-    found(other.client.lookup(id_of(2)));
-    REQUIRE(changed(mine.client.delete_record(id_of(1))) == WriteResult::applied);
-    CHECK(other.client.store->peek(id_of(1)) != nullptr);  // it cannot know yet
-    other.hear();
-    CHECK(other.client.store->peek(id_of(1)) == nullptr);
-    CHECK(other.client.store->peek(id_of(2)) != nullptr);
+    Replica local(sut->database());
+    Replica remote(sut->database());
+    local.poll();
+    remote.poll();
+    complete(local.client, make_id(1), "done");
+    complete(local.client, make_id(2), "done");
+    require_record(remote.client.lookup(make_id(1)));
+    require_record(remote.client.lookup(make_id(2)));
+    REQUIRE(write_status(local.client.delete_record(make_id(1))) == WriteResult::applied);
+    CHECK(remote.client.store->peek(make_id(1)) != nullptr);  // the remote replica has not polled yet
+    remote.poll();
+    CHECK(remote.client.store->peek(make_id(1)) == nullptr);
+    CHECK(remote.client.store->peek(make_id(2)) != nullptr);
 }
 
-TEST_CASE("an answer that was on its way while its record was withdrawn is not taken into memory") {
+TEST_CASE("a lookup result that arrives after the record was deleted is not cached") {
     MemoryDatabase database;
-    Replica mine(database);
-    Replica other(database);
-    mine.hear();
-    other.hear();
-    complete(mine.client, id_of(1), "done");
+    Replica local(database);
+    Replica remote(database);
+    local.poll();
+    remote.poll();
+    complete(local.client, make_id(1), "done");
 
-    // The other replica's question is answered by the store, and the answer is held up on its way.
-    const auto asked = Clock::now();
-    const auto answer = found(other.client.lookup(id_of(1)));
-    other.cache.invalidate(id_of(1), Clock::now());  // forgets what the look-up put in
-    REQUIRE(changed(mine.client.delete_record(id_of(1))) == WriteResult::applied);
-    other.hear();
-    other.cache.keep(std::make_shared<const store::Record>(answer), asked, Clock::now());
-    CHECK(other.client.store->peek(id_of(1)) == nullptr);
+    // Simulate a lookup whose result is delayed until after the deletion.
+    const auto started = Clock::now();
+    const auto record = require_record(remote.client.lookup(make_id(1)));
+    remote.cache.invalidate(make_id(1), Clock::now());  // removes the entry that the lookup added
+    REQUIRE(write_status(local.client.delete_record(make_id(1))) == WriteResult::applied);
+    remote.poll();
+    remote.cache.insert(std::make_shared<const store::Record>(record), started, Clock::now());
+    CHECK(remote.client.store->peek(make_id(1)) == nullptr);
 }
 
-TEST_CASE("with the store out of reach memory answers for max_age and no longer") {
+TEST_CASE("the cache stops serving records when the store is unreachable for max_age") {
     constexpr auto max_age = 300ms;
     MemoryDatabase database;
     Replica replica(database, max_age);
-    complete(replica.client, id_of(1), "done");
+    complete(replica.client, make_id(1), "done");
     auto& io = replica.client.io;
     asio::co_spawn(io, store::poll_invalidations(*replica.client.store, replica.cache), [](std::exception_ptr) {});
-    // Memory takes nothing before it has heard what was withdrawn.
-    while (replica.client.store->peek(id_of(1)) == nullptr) found(replica.client.lookup(id_of(1)));
+    // The cache serves no records until the first poll succeeds.
+    while (replica.client.store->peek(make_id(1)) == nullptr) require_record(replica.client.lookup(make_id(1)));
 
     database.fail_always({store::StoreError::Kind::unreachable, store::StoreError::Certainty::not_applied, "down"});
-    const auto down = Clock::now();
-    run_until(io, [&] { return replica.client.store->peek(id_of(1)) == nullptr; });
-    CHECK(Clock::now() < down + max_age + 5s);  // the loop looks when something happens: a round of the feed
-    const auto rounds = database.tried("withdrawn");
-    run_until(io, [&] { return database.tried("withdrawn") > rounds + 2; });
-    CHECK(replica.client.store->peek(id_of(1)) == nullptr);
+    const auto outage_start = Clock::now();
+    run_until(io, [&] { return replica.client.store->peek(make_id(1)) == nullptr; });
+    CHECK(Clock::now() < outage_start + max_age + 5s);  // run_until() checks its condition only at each poll
+    const auto rounds = database.call_count("invalidations");
+    run_until(io, [&] { return database.call_count("invalidations") > rounds + 2; });
+    CHECK(replica.client.store->peek(make_id(1)) == nullptr);
 
     database.recover();
-    run_until(io, [&] { return replica.client.store->peek(id_of(1)) != nullptr; });
+    run_until(io, [&] { return replica.client.store->peek(make_id(1)) != nullptr; });
 }
 
-/// Which life of a key was given out when, and when which was withdrawn.
+/// Tracks when each incarnation (successive record) of a key was deleted, and counts cache hits that occur max_age or
+/// more afterwards.
 class History {
  public:
-    void invalidate(std::uint32_t key, int life) {
+    void invalidate(std::uint32_t key, int incarnation) {
         const std::lock_guard lock(mutex_);
-        ended_.try_emplace({key, life}, Clock::now());
-        ++withdrawals_;
+        deleted_at_.try_emplace({key, incarnation}, Clock::now());
+        ++invalidations_;
     }
-    /// `at`: before memory was asked.
-    void given(std::uint32_t key, int life, Clock::time_point at, Clock::duration max_age) {
+    /// `lookup_time` must be read before the cache lookup.
+    void record_hit(std::uint32_t key, int incarnation, Clock::time_point lookup_time, Clock::duration max_age) {
         const std::lock_guard lock(mutex_);
-        ++given_;
-        const auto end = ended_.find({key, life});
-        if (end != ended_.end() && at >= end->second + max_age) ++too_late_;
+        ++hits_;
+        const auto end = deleted_at_.find({key, incarnation});
+        if (end != deleted_at_.end() && lookup_time >= end->second + max_age) ++stale_hits_;
     }
-    int invalidations() const { return counted(withdrawals_); }
-    int given() const { return counted(given_); }
-    int too_late() const { return counted(too_late_); }
+    int invalidations() const { return read_counter(invalidations_); }
+    int hits() const { return read_counter(hits_); }
+    int stale_hits() const { return read_counter(stale_hits_); }
 
  private:
-    int counted(const int& what) const {
+    int read_counter(const int& counter) const {
         const std::lock_guard lock(mutex_);
-        return what;
+        return counter;
     }
     mutable std::mutex mutex_;
-    std::map<std::pair<std::uint32_t, int>, Clock::time_point> ended_;
-    int withdrawals_ = 0;
-    int given_ = 0;
-    int too_late_ = 0;
+    std::map<std::pair<std::uint32_t, int>, Clock::time_point> deleted_at_;
+    int invalidations_ = 0;
+    int hits_ = 0;
+    int stale_hits_ = 0;
 };
 
 constexpr std::uint32_t keys = 16;
 
-/// Withdraws a key and gives it its next life, again and again.
-Task<void> withdraw_at_random(store::Store& store, History& history, int rounds, std::atomic<int>& faults) {
+/// Repeatedly deletes a random key and completes it again, with the incarnation number as the response body.
+Task<void> delete_random_keys(store::Store& store, History& history, int rounds, std::atomic<int>& errors) {
     std::mt19937 random(1);
-    std::map<std::uint32_t, int> lives;
+    std::map<std::uint32_t, int> incarnations;
     Timer pause(co_await asio::this_coro::executor);
     const auto deadline = Clock::now() + 60s;
     for (int round = 0; round < rounds; ++round) {
         const auto key = std::uniform_int_distribution<std::uint32_t>(0, keys - 1)(random);
-        store::Delete delete_record{id_of(key), "test"};
-        const auto changed = co_await store.delete_record(std::move(delete_record));
-        if (changed.has_error()) ++faults;
-        history.invalidate(key, lives[key]);
-        auto claim = claim_of(id_of(key));
-        const auto hold = hold_of(claim);
+        store::Delete delete_record{make_id(key), "test"};
+        const auto deleted = co_await store.delete_record(std::move(delete_record));
+        if (deleted.has_error()) ++errors;
+        history.invalidate(key, incarnations[key]);
+        auto claim = make_claim(make_id(key));
+        const auto token = make_token(claim);
         const auto claimed = co_await store.claim(std::move(claim));
-        if (claimed.has_error() || !std::holds_alternative<store::Claimed>(*claimed)) ++faults;
-        auto completion = completion_of(hold, std::to_string(++lives[key]));
+        if (claimed.has_error() || !std::holds_alternative<store::Claimed>(*claimed)) ++errors;
+        auto completion = make_completion(token, std::to_string(++incarnations[key]));
         const auto completed = co_await store.complete(std::move(completion));
-        if (completed.has_error()) ++faults;
-        // Waiting for cache hits makes their minimum number independent of the CPU time that the readers get.
+        if (completed.has_error()) ++errors;
+        // Wait for cache hits, so that the test gets enough of them even if the readers receive little CPU time.
         do {
             pause.expires_after(10ms);
             co_await pause.async_wait(use_task);
-        } while (history.given() < 7 * (round + 1) && Clock::now() < deadline);
+        } while (history.hits() < 7 * (round + 1) && Clock::now() < deadline);
     }
 }
 
-/// Asks memory for keys, and the store where that does not know.
-Task<void> replay_at_random(store::Store& store, History& history, unsigned seed, const std::atomic<bool>& over,
+/// Reads random keys from the cache until `stop` is set. A cache miss causes a store lookup.
+Task<void> read_random_keys(store::Store& store, History& history, unsigned seed, const std::atomic<bool>& stop,
                             Clock::duration max_age) {
     std::mt19937 random(seed);
-    while (!over) {
+    while (!stop) {
         const auto key = std::uniform_int_distribution<std::uint32_t>(0, keys - 1)(random);
-        const auto at = Clock::now();
-        if (const auto known = store.peek(id_of(key))) {
-            history.given(key, std::stoi(known->response->body), at, max_age);
+        const auto lookup_time = Clock::now();
+        if (const auto cached = store.peek(make_id(key))) {
+            history.record_hit(key, std::stoi(cached->response->body), lookup_time, max_age);
         } else {
             store::Lookup lookup;
-            lookup.id = id_of(key);
+            lookup.id = make_id(key);
             co_await store.lookup(lookup);
         }
         co_await asio::post(co_await asio::this_coro::executor, use_task);
     }
 }
 
-TEST_CASE("no replica answers from a record that another withdrew more than max_age ago") {
+TEST_CASE("no replica serves a record that was deleted more than max_age ago") {
     constexpr auto max_age = 300ms;
     const auto sut = make_store(GENERATE(values(every_store)));
     {
         Client first(sut->database());
-        for (std::uint32_t key = 0; key < keys; ++key) complete(first, id_of(key), "0");
+        for (std::uint32_t key = 0; key < keys; ++key) complete(first, make_id(key), "0");
     }
     History history;
-    std::atomic<bool> over = false;
-    std::atomic<int> faults = 0;
+    std::atomic<bool> stop = false;
+    std::atomic<int> errors = 0;
     const auto serve = [&](unsigned seed) {
         Replica replica(sut->database(), max_age);
         auto& io = replica.client.io;
         auto& store = *replica.client.store;
         asio::co_spawn(io, store::poll_invalidations(store, replica.cache), [](std::exception_ptr) {});
         bool finished = false;
-        asio::co_spawn(io, replay_at_random(store, history, seed, over, max_age),
+        asio::co_spawn(io, read_random_keys(store, history, seed, stop, max_age),
                        [&](std::exception_ptr) { finished = true; });
         run_until(
             io, [&] { return finished; }, 100s);
     };
     {
-        std::jthread one(serve, 11U);
-        std::jthread two(serve, 12U);
-        Replica operators(sut->database(), max_age);
-        run(operators.client.io, withdraw_at_random(*operators.client.store, history, 150, faults), 90s);
-        // What was withdrawn last must fall silent too, while the others go on.
-        Timer end(operators.client.io, max_age + 200ms);
-        run(operators.client.io, end.async_wait(use_task));
-        over = true;
+        std::jthread first_reader(serve, 11U);
+        std::jthread second_reader(serve, 12U);
+        Replica admin(sut->database(), max_age);
+        run(admin.client.io, delete_random_keys(*admin.client.store, history, 150, errors), 90s);
+        // Keep the readers running for longer than max_age, so that the last deletions are also checked.
+        Timer end(admin.client.io, max_age + 200ms);
+        run(admin.client.io, end.async_wait(use_task));
+        stop = true;
     }
-    CHECK(faults == 0);
+    CHECK(errors == 0);
     CHECK(history.invalidations() == 150);
-    CHECK(history.given() > 1'000);
-    CHECK(history.too_late() == 0);
+    CHECK(history.hits() > 1'000);
+    CHECK(history.stale_hits() == 0);
 }
 
 }  // namespace

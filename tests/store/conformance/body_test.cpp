@@ -1,5 +1,4 @@
-// Bodies and bytes, on every store alike: what was recorded comes back as it was, whatever its bytes and its size (R74,
-// R86).
+// Checks that every store returns recorded responses unchanged, for any byte values and body size.
 
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
@@ -17,8 +16,8 @@ std::string all_byte_values() {
     return bytes;
 }
 
-/// Not compressible, and without a period that a swapped piece could hide in.
-std::string noise(std::size_t size, std::uint64_t seed) {
+/// Returns incompressible bytes without a repeating pattern, so that a test detects reordered chunks.
+std::string random_bytes(std::size_t size, std::uint64_t seed) {
     std::string bytes(size, '\0');
     for (char& byte : bytes) {
         seed ^= seed << 13;
@@ -29,17 +28,17 @@ std::string noise(std::size_t size, std::uint64_t seed) {
     return bytes;
 }
 
-TEST_CASE("every byte value survives in every field that takes bytes", "[R74]") {
+TEST_CASE("binary fields preserve all byte values", "[R74]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto bytes = all_byte_values();
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     for (std::size_t index = 0; index < claim.id.size(); ++index)
         claim.id[index] = static_cast<std::uint8_t>(index * 8);
     for (auto& byte : claim.owner) byte = 0;
     claim.fingerprint.spec = bytes;
     claim.fingerprint.parts = {0, ~std::uint64_t{0}};
-    claimed(client.claim(claim));
+    require_claimed(client.claim(claim));
     auto response = std::make_shared<core::StoredResponse>();
     response->status = 599;
     response->reason = bytes;
@@ -47,11 +46,11 @@ TEST_CASE("every byte value survives in every field that takes bytes", "[R74]") 
     response->body = bytes + bytes;
     response->body_bytes = response->body.size();
     store::Complete complete;
-    complete.token = hold_of(claim);
+    complete.token = make_token(claim);
     complete.response = response;
-    REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(complete)) == WriteResult::applied);
 
-    const auto record = found(client.lookup(claim.id));
+    const auto record = require_record(client.lookup(claim.id));
 
     CHECK(record.fingerprint == claim.fingerprint);
     REQUIRE(record.response);
@@ -61,28 +60,28 @@ TEST_CASE("every byte value survives in every field that takes bytes", "[R74]") 
     CHECK(record.response->body == response->body);
 }
 
-TEST_CASE("texts for people may hold anything without failing the operation") {
+TEST_CASE("a reason with arbitrary bytes and a non-ASCII route name are accepted") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.route = "route \xE2\x82\xAC";
-    claimed(client.claim(claim));
-    CHECK(changed(client.mark_unknown(hold_of(claim), all_byte_values())) == WriteResult::applied);
-    CHECK(found(client.lookup(claim.id)).route == "route \xE2\x82\xAC");
+    require_claimed(client.claim(claim));
+    CHECK(write_status(client.mark_unknown(make_token(claim), all_byte_values())) == WriteResult::applied);
+    CHECK(require_record(client.lookup(claim.id)).route == "route \xE2\x82\xAC");
 }
 
-TEST_CASE("an empty body and an empty head are not the same as none", "[R74]") {
+TEST_CASE("a response with no headers and no body is still recorded", "[R74]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
     auto response = std::make_shared<core::StoredResponse>();
     response->status = 204;
     store::Complete complete;
-    complete.token = hold_of(claim);
+    complete.token = make_token(claim);
     complete.response = response;
-    REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
-    const auto record = standing(client.claim(claim_of(id_of(1))));
+    REQUIRE(write_status(client.complete(complete)) == WriteResult::applied);
+    const auto record = require_existing(client.claim(make_claim(make_id(1))));
     REQUIRE(record.response);
     CHECK(record.response->status == 204);
     CHECK(record.response->reason.empty());
@@ -90,151 +89,151 @@ TEST_CASE("an empty body and an empty head are not the same as none", "[R74]") {
     CHECK(record.response->body.empty());
 }
 
-TEST_CASE("ten mebibytes lie in the record itself", "[R74]") {
-    // Not where the generations turn all the time: on a busy machine a turn comes sooner than so large a statement
-    // ends.
+TEST_CASE("a 10 MiB body can be stored inline", "[R74]") {
+    // Kind::rotating is excluded: on a busy machine, such a large statement cannot finish between two rotations.
     const auto sut = make_store(GENERATE(Kind::memory, Kind::sqlite, Kind::postgres, Kind::distributed));
     Client client(sut->database());
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    const auto body = noise(10U << 20, 88172645463325252ULL);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), body))) == WriteResult::applied);
-    const auto record = found(client.lookup(claim.id));
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    const auto body = random_bytes(10U << 20, 88172645463325252ULL);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), body))) == WriteResult::applied);
+    const auto record = require_record(client.lookup(claim.id));
     REQUIRE(record.response);
     CHECK(record.response->body_bytes == body.size());
     CHECK((record.response->body == body));
 }
 
-TEST_CASE("ten mebibytes lie in chunks", "[R74]") {
+TEST_CASE("a 10 MiB body can be stored in chunks", "[R74]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    const std::size_t piece_bytes = 256U << 10;
-    const auto body = noise(10U << 20, 362436069362436069ULL);
-    const auto chunks = static_cast<std::uint32_t>(body.size() / piece_bytes);
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    const std::size_t chunk_bytes = 256U << 10;
+    const auto body = random_bytes(10U << 20, 362436069362436069ULL);
+    const auto chunks = static_cast<std::uint32_t>(body.size() / chunk_bytes);
     for (std::uint32_t index = 0; index < chunks; ++index)
-        REQUIRE(changed(client.put_chunk(hold_of(claim), index, body.substr(index * piece_bytes, piece_bytes))) ==
-                WriteResult::applied);
-    CHECK_FALSE(piece(client.get_chunk(found(client.lookup(claim.id)), 0)));
+        REQUIRE(write_status(client.put_chunk(make_token(claim), index,
+                                              body.substr(index * chunk_bytes, chunk_bytes))) == WriteResult::applied);
+    CHECK_FALSE(chunk_data(client.get_chunk(require_record(client.lookup(claim.id)), 0)));
     auto response = std::make_shared<core::StoredResponse>();
     response->status = 200;
     response->chunks = chunks;
     response->body_bytes = body.size();
     store::Complete complete;
-    complete.token = hold_of(claim);
+    complete.token = make_token(claim);
     complete.response = response;
-    REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(complete)) == WriteResult::applied);
 
-    const auto record = found(client.lookup(claim.id));
+    const auto record = require_record(client.lookup(claim.id));
     REQUIRE(record.response);
     CHECK(record.response->chunks == chunks);
     CHECK(record.response->body_bytes == body.size());
-    std::string read;
+    std::string reassembled;
     for (std::uint32_t index = 0; index < chunks; ++index) {
-        auto chunk = piece(client.get_chunk(record, index));
+        auto chunk = chunk_data(client.get_chunk(record, index));
         REQUIRE(chunk);
-        read += *chunk;
+        reassembled += *chunk;
     }
-    CHECK((read == body));
-    CHECK_FALSE(piece(client.get_chunk(record, chunks)));
+    CHECK((reassembled == body));
+    CHECK_FALSE(chunk_data(client.get_chunk(record, chunks)));
     auto another_attempt = record;
     ++another_attempt.attempt;
-    CHECK_FALSE(piece(client.get_chunk(another_attempt, 0)));
+    CHECK_FALSE(chunk_data(client.get_chunk(another_attempt, 0)));
     auto another_record = record;
-    another_record.id = id_of(2);
-    CHECK_FALSE(piece(client.get_chunk(another_record, 0)));
-    auto another_life = record;
-    ++another_life.created_ms;
-    CHECK_FALSE(piece(client.get_chunk(another_life, 0)));
+    another_record.id = make_id(2);
+    CHECK_FALSE(chunk_data(client.get_chunk(another_record, 0)));
+    auto another_incarnation = record;
+    ++another_incarnation.created_ms;
+    CHECK_FALSE(chunk_data(client.get_chunk(another_incarnation, 0)));
 }
 
-TEST_CASE("a piece written again replaces itself") {
+TEST_CASE("writing a chunk again overwrites it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.put_chunk(hold_of(claim), 0, "first")) == WriteResult::applied);
-    REQUIRE(changed(client.put_chunk(hold_of(claim), 0, "again")) == WriteResult::applied);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), ""))) == WriteResult::applied);
-    CHECK(piece(client.get_chunk(found(client.lookup(claim.id)), 0)) == std::optional<std::string>("again"));
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.put_chunk(make_token(claim), 0, "first")) == WriteResult::applied);
+    REQUIRE(write_status(client.put_chunk(make_token(claim), 0, "again")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), ""))) == WriteResult::applied);
+    CHECK(chunk_data(client.get_chunk(require_record(client.lookup(claim.id)), 0)) ==
+          std::optional<std::string>("again"));
 }
 
-TEST_CASE("only the pieces of the attempt that completed are read", "[R68]") {
+TEST_CASE("only the chunks of the completed attempt can be read", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto first = claim_of(id_of(1));
-    claimed(client.claim(first));
-    REQUIRE(changed(client.put_chunk(hold_of(first), 0, "first")) == WriteResult::applied);
-    REQUIRE(changed(client.put_chunk(hold_of(first), 1, "first")) == WriteResult::applied);
+    const auto first = make_claim(make_id(1));
+    require_claimed(client.claim(first));
+    REQUIRE(write_status(client.put_chunk(make_token(first), 0, "first")) == WriteResult::applied);
+    REQUIRE(write_status(client.put_chunk(make_token(first), 1, "first")) == WriteResult::applied);
     sut->advance(60s);
-    auto second = claim_of(id_of(1));
+    auto second = make_claim(make_id(1));
     second.take_over_unknown = true;
-    claimed(client.claim(second));
-    REQUIRE(changed(client.put_chunk(hold_of(second, 2), 0, "second")) == WriteResult::applied);
-    REQUIRE(changed(client.complete(completion_of(hold_of(second, 2), ""))) == WriteResult::applied);
+    require_claimed(client.claim(second));
+    REQUIRE(write_status(client.put_chunk(make_token(second, 2), 0, "second")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(second, 2), ""))) == WriteResult::applied);
 
-    auto record = found(client.lookup(id_of(1)));
+    auto record = require_record(client.lookup(make_id(1)));
     CHECK(record.attempt == 2);
-    CHECK(piece(client.get_chunk(record, 0)) == std::optional<std::string>("second"));
-    CHECK_FALSE(piece(client.get_chunk(record, 1)));
+    CHECK(chunk_data(client.get_chunk(record, 0)) == std::optional<std::string>("second"));
+    CHECK_FALSE(chunk_data(client.get_chunk(record, 1)));
     record.attempt = 1;
-    CHECK_FALSE(piece(client.get_chunk(record, 0)));
+    CHECK_FALSE(chunk_data(client.get_chunk(record, 0)));
     CHECK(sut->chunks() == 1);
 }
 
-TEST_CASE("the pieces of an earlier life are not read in the next", "[R106]") {
+TEST_CASE("reusing an expired key deletes its old chunks", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto first = claim_of(id_of(1));
+    auto first = make_claim(make_id(1));
     first.ttl = 1h;
-    claimed(client.claim(first));
-    REQUIRE(changed(client.put_chunk(hold_of(first), 0, "old")) == WriteResult::applied);
-    REQUIRE(changed(client.complete(completion_of(hold_of(first), ""))) == WriteResult::applied);
+    require_claimed(client.claim(first));
+    REQUIRE(write_status(client.put_chunk(make_token(first), 0, "old")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(first), ""))) == WriteResult::applied);
     const auto paused = sut->pause_rotation();
     sut->advance(1h);
-    const auto second = claim_of(id_of(1));
-    claimed(client.claim(second));
-    REQUIRE(changed(client.complete(completion_of(hold_of(second), ""))) == WriteResult::applied);
-    CHECK_FALSE(piece(client.get_chunk(found(client.lookup(id_of(1))), 0)));
+    const auto second = make_claim(make_id(1));
+    require_claimed(client.claim(second));
+    REQUIRE(write_status(client.complete(make_completion(make_token(second), ""))) == WriteResult::applied);
+    CHECK_FALSE(chunk_data(client.get_chunk(require_record(client.lookup(make_id(1))), 0)));
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("whoever reads the body of an earlier life is not given pieces of the next", "[R74][R106]") {
+TEST_CASE("a reader of an expired record does not receive chunks of the key's new record", "[R74][R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto live = [&](const std::string& body) {
-        auto claim = claim_of(id_of(1));
+    const auto record_body = [&](const std::string& body) {
+        auto claim = make_claim(make_id(1));
         claim.ttl = 1h;
-        CHECK(claimed(client.claim(claim)).attempt == 1);
-        REQUIRE(changed(client.put_chunk(hold_of(claim), 0, body + " begins")) == WriteResult::applied);
-        REQUIRE(changed(client.put_chunk(hold_of(claim), 1, body + " ends")) == WriteResult::applied);
+        CHECK(require_claimed(client.claim(claim)).attempt == 1);
+        REQUIRE(write_status(client.put_chunk(make_token(claim), 0, body + " begins")) == WriteResult::applied);
+        REQUIRE(write_status(client.put_chunk(make_token(claim), 1, body + " ends")) == WriteResult::applied);
         auto response = std::make_shared<core::StoredResponse>();
         response->status = 200;
         response->chunks = 2;
         store::Complete complete;
-        complete.token = hold_of(claim);
+        complete.token = make_token(claim);
         complete.response = response;
-        REQUIRE(changed(client.complete(complete)) == WriteResult::applied);
-        return found(client.lookup(id_of(1)));
+        REQUIRE(write_status(client.complete(complete)) == WriteResult::applied);
+        return require_record(client.lookup(make_id(1)));
     };
-    const auto first = live("first");
-    CHECK(piece(client.get_chunk(first, 0)) == std::optional<std::string>("first begins"));
+    const auto first = record_body("first");
+    CHECK(chunk_data(client.get_chunk(first, 0)) == std::optional<std::string>("first begins"));
     const auto paused = sut->pause_rotation();
     sut->advance(1h);
-    const auto second = live("second");
+    const auto second = record_body("second");
 
-    CHECK_FALSE(piece(client.get_chunk(first, 1)));
-    CHECK(piece(client.get_chunk(second, 1)) == std::optional<std::string>("second ends"));
+    CHECK_FALSE(chunk_data(client.get_chunk(first, 1)));
+    CHECK(chunk_data(client.get_chunk(second, 1)) == std::optional<std::string>("second ends"));
 }
 
-TEST_CASE("pieces go with a released record", "[R92]") {
+TEST_CASE("releasing a record deletes its chunks", "[R92]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.put_chunk(hold_of(claim), 0, "piece")) == WriteResult::applied);
-    REQUIRE(changed(client.release(hold_of(claim))) == WriteResult::applied);
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.put_chunk(make_token(claim), 0, "chunk")) == WriteResult::applied);
+    REQUIRE(write_status(client.release(make_token(claim))) == WriteResult::applied);
     CHECK(sut->chunks() == 0);
 }
 

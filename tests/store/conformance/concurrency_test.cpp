@@ -1,4 +1,4 @@
-// Many claimants of the same keys: threads with a store each, and processes of their own. Exactly one wins (R56, R57).
+// Checks that exactly one claim succeeds when several threads or processes claim the same key.
 #include <signal.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -24,154 +24,155 @@ using core::State;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-const auto stores_of_many_processes = {Kind::postgres, Kind::turning, Kind::distributed};
+const auto multi_process_stores = {Kind::postgres, Kind::rotating, Kind::distributed};
 
-/// Claims all ids at once, in an order of its own; the ids it won. Faults count as `faults`.
-std::vector<std::uint32_t> claim_all(Client& client, std::uint32_t first, std::uint32_t count, std::size_t& faults) {
+/// Claims `count` IDs concurrently in a shuffled order and returns the numbers of those that it won. Adds the number of
+/// store errors to `errors`.
+std::vector<std::uint32_t> claim_all(Client& client, std::uint32_t first, std::uint32_t count, std::size_t& errors) {
     std::vector<std::uint32_t> won;
-    std::size_t open = count;
+    std::size_t pending = count;
     for (std::uint32_t step = 0; step < count; ++step) {
         const std::uint32_t number = first + (step * 37) % count;
-        auto claim = claim_of(id_of(number));
+        auto claim = make_claim(make_id(number));
         boost::asio::co_spawn(client.io, client.store->claim(std::move(claim)),
                               [&, number](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
-                                  --open;
+                                  --pending;
                                   if (!outcome)
-                                      ++faults;
+                                      ++errors;
                                   else if (std::holds_alternative<store::Claimed>(*outcome))
                                       won.push_back(number);
                               });
     }
     client.io.restart();
-    while (open > 0) client.io.run_one();
+    while (pending > 0) client.io.run_one();
     return won;
 }
 
-TEST_CASE("of many claims of one key by many threads one wins", "[R56][R57]") {
+TEST_CASE("exactly one thread wins each concurrently claimed key", "[R56][R57]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t ids = 101;
-    std::atomic<std::size_t> all_faults = 0;
+    std::atomic<std::size_t> total_errors = 0;
     std::vector<std::vector<std::uint32_t>> won(4);
     {
         std::vector<std::jthread> threads;
-        for (auto& mine : won) {
+        for (auto& thread_wins : won) {
             threads.emplace_back([&] {
                 Client client(sut->database());
-                std::size_t faults = 0;
-                mine = claim_all(client, 0, ids, faults);
-                all_faults += faults;
+                std::size_t errors = 0;
+                thread_wins = claim_all(client, 0, ids, errors);
+                total_errors += errors;
             });
         }
     }
-    CHECK(all_faults == 0);
+    CHECK(total_errors == 0);
     std::map<std::uint32_t, int> winners;
-    for (const auto& mine : won)
-        for (const auto number : mine) ++winners[number];
+    for (const auto& thread_wins : won)
+        for (const auto number : thread_wins) ++winners[number];
     CHECK(winners.size() == ids);
     for (const auto& [number, count] : winners) CHECK(count == 1);
 }
 
-TEST_CASE("of many claims of one key in one queue one wins and the others see its record", "[R56]") {
+TEST_CASE("one queued claim for a key succeeds and the others return its record", "[R56]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::size_t won = 0;
-    std::size_t stood = 0;
+    std::size_t lost = 0;
     for (int count = 0; count < 100; ++count) {
-        boost::asio::co_spawn(client.io, client.store->claim(claim_of(id_of(1))),
+        boost::asio::co_spawn(client.io, client.store->claim(make_claim(make_id(1))),
                               [&](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
                                   if (!outcome) return;
-                                  ++(std::holds_alternative<store::Claimed>(*outcome) ? won : stood);
+                                  ++(std::holds_alternative<store::Claimed>(*outcome) ? won : lost);
                               });
     }
     client.io.restart();
-    while (won + stood < 100 && client.io.run_one() > 0) {
+    while (won + lost < 100 && client.io.run_one() > 0) {
     }
     CHECK(won == 1);
-    CHECK(stood == 99);
+    CHECK(lost == 99);
 }
 
-TEST_CASE("a storm of claims and completions keeps every record whole", "[R56][R68]") {
+TEST_CASE("records stay consistent under concurrent claims and completions", "[R56][R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t ids = 40;
     constexpr int rounds = 30;
     std::atomic<int> completed = 0;
-    std::atomic<int> wrong = 0;
+    std::atomic<int> failures = 0;
     {
         std::vector<std::jthread> threads;
         for (int number = 0; number < 4; ++number) {
             threads.emplace_back([&, number] {
                 Client client(sut->database());
-                const auto one_key = [&](std::uint32_t id) -> Task<void> {
-                    auto claim = claim_of(id_of(id));
-                    const auto token = hold_of(claim);
+                const auto process_key = [&](std::uint32_t id) -> Task<void> {
+                    auto claim = make_claim(make_id(id));
+                    const auto token = make_token(claim);
                     const auto outcome = co_await client.store->claim(claim);
-                    if (!outcome) co_return void(++wrong);
+                    if (!outcome) co_return void(++failures);
                     if (const auto* record = std::get_if<store::Record>(&*outcome)) {
                         const bool readable = record->state == State::in_flight ||
                                               (record->response && record->response->body == std::to_string(id));
-                        if (!readable) ++wrong;
+                        if (!readable) ++failures;
                         co_return;
                     }
-                    auto completion = completion_of(token, std::to_string(id));
-                    const auto change = co_await client.store->complete(std::move(completion));
-                    if (change && *change == WriteResult::applied) {
+                    auto completion = make_completion(token, std::to_string(id));
+                    const auto result = co_await client.store->complete(std::move(completion));
+                    if (result && *result == WriteResult::applied) {
                         ++completed;
                     } else {
-                        ++wrong;
+                        ++failures;
                     }
                 };
-                const auto all_keys = [&]() -> Task<int> {
+                const auto process_all_keys = [&]() -> Task<int> {
                     for (int round = 0; round < rounds; ++round)
                         for (std::uint32_t id = 0; id < ids; ++id) {
                             if (static_cast<int>(id) % 4 != (round + number) % 4) continue;
-                            co_await one_key(id);
+                            co_await process_key(id);
                         }
                     co_return 0;
                 };
-                run(client.io, all_keys());
+                run(client.io, process_all_keys());
             });
         }
     }
-    CHECK(wrong == 0);
+    CHECK(failures == 0);
     CHECK(completed == static_cast<int>(ids));
 }
 
-std::string variable(const char* name) {
+std::string read_env(const char* name) {
     const char* value = std::getenv(name);
     return value == nullptr ? "" : value;
 }
 
-/// Runs in a process of its own (hidden: started by the test below): claims all ids and writes down those it won.
+/// A hidden test that Child runs in a subprocess. It claims all IDs and writes those that it won to a file.
 TEST_CASE("child process claims every id", "[.child]") {
     store::DatabaseOptions options;
-    options.url = variable("ONCEGATE_CHILD_URL");
-    options.schema = variable("ONCEGATE_CHILD_SCHEMA");
+    options.url = read_env("ONCEGATE_CHILD_URL");
+    options.schema = read_env("ONCEGATE_CHILD_SCHEMA");
     options.timeout = 20s;
     const auto database = store::open_database(options);
     Client client(*database);
-    std::size_t faults = 0;
-    const auto ids = static_cast<std::uint32_t>(std::stoul(variable("ONCEGATE_CHILD_IDS")));
-    // Ready; the parent lets both go at the same moment.
+    std::size_t errors = 0;
+    const auto ids = static_cast<std::uint32_t>(std::stoul(read_env("ONCEGATE_CHILD_IDS")));
+    // Connect first and wait for the parent's signal, so that both children start claiming at the same time.
     REQUIRE(run(client.io, client.store->probe()).has_value());
-    std::ofstream(variable("ONCEGATE_CHILD_OUTPUT") + ".ready") << "ready\n";
-    char go = 0;
-    REQUIRE(::read(0, &go, 1) == 1);
-    const auto won = claim_all(client, 0, ids, faults);
-    REQUIRE(faults == 0);
-    std::ofstream output(variable("ONCEGATE_CHILD_OUTPUT"));
+    std::ofstream(read_env("ONCEGATE_CHILD_OUTPUT") + ".ready") << "ready\n";
+    char start_byte = 0;
+    REQUIRE(::read(0, &start_byte, 1) == 1);
+    const auto won = claim_all(client, 0, ids, errors);
+    REQUIRE(errors == 0);
+    std::ofstream output(read_env("ONCEGATE_CHILD_OUTPUT"));
     for (const auto number : won) output << number << '\n';
 }
 
 class Child {
  public:
     Child(const StoreUnderTest& sut, std::string output, std::uint32_t ids) : output_(std::move(output)) {
-        int ends[2];
-        REQUIRE(::pipe(ends) == 0);
-        go_ = ends[1];
+        int pipe_fds[2];
+        REQUIRE(::pipe(pipe_fds) == 0);
+        start_fd_ = pipe_fds[1];
         posix_spawn_file_actions_t actions;
         posix_spawn_file_actions_init(&actions);
-        posix_spawn_file_actions_adddup2(&actions, ends[0], 0);
-        posix_spawn_file_actions_addclose(&actions, ends[1]);
+        posix_spawn_file_actions_adddup2(&actions, pipe_fds[0], 0);
+        posix_spawn_file_actions_addclose(&actions, pipe_fds[1]);
         std::vector<std::string> variables = {
             "ONCEGATE_CHILD_URL=" + sut.url(), "ONCEGATE_CHILD_SCHEMA=" + sut.schema(),
             "ONCEGATE_CHILD_OUTPUT=" + output_, "ONCEGATE_CHILD_IDS=" + std::to_string(ids)};
@@ -184,10 +185,10 @@ class Child {
         char* arguments[] = {program.data(), test.data(), nullptr};
         REQUIRE(::posix_spawn(&process_, program.c_str(), &actions, nullptr, arguments, environment.data()) == 0);
         posix_spawn_file_actions_destroy(&actions);
-        ::close(ends[0]);
+        ::close(pipe_fds[0]);
     }
     ~Child() {
-        ::close(go_);
+        ::close(start_fd_);
         if (process_ <= 0) return;
         ::kill(process_, SIGKILL);
         ::waitpid(process_, nullptr, 0);
@@ -201,7 +202,7 @@ class Child {
             std::this_thread::yield();
         }
     }
-    void go() { REQUIRE(::write(go_, "g", 1) == 1); }
+    void start() { REQUIRE(::write(start_fd_, "g", 1) == 1); }
 
     std::vector<std::uint32_t> won() {
         int status = 0;
@@ -217,24 +218,24 @@ class Child {
  private:
     std::string output_;
     pid_t process_ = -1;
-    int go_ = -1;
+    int start_fd_ = -1;
 };
 
-TEST_CASE("of two processes that claim the same keys each key has one winner", "[R56][R57]") {
-    const auto sut = make_store(GENERATE(values(stores_of_many_processes)));
+TEST_CASE("exactly one of two processes wins each concurrently claimed key", "[R56][R57]") {
+    const auto sut = make_store(GENERATE(values(multi_process_stores)));
     std::string folder = (std::filesystem::temp_directory_path() / "oncegate-children-XXXXXX").string();
     REQUIRE(::mkdtemp(folder.data()) != nullptr);
     constexpr std::uint32_t ids = 1009;
     std::map<std::uint32_t, int> winners;
     {
-        Child one(*sut, folder + "/one", ids);
-        Child two(*sut, folder + "/two", ids);
-        one.await_ready();
-        two.await_ready();
-        one.go();
-        two.go();
-        for (const auto number : one.won()) ++winners[number];
-        for (const auto number : two.won()) ++winners[number];
+        Child first(*sut, folder + "/one", ids);
+        Child second(*sut, folder + "/two", ids);
+        first.await_ready();
+        second.await_ready();
+        first.start();
+        second.start();
+        for (const auto number : first.won()) ++winners[number];
+        for (const auto number : second.won()) ++winners[number];
     }
     std::filesystem::remove_all(folder);
     CHECK(winners.size() == ids);

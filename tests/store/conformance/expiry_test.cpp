@@ -1,4 +1,4 @@
-// Expiry, tombstones and removal, on every store alike (R73, R104-R107).
+// Checks that expiry, tombstones and reaping behave the same on every store.
 
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
@@ -10,305 +10,305 @@ using core::State;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-/// Claims and completes `id`; the claim.
-store::Claim completed_key(Client& client, const store::RecordId& id, store::milliseconds ttl,
-                           store::milliseconds tombstone) {
-    auto claim = claim_of(id);
+/// Creates a completed record and returns its claim.
+store::Claim claim_and_complete(Client& client, const store::RecordId& id, store::milliseconds ttl,
+                                store::milliseconds tombstone) {
+    auto claim = make_claim(id);
     claim.ttl = ttl;
     claim.tombstone = tombstone;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     return claim;
 }
 
-TEST_CASE("a record past its ttl is not found though nobody has removed it", "[R105]") {
+TEST_CASE("an expired record is invisible before the reaper deletes it", "[R105]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    completed_key(client, id_of(1), 1h, 0ms);
+    claim_and_complete(client, make_id(1), 1h, 0ms);
     sut->advance(59min);
-    CHECK(found(client.lookup(id_of(1))).state == State::completed);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::completed);
     sut->advance(1min);
-    CHECK(is_absent(client.lookup(id_of(1))));
+    CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("an expired key begins a new life", "[R106]") {
+TEST_CASE("claiming an expired key creates a new record", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto old = completed_key(client, id_of(1), 1h, 0ms);
-    const auto old_record = found(client.lookup(id_of(1)));
+    const auto old = claim_and_complete(client, make_id(1), 1h, 0ms);
+    const auto old_record = require_record(client.lookup(make_id(1)));
     const auto paused = sut->pause_rotation();
     sut->advance(1h);
 
-    auto next = claim_of(id_of(1), "another request");
+    auto next = make_claim(make_id(1), "another request");
     next.ttl = 2h;
-    const auto got = claimed(client.claim(next));
+    const auto claimed = require_claimed(client.claim(next));
 
-    CHECK(got.attempt == 1);
-    CHECK(got.after_expiry);
-    CHECK_FALSE(got.took_over);
-    CHECK(got.created_ms >= old_record.created_ms + 3'600'000);
-    const auto record = found(client.lookup(id_of(1)));
+    CHECK(claimed.attempt == 1);
+    CHECK(claimed.after_expiry);
+    CHECK_FALSE(claimed.took_over);
+    CHECK(claimed.created_ms >= old_record.created_ms + 3'600'000);
+    const auto record = require_record(client.lookup(make_id(1)));
     CHECK(record.state == State::in_flight);
     CHECK(record.fingerprint == next.fingerprint);
     CHECK(record.expires_ms == record.created_ms + 7'200'000);
     CHECK_FALSE(record.completed_ms);
-    CHECK(changed(client.complete(completion_of(hold_of(old), "old"))) == WriteResult::stale);
+    CHECK(write_status(client.complete(make_completion(make_token(old), "old"))) == WriteResult::stale);
 }
 
-TEST_CASE("neither looking nor claiming in vain moves the expiry", "[R104][R52]") {
+TEST_CASE("lookups and unsuccessful claims do not extend the TTL", "[R104][R52]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    completed_key(client, id_of(1), 1h, 0ms);
-    const auto expires_ms = found(client.lookup(id_of(1))).expires_ms;
+    claim_and_complete(client, make_id(1), 1h, 0ms);
+    const auto expires_ms = require_record(client.lookup(make_id(1))).expires_ms;
     sut->advance(30min);
-    auto other = claim_of(id_of(1), "another request");
+    auto other = make_claim(make_id(1), "another request");
     other.ttl = 48h;
-    CHECK(standing(client.claim(other)).state == State::completed);
-    CHECK(found(client.lookup(id_of(1))).expires_ms == expires_ms);
+    CHECK(require_existing(client.claim(other)).state == State::completed);
+    CHECK(require_record(client.lookup(make_id(1))).expires_ms == expires_ms);
 }
 
-TEST_CASE("a tombstone refuses the key or lets it run as the claim asks", "[R106]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("a tombstone blocks a claim only if reject_tombstone is set", "[R106]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    completed_key(client, id_of(1), 1h, 24h);
+    claim_and_complete(client, make_id(1), 1h, 24h);
     sut->advance(2h);
-    if (GENERATE(false, true)) REQUIRE(gone(client.reap(100)) == 1);
-    const auto tombstone = found(client.lookup(id_of(1)));
+    if (GENERATE(false, true)) REQUIRE(reaped_count(client.reap(100)) == 1);
+    const auto tombstone = require_record(client.lookup(make_id(1)));
     CHECK(tombstone.state == State::tombstone);
     CHECK(tombstone.response == nullptr);
 
-    auto refusing = claim_of(id_of(1));
-    refusing.refuse_tombstone = true;
-    CHECK(standing(client.claim(refusing)).state == State::tombstone);
+    auto rejecting_claim = make_claim(make_id(1));
+    rejecting_claim.reject_tombstone = true;
+    CHECK(require_existing(client.claim(rejecting_claim)).state == State::tombstone);
 
-    const auto got = claimed(client.claim(claim_of(id_of(1))));
-    CHECK(got.after_expiry);
-    CHECK(got.attempt == 1);
+    const auto claimed = require_claimed(client.claim(make_claim(make_id(1))));
+    CHECK(claimed.after_expiry);
+    CHECK(claimed.attempt == 1);
 }
 
-TEST_CASE("a tombstone ends with its time", "[R106]") {
+TEST_CASE("a tombstone expires after its retention period", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    completed_key(client, id_of(1), 1h, 24h);
+    claim_and_complete(client, make_id(1), 1h, 24h);
     sut->advance(25h);
-    CHECK(is_absent(client.lookup(id_of(1))));
-    auto refusing = claim_of(id_of(1));
-    refusing.refuse_tombstone = true;
-    CHECK(claimed(client.claim(refusing)).attempt == 1);
+    CHECK(is_absent(client.lookup(make_id(1))));
+    auto rejecting_claim = make_claim(make_id(1));
+    rejecting_claim.reject_tombstone = true;
+    CHECK(require_claimed(client.claim(rejecting_claim)).attempt == 1);
 }
 
-TEST_CASE("the ttl does not end a request in flight", "[R107]") {
+TEST_CASE("an in-flight record does not expire while its lease is valid", "[R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 60s;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.renew(hold_of(claim), 10min)) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.renew(make_token(claim), 10min)) == WriteResult::applied);
     sut->advance(5min);
 
-    CHECK(found(client.lookup(id_of(1))).state == State::in_flight);
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == State::in_flight);
-    CHECK(gone(client.reap(100)) == 0);
-    CHECK(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
-    CHECK(found(client.lookup(id_of(1))).state == State::completed);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::in_flight);
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == State::in_flight);
+    CHECK(reaped_count(client.reap(100)) == 0);
+    CHECK(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::completed);
 }
 
-TEST_CASE("an answer that came late is kept for a whole ttl from then", "[R104][R107]") {
+TEST_CASE("a late response is retained for a full TTL from completion", "[R104][R107]") {
     const auto kind = GENERATE(values(every_store));
     const auto sut = make_store(kind);
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    claimed(client.claim(claim));
+    require_claimed(client.claim(claim));
     const bool is_unknown = GENERATE(true, false);
-    const auto after = GENERATE(30min, 59min, 100min);
+    const auto delay = GENERATE(30min, 59min, 100min);
     if (is_unknown) {
         const auto paused = sut->pause_rotation();
-        sut->advance(after - 10min);
-        REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
+        sut->advance(delay - 10min);
+        REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
         sut->advance(10min);
     } else {
-        REQUIRE(changed(client.renew(hold_of(claim), 3h)) == WriteResult::applied);
-        sut->advance(after);
+        REQUIRE(write_status(client.renew(make_token(claim), 3h)) == WriteResult::applied);
+        sut->advance(delay);
     }
-    REQUIRE(changed(client.put_chunk(hold_of(claim), 0, "piece")) == WriteResult::applied);
-    const auto removed_when = GENERATE(as<std::string>{}, "never", "while it is recorded", "later");
-    if (removed_when == "while it is recorded") CHECK(gone_in_the_end(client) == 0);
-    auto completion = completion_of(hold_of(claim), "");
+    REQUIRE(write_status(client.put_chunk(make_token(claim), 0, "chunk")) == WriteResult::applied);
+    const auto reap_time = GENERATE(as<std::string>{}, "never", "during recording", "later");
+    if (reap_time == "during recording") CHECK(reap_all(client) == 0);
+    auto completion = make_completion(make_token(claim), "");
     auto response = *completion.response;
     response.chunks = 1;
     completion.response = std::make_shared<const core::StoredResponse>(std::move(response));
-    REQUIRE(changed(client.complete(completion)) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(completion)) == WriteResult::applied);
 
     sut->advance(59min);
-    if (removed_when == "later") CHECK(gone_in_the_end(client) == 0);
-    const auto record = found(client.lookup(id_of(1)));
+    if (reap_time == "later") CHECK(reap_all(client) == 0);
+    const auto record = require_record(client.lookup(make_id(1)));
     CHECK(record.state == State::completed);
     CHECK(record.expires_ms >= *record.completed_ms + 3'600'000);
-    CHECK(piece(client.get_chunk(record, 0)) == "piece");
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == State::completed);
+    CHECK(chunk_data(client.get_chunk(record, 0)) == "chunk");
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == State::completed);
     sut->advance(1min);
-    CHECK(is_absent(client.lookup(id_of(1))));
-    CHECK(claimed(client.claim(claim_of(id_of(1)))).attempt == 1);
+    CHECK(is_absent(client.lookup(make_id(1))));
+    CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("the key of an answer that came late is remembered for as long after its end as any other", "[R106]") {
+TEST_CASE("a late response does not shorten the tombstone period", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 10h;
     claim.tombstone = 2h;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
     sut->advance(9h);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "resolved"))) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "resolved"))) == WriteResult::applied);
     sut->advance(10h);
-    const bool removal_was_there = GENERATE(true, false);
-    if (removal_was_there) gone_in_the_end(client);
-    auto refusing = claim_of(id_of(1));
-    refusing.refuse_tombstone = true;
-    CHECK(standing(client.claim(refusing)).state == State::tombstone);
+    const bool run_reaper = GENERATE(true, false);
+    if (run_reaper) reap_all(client);
+    auto rejecting_claim = make_claim(make_id(1));
+    rejecting_claim.reject_tombstone = true;
+    CHECK(require_existing(client.claim(rejecting_claim)).state == State::tombstone);
     sut->advance(119min);
-    CHECK(standing(client.claim(refusing)).state == State::tombstone);
+    CHECK(require_existing(client.claim(rejecting_claim)).state == State::tombstone);
     sut->advance(1min);
-    CHECK(is_absent(client.lookup(id_of(1))));
-    CHECK(claimed(client.claim(refusing)).attempt == 1);
+    CHECK(is_absent(client.lookup(make_id(1))));
+    CHECK(require_claimed(client.claim(rejecting_claim)).attempt == 1);
 }
 
-TEST_CASE("an answer that came in time is kept for the ttl from the first acceptance", "[R104]") {
+TEST_CASE("a response recorded in the first half of the TTL does not extend it", "[R104]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    const auto begun = claimed(client.claim(claim));
+    const auto original = require_claimed(client.claim(claim));
     sut->advance(29min);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
-    CHECK(found(client.lookup(id_of(1))).expires_ms == begun.created_ms + 3'600'000);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
+    CHECK(require_record(client.lookup(make_id(1))).expires_ms == original.created_ms + 3'600'000);
     sut->advance(31min);
-    CHECK(is_absent(client.lookup(id_of(1))));
+    CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("an unknown record lives its full ttl and is free after it", "[R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("an unknown record blocks its key for the full TTL", "[R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    claimed(client.claim(claim));
+    require_claimed(client.claim(claim));
     if (GENERATE(true, false)) {
-        REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
+        REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
     } else {
-        sut->advance(1min);  // its lease has passed
+        sut->advance(1min);  // the lease expires
     }
     sut->advance(59min);
-    CHECK(gone(client.reap(100)) == 0);
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == State::unknown);
+    CHECK(reaped_count(client.reap(100)) == 0);
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == State::unknown);
     sut->advance(1min);
-    if (GENERATE(true, false)) CHECK(gone(client.reap(100)) == 1);
-    CHECK(claimed(client.claim(claim_of(id_of(1)))).attempt == 1);
+    if (GENERATE(true, false)) CHECK(reaped_count(client.reap(100)) == 1);
+    CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("an outcome that became unknown after the ttl is held for a whole ttl from then", "[R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("a record that becomes unknown after its TTL is retained for another full TTL", "[R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.renew(hold_of(claim), 3h)) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.renew(make_token(claim), 3h)) == WriteResult::applied);
     sut->advance(2h);
     if (GENERATE(true, false)) {
-        REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
+        REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
     } else {
-        sut->advance(1h);  // its lease has passed
+        sut->advance(1h);  // the lease expires
     }
     sut->advance(59min);
-    CHECK(found(client.lookup(id_of(1))).state == State::unknown);
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == State::unknown);
-    CHECK(gone(client.reap(100)) == 0);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::unknown);
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == State::unknown);
+    CHECK(reaped_count(client.reap(100)) == 0);
 
     sut->advance(1min);
-    CHECK(is_absent(client.lookup(id_of(1))));
+    CHECK(is_absent(client.lookup(make_id(1))));
     if (GENERATE(true, false)) {
-        CHECK(gone(client.reap(100)) == 1);
+        CHECK(reaped_count(client.reap(100)) == 1);
     } else {
-        const auto got = claimed(client.claim(claim_of(id_of(1))));
-        CHECK(got.attempt == 1);
-        CHECK(got.after_expiry);
+        const auto claimed = require_claimed(client.claim(make_claim(make_id(1))));
+        CHECK(claimed.attempt == 1);
+        CHECK(claimed.after_expiry);
     }
 }
 
-TEST_CASE("an outcome that became unknown after the ttl can be taken over and completed", "[R63][R107]") {
+TEST_CASE("a record that becomes unknown after its TTL can be taken over", "[R63][R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    const auto begun = claimed(client.claim(claim));
-    REQUIRE(changed(client.renew(hold_of(claim), 2h)) == WriteResult::applied);
+    const auto original = require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.renew(make_token(claim), 2h)) == WriteResult::applied);
     sut->advance(150min);
-    auto next = claim_of(id_of(1));
+    auto next = make_claim(make_id(1));
     next.take_over_unknown = true;
-    const auto got = claimed(client.claim(next));
-    CHECK(got.attempt == 2);
-    CHECK(got.took_over);
-    CHECK_FALSE(got.after_expiry);
-    CHECK(got.created_ms == begun.created_ms);
+    const auto claimed = require_claimed(client.claim(next));
+    CHECK(claimed.attempt == 2);
+    CHECK(claimed.took_over);
+    CHECK_FALSE(claimed.after_expiry);
+    CHECK(claimed.created_ms == original.created_ms);
 }
 
-TEST_CASE("removal goes in bounded steps and takes expired records alone", "[R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("a reap step respects its limit and deletes only expired records", "[R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    for (std::uint32_t number = 0; number < 7; ++number) completed_key(client, id_of(number), 1h, 0ms);
-    completed_key(client, id_of(100), 3h, 0ms);
-    claimed(client.claim(claim_of(id_of(101))));
+    for (std::uint32_t number = 0; number < 7; ++number) claim_and_complete(client, make_id(number), 1h, 0ms);
+    claim_and_complete(client, make_id(100), 3h, 0ms);
+    require_claimed(client.claim(make_claim(make_id(101))));
     sut->advance(2h);
 
     for (int step = 0; step < 2; ++step) {
         const auto reaped = client.reap(3);
-        CHECK(gone(reaped) == 3);
+        CHECK(reaped_count(reaped) == 3);
         CHECK(reaped->more);
     }
     const auto last = client.reap(3);
-    CHECK(gone(last) == 1);
+    CHECK(reaped_count(last) == 1);
     CHECK_FALSE(last->more);
-    CHECK(gone(client.reap(3)) == 0);
+    CHECK(reaped_count(client.reap(3)) == 0);
 
-    CHECK(found(client.lookup(id_of(100))).state == State::completed);
-    CHECK(found(client.lookup(id_of(101))).state == State::unknown);
+    CHECK(require_record(client.lookup(make_id(100))).state == State::completed);
+    CHECK(require_record(client.lookup(make_id(101))).state == State::unknown);
     for (std::uint32_t number = 0; number < 7; ++number)
-        CHECK_FALSE(claimed(client.claim(claim_of(id_of(number)))).after_expiry);
+        CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(number)))).after_expiry);
 }
 
-TEST_CASE("a record becomes a tombstone without its body and then goes", "[R106][R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("the reaper converts a record to a tombstone without a body and later deletes it", "[R106][R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
     claim.tombstone = 1h;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.put_chunk(hold_of(claim), 0, "piece")) == WriteResult::applied);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.put_chunk(make_token(claim), 0, "chunk")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     sut->advance(1h);
 
-    CHECK(gone_in_the_end(client) == 1);
+    CHECK(reap_all(client) == 1);
     CHECK(sut->chunks() == 0);
-    CHECK(gone(client.reap(100)) == 0);
-    CHECK(found(client.lookup(id_of(1))).state == State::tombstone);
+    CHECK(reaped_count(client.reap(100)) == 0);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::tombstone);
     sut->advance(1h);
-    CHECK(gone(client.reap(100)) == 1);
-    CHECK(gone(client.reap(100)) == 0);
-    CHECK_FALSE(claimed(client.claim(claim_of(id_of(1)))).after_expiry);
+    CHECK(reaped_count(client.reap(100)) == 1);
+    CHECK(reaped_count(client.reap(100)) == 0);
+    CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
 }
 
-TEST_CASE("a record of many pieces goes in several steps while claims go on", "[R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("a record with many chunks is reaped in several steps between claims", "[R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
     claim.tombstone = GENERATE(store::milliseconds(0), store::milliseconds(24h));
-    claimed(client.claim(claim));
-    const std::size_t pieces = 3 * store::reap_chunks_max + 8;
-    for (std::uint32_t index = 0; index < pieces; ++index)
-        REQUIRE(changed(client.put_chunk(hold_of(claim), index, "piece")) == WriteResult::applied);
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), ""))) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    const std::size_t chunks = 3 * store::reap_chunks_max + 8;
+    for (std::uint32_t index = 0; index < chunks; ++index)
+        REQUIRE(write_status(client.put_chunk(make_token(claim), index, "chunk")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), ""))) == WriteResult::applied);
     sut->advance(1h);
 
     std::size_t records = 0;
@@ -316,48 +316,48 @@ TEST_CASE("a record of many pieces goes in several steps while claims go on", "[
     for (bool more = true; more; ++steps) {
         const auto before = sut->chunks();
         const auto step = client.reap(100);
-        records += gone(step);
+        records += reaped_count(step);
         more = step->more;
-        const auto left = sut->chunks();
-        CHECK(before - left <= store::reap_chunks_max);
-        CHECK((left < before || step->records == 1));
-        CHECK((step->records == 0 || left == 0));
-        CHECK(claimed(client.claim(claim_of(id_of(1000 + steps)))).attempt == 1);
+        const auto remaining = sut->chunks();
+        CHECK(before - remaining <= store::reap_chunks_max);
+        CHECK((remaining < before || step->records == 1));
+        CHECK((step->records == 0 || remaining == 0));
+        CHECK(require_claimed(client.claim(make_claim(make_id(1000 + steps)))).attempt == 1);
         REQUIRE(steps < 10);
     }
     CHECK(records == 1);
     CHECK(steps >= 4);
     CHECK(sut->chunks() == 0);
-    CHECK(claimed(client.claim(claim_of(id_of(1)))).after_expiry == (claim.tombstone > 0ms));
+    CHECK(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry == (claim.tombstone > 0ms));
 }
 
-TEST_CASE("a step of removal takes so many bytes of bodies and leaves the rest", "[R107]") {
-    const auto sut = make_store(GENERATE(values(removing_singly)));
+TEST_CASE("a reap step stops after reap_bytes_max bytes of response bodies", "[R107]") {
+    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     const std::string body(store::reap_bytes_max / 2, 'x');
     for (std::uint32_t number = 0; number < 3; ++number) {
-        auto claim = claim_of(id_of(number));
+        auto claim = make_claim(make_id(number));
         claim.ttl = 1h;
-        claimed(client.claim(claim));
-        REQUIRE(changed(client.complete(completion_of(hold_of(claim), body))) == WriteResult::applied);
+        require_claimed(client.claim(claim));
+        REQUIRE(write_status(client.complete(make_completion(make_token(claim), body))) == WriteResult::applied);
     }
     sut->advance(1h);
     const auto first = client.reap(100);
-    CHECK(gone(first) == 2);
+    CHECK(reaped_count(first) == 2);
     CHECK(first->more);
     const auto second = client.reap(100);
-    CHECK(gone(second) == 1);
+    CHECK(reaped_count(second) == 1);
     CHECK_FALSE(second->more);
 }
 
-TEST_CASE("the longest ttl can be stored", "[R108]") {
+TEST_CASE("the maximum TTL can be stored", "[R108]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 24h * 3653;
     claim.tombstone = 24h * 3653;
-    claimed(client.claim(claim));
-    const auto record = found(client.lookup(id_of(1)));
+    require_claimed(client.claim(claim));
+    const auto record = require_record(client.lookup(make_id(1)));
     CHECK(record.expires_ms == record.created_ms + store::milliseconds(claim.ttl).count());
 }
 

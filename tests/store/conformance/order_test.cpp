@@ -1,5 +1,5 @@
-// Whose turn an entity's messages are at, on every store alike: one delivery at a time, and none that is older than
-// what was delivered last.
+// Checks entity locks on every store: an entity has one delivery at a time, and a message older than the last delivered
+// one is superseded.
 #include <atomic>
 #include <thread>
 
@@ -16,24 +16,24 @@ using store::WriteResult;
 using LockStatus = store::LockEntity::Status;
 using namespace std::chrono_literals;
 
-const auto entity = id_of(1'000'000);
+const auto entity = make_id(1'000'000);
 
-/// A record in flight, which asks for turns.
+/// An in-flight record that can request an entity lock.
 class Message {
  public:
     Message(Client& client, std::uint32_t number, std::string sequence)
-        : claim(claim_of(id_of(number))), client_(client), sequence_(std::move(sequence)) {
-        claimed(client.claim(claim));
+        : claim(make_claim(make_id(number))), client_(client), sequence_(std::move(sequence)) {
+        require_claimed(client.claim(claim));
     }
 
-    LockStatus lock_entity(const store::RecordId& of = entity) {
-        return client_.ask(LockEntity{of, sequence_, claim.id, 24h});
+    LockStatus lock_entity(const store::RecordId& target = entity) {
+        return client_.execute(LockEntity{target, sequence_, claim.id, 24h});
     }
-    void advance_sequence(store::milliseconds remember = 24h) {
-        CHECK(client_.ask(AdvanceSequence{entity, sequence_, remember}) == WriteResult::applied);
+    void advance_sequence(store::milliseconds retention = 24h) {
+        CHECK(client_.execute(AdvanceSequence{entity, sequence_, retention}) == WriteResult::applied);
     }
     void complete() {
-        REQUIRE(changed(client_.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
+        REQUIRE(write_status(client_.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     }
 
     store::Claim claim;
@@ -43,69 +43,71 @@ class Message {
     std::string sequence_;
 };
 
-TEST_CASE("one message of an entity is delivered at a time") {
+TEST_CASE("only one message holds an entity lock at a time") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message first(client, 1, "1");
     Message second(client, 2, "2");
-    CHECK(first.lock_entity() == LockStatus::taken);
+    CHECK(first.lock_entity() == LockStatus::acquired);
     CHECK(second.lock_entity() == LockStatus::busy);
-    CHECK(first.lock_entity() == LockStatus::taken);  // its own still
-    CHECK(second.lock_entity(id_of(1'000'001)) == LockStatus::taken);
+    CHECK(first.lock_entity() == LockStatus::acquired);  // the holder can acquire the lock again
+    CHECK(second.lock_entity(make_id(1'000'001)) == LockStatus::acquired);
 
-    SECTION("until it is completed") { first.complete(); }
-    SECTION("until it is released") { REQUIRE(changed(client.release(hold_of(first.claim))) == WriteResult::applied); }
-    SECTION("until its outcome is unknown") {
-        REQUIRE(changed(client.mark_unknown(hold_of(first.claim), "reset")) == WriteResult::applied);
+    SECTION("the holder is completed") { first.complete(); }
+    SECTION("the holder is released") {
+        REQUIRE(write_status(client.release(make_token(first.claim))) == WriteResult::applied);
     }
-    SECTION("until its lease has passed") {
-        REQUIRE(changed(client.renew(hold_of(second.claim), 1h)) == WriteResult::applied);
+    SECTION("the holder's outcome becomes unknown") {
+        REQUIRE(write_status(client.mark_unknown(make_token(first.claim), "reset")) == WriteResult::applied);
+    }
+    SECTION("the holder's lease expires") {
+        REQUIRE(write_status(client.renew(make_token(second.claim), 1h)) == WriteResult::applied);
         sut->advance(61s);
     }
-    CHECK(second.lock_entity() == LockStatus::taken);
+    CHECK(second.lock_entity() == LockStatus::acquired);
     CHECK(first.lock_entity() == LockStatus::busy);
 }
 
-TEST_CASE("a turn is held for as long as its lease is renewed") {
+TEST_CASE("an entity lock is held while the holder's lease is valid") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message first(client, 1, "1");
     Message second(client, 2, "2");
-    CHECK(client.ask(LockEntity{entity, "1", first.claim.id, 1min}) == LockStatus::taken);
-    REQUIRE(changed(client.renew(hold_of(first.claim), 3h)) == WriteResult::applied);
+    CHECK(client.execute(LockEntity{entity, "1", first.claim.id, 1min}) == LockStatus::acquired);
+    REQUIRE(write_status(client.renew(make_token(first.claim), 3h)) == WriteResult::applied);
     sut->advance(2h);
-    if (GENERATE(false, true)) gone_in_the_end(client);
+    if (GENERATE(false, true)) reap_all(client);
     CHECK(second.lock_entity() == LockStatus::busy);
 }
 
-TEST_CASE("what is older than the message delivered last is overtaken") {
+TEST_CASE("a message older than the last delivered one is superseded") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message delivered(client, 1, "15");
-    REQUIRE(delivered.lock_entity() == LockStatus::taken);
+    REQUIRE(delivered.lock_entity() == LockStatus::acquired);
     delivered.advance_sequence();
     const bool is_completed = GENERATE(true, false);
     if (is_completed) delivered.complete();
 
     CHECK(Message(client, 2, "14").lock_entity() == LockStatus::superseded);
     CHECK(Message(client, 3, "").lock_entity() == LockStatus::superseded);
-    CHECK(Message(client, 4, "100").lock_entity() == LockStatus::superseded);  // byte by byte
-    CHECK(Message(client, 5, "15").lock_entity() == (is_completed ? LockStatus::taken : LockStatus::busy));
-    CHECK(Message(client, 6, "14").lock_entity(id_of(1'000'001)) == LockStatus::taken);
+    CHECK(Message(client, 4, "100").lock_entity() == LockStatus::superseded);  // compared as bytes, not numbers
+    CHECK(Message(client, 5, "15").lock_entity() == (is_completed ? LockStatus::acquired : LockStatus::busy));
+    CHECK(Message(client, 6, "14").lock_entity(make_id(1'000'001)) == LockStatus::acquired);
 }
 
-TEST_CASE("sequences are any bytes and compared as such") {
+TEST_CASE("sequences are compared as unsigned bytes") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message high(client, 1, "\xff");
-    REQUIRE(high.lock_entity() == LockStatus::taken);
+    REQUIRE(high.lock_entity() == LockStatus::acquired);
     high.advance_sequence();
     high.complete();
     CHECK(Message(client, 2, "\x7f").lock_entity() == LockStatus::superseded);
-    CHECK(Message(client, 3, std::string("\xff\0", 2)).lock_entity() == LockStatus::taken);
+    CHECK(Message(client, 3, std::string("\xff\0", 2)).lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("a late word of an older delivery takes nothing back") {
+TEST_CASE("an entity's sequence never moves backwards") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message older(client, 1, "1");
@@ -115,59 +117,59 @@ TEST_CASE("a late word of an older delivery takes nothing back") {
     CHECK(Message(client, 3, "2").lock_entity() == LockStatus::superseded);
 }
 
-TEST_CASE("a crash between a delivery and its record's completion forgets nothing", "[R66]") {
+TEST_CASE("an entity's sequence survives a crash between delivery and completion", "[R66]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     {
         Client client(sut->database());
         Message delivered(client, 1, "2");
-        REQUIRE(delivered.lock_entity() == LockStatus::taken);
+        REQUIRE(delivered.lock_entity() == LockStatus::acquired);
         delivered.advance_sequence();
     }
     sut->advance(61s);
     Client next(sut->database());
-    CHECK(found(next.lookup(id_of(1))).state == State::unknown);
+    CHECK(require_record(next.lookup(make_id(1))).state == State::unknown);
     CHECK(Message(next, 2, "1").lock_entity() == LockStatus::superseded);
-    auto again = claim_of(id_of(1));
-    again.take_over_unknown = true;
-    REQUIRE(claimed(next.claim(again)).attempt == 2);
-    CHECK(next.ask(LockEntity{entity, "2", id_of(1), 24h}) == LockStatus::taken);
-    REQUIRE(changed(next.complete(completion_of(hold_of(again, 2), "done"))) == WriteResult::applied);
-    CHECK(Message(next, 3, "3").lock_entity() == LockStatus::taken);
+    auto takeover = make_claim(make_id(1));
+    takeover.take_over_unknown = true;
+    REQUIRE(require_claimed(next.claim(takeover)).attempt == 2);
+    CHECK(next.execute(LockEntity{entity, "2", make_id(1), 24h}) == LockStatus::acquired);
+    REQUIRE(write_status(next.complete(make_completion(make_token(takeover, 2), "done"))) == WriteResult::applied);
+    CHECK(Message(next, 3, "3").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("what was delivered is remembered for its time and then removed", "[R107]") {
+TEST_CASE("an entity's sequence expires after its retention period", "[R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message(client, 1, "2").advance_sequence(24h);
     sut->advance(23h);
-    gone_in_the_end(client);
+    reap_all(client);
     CHECK(Message(client, 2, "1").lock_entity() == LockStatus::superseded);
     sut->advance(2h);
-    if (GENERATE(true, false)) gone_in_the_end(client);
-    CHECK(Message(client, 3, "1").lock_entity() == LockStatus::taken);
+    if (GENERATE(true, false)) reap_all(client);
+    CHECK(Message(client, 3, "1").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("of many messages that ask at once for their entity's turn one gets it", "[R56]") {
+TEST_CASE("exactly one of many concurrent messages acquires the entity lock", "[R56]") {
     const auto sut = make_store(GENERATE(values(every_store)));
-    std::atomic<int> taken = 0;
+    std::atomic<int> acquired = 0;
     std::atomic<int> busy = 0;
     {
         std::vector<std::jthread> threads;
         for (std::uint32_t number = 0; number < 4; ++number) {
             threads.emplace_back([&, number] {
                 Client client(sut->database());
-                for (std::uint32_t each = 0; each < 20; ++each) {
-                    auto claim = claim_of(id_of(number * 100 + each));
+                for (std::uint32_t index = 0; index < 20; ++index) {
+                    auto claim = make_claim(make_id(number * 100 + index));
                     claim.lease = 10min;
                     if (!client.claim(claim)) continue;
-                    const auto turn = client.ask(LockEntity{entity, "1", claim.id, 24h});
-                    if (turn == LockStatus::taken) ++taken;
-                    if (turn == LockStatus::busy) ++busy;
+                    const auto status = client.execute(LockEntity{entity, "1", claim.id, 24h});
+                    if (status == LockStatus::acquired) ++acquired;
+                    if (status == LockStatus::busy) ++busy;
                 }
             });
         }
     }
-    CHECK(taken == 1);
+    CHECK(acquired == 1);
     CHECK(busy == 79);
 }
 

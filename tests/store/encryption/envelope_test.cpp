@@ -1,5 +1,5 @@
-// Sealing of single values (R94): the published values of the cipher, and that nothing opens but what was sealed, with
-// its key, as the part that it is.
+// Tests RecordCipher. Decryption must succeed only with the unmodified ciphertext, the same key and the same associated
+// data (AAD).
 #include "store/encryption/envelope.hpp"
 
 #include <set>
@@ -9,9 +9,9 @@
 namespace oncegate::store::encryption_envelope_test {
 namespace {
 
-using Fault = CipherError::Kind;
+using ErrorKind = CipherError::Kind;
 
-std::shared_ptr<const base::KeyRing> ring_of(std::initializer_list<std::string> lines) {
+std::shared_ptr<const base::KeyRing> make_key_ring(std::initializer_list<std::string> lines) {
     std::string text;
     for (const auto& line : lines) text.append(line).append("\n");
     const auto ring = base::KeyRing::parse(text, "keys");
@@ -19,73 +19,73 @@ std::shared_ptr<const base::KeyRing> ring_of(std::initializer_list<std::string> 
     return *ring;
 }
 
-// Of 32 bytes 1, 2 and 3; the last one under the first one's name.
+// Each key is 32 bytes with the value 1, 2 or 3. The third key reuses the name of the first.
 const std::string key_1 = "k1:AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 const std::string key_2 = "k2:AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=";
-const std::string other_1 = "k1:AwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwM=";
+const std::string wrong_key_1 = "k1:AwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwM=";
 
-AssociatedData some_part() {
-    AssociatedData part;
-    part.kind = AssociatedData::Kind::piece;
-    part.id.fill(7);
-    part.created_ms = 1'700'000'000'000;
-    part.attempt = 2;
-    part.number = 3;
-    part.body_bytes = 4;
-    return part;
+AssociatedData sample_aad() {
+    AssociatedData aad;
+    aad.kind = AssociatedData::Kind::chunk;
+    aad.id.fill(7);
+    aad.created_ms = 1'700'000'000'000;
+    aad.attempt = 2;
+    aad.number = 3;
+    aad.body_bytes = 4;
+    return aad;
 }
 
-std::string sealed(RecordCipher& cipher, const AssociatedData& part, std::string_view plain) {
-    auto value = cipher.seal(part, plain);
+std::string encrypt_value(RecordCipher& cipher, const AssociatedData& aad, std::string_view plaintext) {
+    auto value = cipher.seal(aad, plaintext);
     REQUIRE(value.has_value());
     return *value;
 }
 
-TEST_CASE("what was sealed opens as it was", "[R94]") {
-    RecordCipher cipher(ring_of({key_1}));
+TEST_CASE("values of various sizes round-trip through encryption", "[R94]") {
+    RecordCipher cipher(make_key_ring({key_1}));
     for (const std::size_t size : {0U, 1U, 15U, 16U, 17U, 300'000U}) {
-        std::string plain(size, '\0');
-        for (std::size_t i = 0; i < size; ++i) plain[i] = static_cast<char>(static_cast<std::uint8_t>(i * 31));
-        const auto opened = cipher.open(some_part(), sealed(cipher, some_part(), plain));
-        REQUIRE(opened.has_value());
-        CHECK(*opened == plain);
+        std::string plaintext(size, '\0');
+        for (std::size_t i = 0; i < size; ++i) plaintext[i] = static_cast<char>(static_cast<std::uint8_t>(i * 31));
+        const auto decrypted = cipher.open(sample_aad(), encrypt_value(cipher, sample_aad(), plaintext));
+        REQUIRE(decrypted.has_value());
+        CHECK(*decrypted == plaintext);
     }
 }
 
-TEST_CASE("the same value is never sealed twice alike, and does not show", "[R94]") {
-    RecordCipher cipher(ring_of({key_1}));
-    const std::string plain = "a recognisable secret";
-    std::set<std::string> seen;
+TEST_CASE("encrypting the same value always produces a different ciphertext", "[R94]") {
+    RecordCipher cipher(make_key_ring({key_1}));
+    const std::string plaintext = "a recognisable secret";
+    std::set<std::string> ciphertexts;
     for (int i = 0; i < 100; ++i) {
-        const auto value = sealed(cipher, some_part(), plain);
+        const auto value = encrypt_value(cipher, sample_aad(), plaintext);
         CHECK(value.find("recog") == std::string::npos);
-        CHECK(value.size() == sealed(cipher, some_part(), std::string(plain.size(), 'x')).size());
-        seen.insert(value);
+        CHECK(value.size() == encrypt_value(cipher, sample_aad(), std::string(plaintext.size(), 'x')).size());
+        ciphertexts.insert(value);
     }
-    CHECK(seen.size() == 100);
+    CHECK(ciphertexts.size() == 100);
 }
 
-TEST_CASE("no sealed value opens with a bit changed or a byte missing", "[R94]") {
-    RecordCipher cipher(ring_of({key_1, key_2}));
-    const auto value = sealed(cipher, some_part(), "some content");
-    for (std::size_t at = 0; at < value.size(); ++at) {
+TEST_CASE("decryption fails if a bit is flipped or the length changes", "[R94]") {
+    RecordCipher cipher(make_key_ring({key_1, key_2}));
+    const auto value = encrypt_value(cipher, sample_aad(), "some content");
+    for (std::size_t index = 0; index < value.size(); ++index) {
         for (int bit = 0; bit < 8; ++bit) {
             auto altered = value;
-            altered[at] = static_cast<char>(static_cast<std::uint8_t>(altered[at]) ^ (1U << bit));
-            CHECK(cipher.open(some_part(), altered).has_error());
+            altered[index] = static_cast<char>(static_cast<std::uint8_t>(altered[index]) ^ (1U << bit));
+            CHECK(cipher.open(sample_aad(), altered).has_error());
         }
-        CHECK(cipher.open(some_part(), value.substr(0, at)).has_error());
-        CHECK(cipher.open(some_part(), value.substr(at + 1)).has_error());
+        CHECK(cipher.open(sample_aad(), value.substr(0, index)).has_error());
+        CHECK(cipher.open(sample_aad(), value.substr(index + 1)).has_error());
     }
-    CHECK(cipher.open(some_part(), value + "x").has_error());
-    CHECK(cipher.open(some_part(), value).has_value());
+    CHECK(cipher.open(sample_aad(), value + "x").has_error());
+    CHECK(cipher.open(sample_aad(), value).has_value());
 }
 
-TEST_CASE("a sealed value opens as the part that it is and as no other", "[R94]") {
-    RecordCipher cipher(ring_of({key_1}));
-    const auto part = some_part();
-    const auto value = sealed(cipher, part, "some content");
-    std::vector<AssociatedData> others(7, part);
+TEST_CASE("decryption fails if any part of the associated data differs", "[R94]") {
+    RecordCipher cipher(make_key_ring({key_1}));
+    const auto aad = sample_aad();
+    const auto value = encrypt_value(cipher, aad, "some content");
+    std::vector<AssociatedData> others(7, aad);
     others[0].kind = AssociatedData::Kind::body;
     others[1].kind = AssociatedData::Kind::head;
     others[2].id[31] = 8;
@@ -94,44 +94,45 @@ TEST_CASE("a sealed value opens as the part that it is and as no other", "[R94]"
     others[5].number = 4;
     others[6].body_bytes = 5;
     for (const auto& other : others) {
-        const auto opened = cipher.open(other, value);
-        REQUIRE(opened.has_error());
-        CHECK(opened.error().kind == Fault::damaged);
-        CHECK(opened.error().detail == "what key k1 sealed is not what lies there: damaged, altered or moved");
+        const auto decrypted = cipher.open(other, value);
+        REQUIRE(decrypted.has_error());
+        CHECK(decrypted.error().kind == ErrorKind::corrupt);
+        CHECK(decrypted.error().detail ==
+              "decryption with key k1 failed: the data is corrupt, modified or from another record");
     }
 }
 
-TEST_CASE("the first key seals and every key opens", "[R94]") {
-    RecordCipher before(ring_of({key_1}));
-    const auto old_value = sealed(before, some_part(), "old");
-    RecordCipher rotated(ring_of({key_2, key_1}));
-    const auto new_value = sealed(rotated, some_part(), "new");
-    CHECK(*rotated.open(some_part(), old_value) == "old");
-    CHECK(*rotated.open(some_part(), new_value) == "new");
-    CHECK(before.open(some_part(), new_value).has_error());
-    RecordCipher after(ring_of({key_2}));
-    CHECK(*after.open(some_part(), new_value) == "new");
-    CHECK(after.open(some_part(), old_value).has_error());
+TEST_CASE("the first key encrypts and any listed key decrypts", "[R94]") {
+    RecordCipher before(make_key_ring({key_1}));
+    const auto old_value = encrypt_value(before, sample_aad(), "old");
+    RecordCipher rotated(make_key_ring({key_2, key_1}));
+    const auto new_value = encrypt_value(rotated, sample_aad(), "new");
+    CHECK(*rotated.open(sample_aad(), old_value) == "old");
+    CHECK(*rotated.open(sample_aad(), new_value) == "new");
+    CHECK(before.open(sample_aad(), new_value).has_error());
+    RecordCipher after(make_key_ring({key_2}));
+    CHECK(*after.open(sample_aad(), new_value) == "new");
+    CHECK(after.open(sample_aad(), old_value).has_error());
 }
 
-TEST_CASE("why a value cannot be opened is told apart", "[R94]") {
-    RecordCipher cipher(ring_of({key_1}));
-    const auto value = sealed(cipher, some_part(), "some content");
-    const auto fault_with = [&](std::shared_ptr<const base::KeyRing> keys) {
+TEST_CASE("decryption errors distinguish a missing key from a wrong key", "[R94]") {
+    RecordCipher cipher(make_key_ring({key_1}));
+    const auto value = encrypt_value(cipher, sample_aad(), "some content");
+    const auto error_with = [&](std::shared_ptr<const base::KeyRing> keys) {
         RecordCipher other(std::move(keys));
-        const auto opened = other.open(some_part(), value);
-        REQUIRE(opened.has_error());
-        return opened.error();
+        const auto decrypted = other.open(sample_aad(), value);
+        REQUIRE(decrypted.has_error());
+        return decrypted.error();
     };
-    const auto unknown = fault_with(ring_of({key_2}));
-    CHECK(unknown.kind == Fault::no_key);
-    CHECK(unknown.detail == "sealed with key k1, which is not in store.encryption_key_file");
-    const auto none = fault_with(std::make_shared<const base::KeyRing>());
-    CHECK(none.kind == Fault::no_key);
-    CHECK(none.detail == "sealed with key k1, and there is no store.encryption_key_file");
-    const auto another = fault_with(ring_of({other_1, key_2}));
-    CHECK(another.kind == Fault::other_key);
-    CHECK(another.detail == "key k1 of store.encryption_key_file is not the one that sealed it");
+    const auto unknown = error_with(make_key_ring({key_2}));
+    CHECK(unknown.kind == ErrorKind::no_key);
+    CHECK(unknown.detail == "encrypted with key k1, which is not in store.encryption_key_file");
+    const auto no_keys = error_with(std::make_shared<const base::KeyRing>());
+    CHECK(no_keys.kind == ErrorKind::no_key);
+    CHECK(no_keys.detail == "encrypted with key k1, but store.encryption_key_file is not set");
+    const auto mismatch = error_with(make_key_ring({wrong_key_1, key_2}));
+    CHECK(mismatch.kind == ErrorKind::wrong_key);
+    CHECK(mismatch.detail == "key k1 in store.encryption_key_file differs from the key that encrypted the data");
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Keys for calls further down are the same whether an upstream asks the database or the proxy for them.
+// Checks that an upstream gets the same derived idempotency keys from the database and from the proxy.
 
 #include <string>
 
@@ -13,11 +13,11 @@ namespace postgres_derived_key_pgtest {
 
 using namespace oncegate;
 
-TEST_CASE("the database derives the keys that core/derived_key does") {
+TEST_CASE("the SQL function derived_key matches core::derived_key") {
     const auto store = test::make_store(test::Kind::postgres);
     test::Client client(store->database());
-    const auto claim = test::claim_of(test::id_of(7));
-    const auto claimed = test::claimed(client.claim(claim));
+    const auto claim = test::make_claim(test::make_id(7));
+    const auto claimed = test::require_claimed(client.claim(claim));
     const auto token = core::attempt_token(claim.id, claim.owner, claimed.attempt);
 
     const store::PgConn session(PQconnectdb(test::PostgresServer::shared().url().c_str()));

@@ -1,4 +1,4 @@
-// Partition maintenance without a database.
+// Tests partition maintenance without a database.
 #include "store/postgres/maintenance.hpp"
 
 #include <stdexcept>
@@ -19,7 +19,7 @@ struct ThrowingRunner final : QueryRunner {
 TEST_CASE("maintenance runs again after a step throws") {
     asio::io_context io;
     StatementCache statements{SchemaOptions{}};
-    const auto snapshot = statements.learn(PartitionSet{1, 0, {}, 8});
+    const auto snapshot = statements.update(PartitionSet{1, 0, {}, 8});
     ThrowingRunner database;
     Maintenance maintenance;
     CHECK_THROWS_AS(test::run(io, maintenance.step(database, snapshot)), std::runtime_error);

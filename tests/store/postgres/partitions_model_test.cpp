@@ -1,6 +1,6 @@
-// A change of generation against claims, in every order of their steps (R56): two instances claim one key, and the
-// first completes it, while the generations turn, are carried and emptied; and a connection may be lost at any step.
-// The instances are the program's own (PgBatch); the database is pg_model's. Each state is looked at once.
+// A model checker for claims that race with partition maintenance. Two instances claim one key and the first completes
+// it, while partitions are rotated, scanned and truncated. A connection may be lost at any step. The instances run the
+// production PgBatch against the database model in pg_model.hpp. The search visits each state once.
 #include <deque>
 #include <unordered_set>
 
@@ -22,9 +22,9 @@ using Kind = ModelStatement::Kind;
 
 constexpr auto now_ms = ModelDatabase::now_ms;
 
-StatementCache& views() {
-    static StatementCache made{SchemaOptions{}};
-    return made;
+StatementCache& statement_cache() {
+    static StatementCache cache{SchemaOptions{}};
+    return cache;
 }
 
 RecordId key() {
@@ -33,7 +33,7 @@ RecordId key() {
     return id;
 }
 
-Claim claim_by(std::uint8_t owner) {
+Claim make_claim(std::uint8_t owner) {
     Claim claim;
     claim.id = key();
     claim.owner.fill(owner);
@@ -41,369 +41,377 @@ Claim claim_by(std::uint8_t owner) {
     return claim;
 }
 
-/// What each instance asks for: one batch after the other, each until it has an answer.
-const std::vector<Batch>& script_of(std::size_t which) {
+/// Returns the batches that an instance runs in order. It retries each batch until it has a result.
+const std::vector<Batch>& script(std::size_t index) {
     static const std::vector<std::vector<Batch>> scripts = [] {
         Complete complete;
-        complete.token = {key(), claim_by(1).owner, 0};
+        complete.token = {key(), make_claim(1).owner, 0};
         complete.response = std::make_shared<const core::StoredResponse>();
-        return std::vector<std::vector<Batch>>{{{claim_by(1)}, {complete}}, {{claim_by(2)}}};
+        return std::vector<std::vector<Batch>>{{{make_claim(1)}, {complete}}, {{make_claim(2)}}};
     }();
-    return scripts.at(which);
+    return scripts.at(index);
 }
 
 struct Instance {
-    std::size_t which = 0;
-    std::size_t step = 0;  ///< of its script
-    std::shared_ptr<const PartitionSnapshot> view;
+    std::size_t index = 0;
+    std::size_t step = 0;  ///< the position in the script
+    std::shared_ptr<const PartitionSnapshot> snapshot;
     std::optional<PgBatch> batch;
-    const std::string* next = nullptr;  ///< the text that the batch sends next: what it does follows from that
+    const std::string* next = nullptr;  ///< the SQL that the batch sends next, which identifies its state
     std::optional<ModelStatement> statement;
     bool has_claimed = false;
     bool has_completed = false;
-    bool was_refused = false;  ///< the completion, though it has the key
+    bool completion_was_stale = false;  ///< the completion failed although this instance owns the key
 
-    bool is_over() const { return step == script_of(which).size(); }
+    bool is_finished() const { return step == script(index).size(); }
     std::string name() const;
 
-    /// Puts the question of this step, for the first time or again.
-    void ask();
-    void learn(const PartitionSet& partitions);
-    void hear(PgReply reply);
-    /// False when it is told more than anybody can know.
+    /// Starts or restarts the batch for the current step.
+    void start_batch();
+    void refresh_snapshot(const PartitionSet& partitions);
+    void handle_reply(PgReply reply);
+    /// Simulates a lost connection. Returns false if the batch wrongly reports that its write was not applied.
     bool lose_connection();
 
  private:
-    void find_scan_bound();
-    void conclude();
+    void peek_next_statement();
+    void finish_batch();
 };
 
 std::string Instance::name() const {
     std::string name = std::to_string(step) + (has_claimed ? "c" : "") + (has_completed ? "d" : "");
-    if (is_over()) return name;
-    if (statement) return name + name_of(*statement) + "/" + std::to_string(view->partitions.number);
-    return name + std::to_string(reinterpret_cast<std::uintptr_t>(next)) + (batch->wants_view() ? "v" : "") +
-           std::to_string(view->partitions.number);
+    if (is_finished()) return name;
+    if (statement) return name + describe(*statement) + "/" + std::to_string(snapshot->partitions.number);
+    return name + std::to_string(reinterpret_cast<std::uintptr_t>(next)) + (batch->needs_snapshot() ? "v" : "") +
+           std::to_string(snapshot->partitions.number);
 }
 
-void Instance::ask() {
+void Instance::start_batch() {
     statement.reset();
     batch.reset();
-    if (is_over()) return;
-    batch.emplace(script_of(which)[step], view);
-    find_scan_bound();
+    if (is_finished()) return;
+    batch.emplace(script(index)[step], snapshot);
+    peek_next_statement();
 }
 
-void Instance::find_scan_bound() {
+void Instance::peek_next_statement() {
     auto copy = *batch;
     next = copy.next_round().at(0).sql;
 }
 
-void Instance::learn(const PartitionSet& partitions) {
-    view = views().learn(partitions);
-    batch->use(view);
-    find_scan_bound();
+void Instance::refresh_snapshot(const PartitionSet& partitions) {
+    snapshot = statement_cache().update(partitions);
+    batch->set_snapshot(snapshot);
+    peek_next_statement();
 }
 
-void Instance::hear(PgReply reply) {
+void Instance::handle_reply(PgReply reply) {
     statement.reset();
     batch->next_round();
     PgReplies replies;
-    replies.known.push_back(std::move(reply));
-    batch->take(replies);
-    if (batch->has_work()) return find_scan_bound();
-    conclude();
+    replies.received.push_back(std::move(reply));
+    batch->handle_replies(replies);
+    if (batch->has_work()) return peek_next_statement();
+    finish_batch();
 }
 
-void Instance::conclude() {
+void Instance::finish_batch() {
     const auto result = batch->results().front();
     ++step;
     if (const auto* outcome = std::get_if<ClaimOutcome>(&result)) {
         has_claimed = std::holds_alternative<Claimed>(*outcome);
-        if (!has_claimed) step = script_of(which).size();
+        if (!has_claimed) step = script(index).size();
     } else {
         has_completed = std::get<WriteResult>(result) == WriteResult::applied;
-        was_refused = !has_completed;
+        completion_was_stale = !has_completed;
     }
-    ask();
+    start_batch();
 }
 
 bool Instance::lose_connection() {
     const StoreError lost{StoreError::Kind::unreachable, StoreError::Certainty::uncertain, "lost"};
     batch->next_round();
     PgReplies replies;
-    replies.broken = lost;
-    batch->take(replies);
-    batch->give_up(lost);
+    replies.connection_error = lost;
+    batch->handle_replies(replies);
+    batch->fail_remaining(lost);
     const auto result = batch->results().front();
-    ask();
+    start_batch();
     return std::get<StoreError>(result).certainty == StoreError::Certainty::uncertain;
 }
 
-/// Who looks after the generations. When he is lost the next one knows nothing of what he has walked through.
-struct Keeper {
+/// The state of the maintenance leader. If the leader crashes, its successor does not inherit the scan progress.
+struct MaintenanceState {
     std::optional<ModelStatement> statement;
-    std::optional<std::pair<PartitionId, std::int64_t>> walked;  ///< through this slot, when it held this generation
+    std::optional<std::pair<PartitionId, std::int64_t>> scanned;  ///< a partition and its sequence number at the scan
 };
 
-/// How a state came about.
+/// One step in the trace that leads to a state.
 struct Event {
-    std::string what;
-    std::shared_ptr<const Event> before;
+    std::string description;
+    std::shared_ptr<const Event> previous;
 };
 
 struct World {
     ModelTables tables;
     std::array<Instance, 2> instances;
-    Keeper maintenance;
-    int losses_left = 1;  ///< connections that may yet be lost
+    MaintenanceState maintenance;
+    int losses_left = 1;  ///< how many more connections may be lost
     std::shared_ptr<const Event> last;
 
     std::string name() const;
-    ModelDatabase::Others statements() const;
-    /// What must never be; empty when all is well.
-    std::string fault() const;
-    std::string story() const;
+    ModelDatabase::RunningStatements statements() const;
+    /// Describes the violated invariant, or returns an empty string if there is none.
+    std::string violation() const;
+    std::string trace() const;
 };
 
 std::string World::name() const {
-    auto name = name_of(tables) + std::to_string(losses_left) + instances[0].name() + "|" + instances[1].name();
-    if (maintenance.statement) name += name_of(*maintenance.statement);
-    if (maintenance.walked) name += "walked " + std::to_string(maintenance.walked->second);
+    auto name = describe(tables) + std::to_string(losses_left) + instances[0].name() + "|" + instances[1].name();
+    if (maintenance.statement) name += describe(*maintenance.statement);
+    if (maintenance.scanned) name += "scanned " + std::to_string(maintenance.scanned->second);
     return name;
 }
 
-ModelDatabase::Others World::statements() const {
-    ModelDatabase::Others all;
-    for (const auto* one : {&instances[0].statement, &instances[1].statement, &maintenance.statement})
-        if (*one) all.push_back(&**one);
+ModelDatabase::RunningStatements World::statements() const {
+    ModelDatabase::RunningStatements all;
+    for (const auto* statement : {&instances[0].statement, &instances[1].statement, &maintenance.statement})
+        if (*statement) all.push_back(&**statement);
     return all;
 }
 
-std::string World::fault() const {
+std::string World::violation() const {
     std::vector<State> records;
-    for (const auto& slot : tables)
-        if (slot.row) records.push_back(slot.row->state);
-    const auto& [one, other] = instances;
-    if (records.size() > 1) return "two records of one key";
-    if (one.has_claimed && other.has_claimed) return "both were told that the key is theirs";
-    if ((one.has_claimed || other.has_claimed) && records.empty()) return "a claimed key has no record";
-    if (one.was_refused) return "an owner cannot record its answer";
-    if (one.has_completed && records != std::vector{State::completed}) return "a recorded answer is gone";
+    for (const auto& partition : tables)
+        if (partition.row) records.push_back(partition.row->state);
+    const auto& [first, second] = instances;
+    if (records.size() > 1) return "the key has two records";
+    if (first.has_claimed && second.has_claimed) return "both instances claimed the key";
+    if ((first.has_claimed || second.has_claimed) && records.empty()) return "a claimed key has no record";
+    if (first.completion_was_stale) return "the owner cannot record its response";
+    if (first.has_completed && records != std::vector{State::completed}) return "a recorded response was lost";
     return {};
 }
 
-std::string World::story() const {
+std::string World::trace() const {
     std::string text;
-    for (const auto* event = last.get(); event != nullptr; event = event->before.get()) text.insert(0, event->what);
+    for (const auto* event = last.get(); event != nullptr; event = event->previous.get())
+        text.insert(0, event->description);
     return text;
 }
 
-/// Walks through all that can happen.
+/// A breadth-first search of all reachable states.
 class Exploration {
  public:
-    /// With so many slots; the generations turn until each was in use and the first one is so again.
-    Exploration(Omitted omitted, std::size_t slots) : omitted_(omitted), slots_(slots), database_(omitted) {}
+    /// The search rotates the partitions until each has been current and one has been reused.
+    Exploration(Omitted omitted, std::size_t partition_count)
+        : omitted_(omitted), partition_count_(partition_count), database_(omitted) {}
 
-    /// The first story that ends in a fault; empty when there is none.
-    std::string run(const std::optional<StoredRecord>& before) {
+    /// Returns the first violation with its trace, or an empty string if there is none.
+    std::string run(const std::optional<StoredRecord>& initial_record) {
         World first;
-        first.tables.resize(slots_);
-        first.tables[0] = {1, before};
-        for (std::size_t which = 0; which < 2; ++which) {
-            auto& one = first.instances.at(which);
-            one.which = which;
-            one.view = views().learn(test::generations_in(first.tables));
-            one.ask();
+        first.tables.resize(partition_count_);
+        first.tables[0] = {1, initial_record};
+        for (std::size_t index = 0; index < 2; ++index) {
+            auto& instance = first.instances.at(index);
+            instance.index = index;
+            instance.snapshot = statement_cache().update(test::partition_set(first.tables));
+            instance.start_batch();
         }
-        reach(std::move(first), "it begins");
-        while (!open_.empty() && wrong_.empty()) {
-            const auto world = std::move(open_.front());
-            open_.pop_front();
-            const auto before_these = reached_;
-            for (std::size_t which = 0; which < 2; ++which) step_of_instance(world, which);
-            step_of_keeper(world);
-            const bool is_over = world.instances[0].is_over() && world.instances[1].is_over();
+        enqueue(std::move(first), "initial state");
+        while (!queue_.empty() && violation_.empty()) {
+            const auto world = std::move(queue_.front());
+            queue_.pop_front();
+            const auto previous_transitions = transitions_;
+            for (std::size_t index = 0; index < 2; ++index) step_instance(world, index);
+            step_maintenance(world);
+            const bool is_finished = world.instances[0].is_finished() && world.instances[1].is_finished();
             const bool is_claimed = world.instances[0].has_claimed || world.instances[1].has_claimed;
-            if (reached_ == before_these && !(is_over && is_claimed)) wrong_ = "nobody gets on" + world.story();
+            if (transitions_ == previous_transitions && !(is_finished && is_claimed))
+                violation_ = "no further progress is possible" + world.trace();
         }
-        return wrong_;
+        return violation_;
     }
-    std::size_t states() const { return known_.size(); }
+    std::size_t states() const { return visited_.size(); }
 
  private:
-    void reach(World world, const char* step) {
-        ++reached_;
-        if (!known_.insert(world.name()).second) return;
+    void enqueue(World world, const char* step) {
+        ++transitions_;
+        if (!visited_.insert(world.name()).second) return;
         world.last = std::make_shared<const Event>(
-            Event{std::string("\n  ") + step + ": " + name_of(world.tables), std::move(world.last)});
-        if (const auto fault = world.fault(); !fault.empty()) wrong_ = fault + world.story();
-        open_.push_back(std::move(world));
+            Event{std::string("\n  ") + step + ": " + describe(world.tables), std::move(world.last)});
+        if (const auto violation = world.violation(); !violation.empty()) violation_ = violation + world.trace();
+        queue_.push_back(std::move(world));
     }
 
-    void step_of_instance(const World& world, std::size_t which) {
-        if (world.instances.at(which).is_over()) return;
+    void step_instance(const World& world, std::size_t index) {
+        if (world.instances.at(index).is_finished()) return;
         auto next = world;
-        auto& one = next.instances.at(which);
-        if (!one.statement && one.batch->wants_view()) {
-            one.learn(test::generations_in(world.tables));
-            reach(std::move(next), "an instance learns of the generations");
-        } else if (!one.statement) {
-            send(world, one);
-            reach(std::move(next), "an instance asks");
-        } else if (!one.statement->is_locked) {
-            one.statement->is_locked = true;
-            reach(std::move(next), "an instance has its locks");
+        auto& instance = next.instances.at(index);
+        if (!instance.statement && instance.batch->needs_snapshot()) {
+            instance.refresh_snapshot(test::partition_set(world.tables));
+            enqueue(std::move(next), "an instance refreshes its partition snapshot");
+        } else if (!instance.statement) {
+            send(world, instance);
+            enqueue(std::move(next), "an instance sends a statement");
+        } else if (!instance.statement->is_locked) {
+            instance.statement->is_locked = true;
+            enqueue(std::move(next), "an instance acquires its locks");
         } else {
-            const auto row = database_.commit(next.tables, *one.statement);
-            auto unheard = next;
-            one.hear(reply_of(row));
-            reach(std::move(next), "an instance commits");
-            lose(std::move(unheard), which, "an instance commits and does not hear of it");
-            lose(world, which, "an instance is cut off");
+            const auto row = database_.commit(next.tables, *instance.statement);
+            auto reply_lost = next;
+            instance.handle_reply(write_reply(row));
+            enqueue(std::move(next), "an instance commits");
+            disconnect(std::move(reply_lost), index, "an instance commits, but the reply is lost");
+            disconnect(world, index, "an instance loses its connection");
         }
     }
 
-    /// What reads alone sees one moment, and has its answer at once.
-    void send(const World& world, Instance& one) const {
-        const auto& texts = *one.view->statements;
-        const auto& partitions = one.view->partitions;
-        if (one.next == &texts.lookup || one.next == &texts.verify) return one.hear(found(world, one));
-        if (one.next == &texts.drop_old_chunks) return one.hear(test::rows(0, {}));
-        const auto* operation = &script_of(one.which)[one.step].front();
+    /// Starts the instance's next statement. A read uses a single snapshot, so it completes in the same step.
+    void send(const World& world, Instance& instance) const {
+        const auto& statements = *instance.snapshot->statements;
+        const auto& partitions = instance.snapshot->partitions;
+        if (instance.next == &statements.lookup || instance.next == &statements.verify)
+            return instance.handle_reply(read_reply(world, instance));
+        if (instance.next == &statements.drop_old_chunks) return instance.handle_reply(test::rows(0, {}));
+        const auto* operation = &script(instance.index)[instance.step].front();
         auto kind = Kind::claim;
-        auto where = partitions.current;
-        for (const auto& [slot, here] : texts.slots) {
-            if (one.next != &here.take && one.next != &here.complete) continue;
-            kind = one.next == &here.take ? Kind::take : Kind::complete;
-            where = slot;
+        auto target = partitions.current;
+        for (const auto& [partition, partition_statements] : statements.by_partition) {
+            if (instance.next != &partition_statements.reclaim && instance.next != &partition_statements.complete)
+                continue;
+            kind = instance.next == &partition_statements.reclaim ? Kind::reclaim : Kind::complete;
+            target = partition;
         }
-        one.statement = database_.begin(world.tables, kind, operation, partitions, where);
+        instance.statement = database_.begin(world.tables, kind, operation, partitions, target);
     }
 
-    static PgReply found(const World& world, const Instance& one) {
-        const auto number = test::generations_in(world.tables).number;
-        auto slots = one.view->partitions.older;
-        slots.push_back(one.view->partitions.current);
-        test::PgRow found = {pg_int8(number)};
-        for (const auto slot : slots) {
-            const auto& row = world.tables.at(static_cast<std::size_t>(slot)).row;
-            if (row) found = test::record_row(number, now_ms, slot, key(), *row);
+    static PgReply read_reply(const World& world, const Instance& instance) {
+        const auto number = test::partition_set(world.tables).number;
+        auto partitions = instance.snapshot->partitions.older;
+        partitions.push_back(instance.snapshot->partitions.current);
+        test::PgRow values = {pg_int8(number)};
+        for (const auto partition : partitions) {
+            const auto& row = world.tables.at(static_cast<std::size_t>(partition)).row;
+            if (row) values = test::record_row(number, now_ms, partition, key(), *row);
         }
-        if (one.next == &one.view->statements->verify && found.size() > 1)
-            found = {found[record_column::number], found[record_column::slot],    found[record_column::id],
-                     found[record_column::owner],  found[record_column::attempt], found[record_column::state]};
-        return test::rows(record_column::body + 1, {found});
+        if (instance.next == &instance.snapshot->statements->verify && values.size() > 1)
+            values = {values[record_column::number], values[record_column::partition], values[record_column::id],
+                      values[record_column::owner],  values[record_column::attempt],   values[record_column::state]};
+        return test::rows(record_column::body + 1, {values});
     }
 
-    static PgReply reply_of(const std::optional<StoredRecord>& row) {
+    static PgReply write_reply(const std::optional<StoredRecord>& row) {
         if (!row) return test::rows(3, {});
         const auto id = key();
         return test::rows(3, {{{id.begin(), id.end()},
                                test::int4(static_cast<std::int32_t>(row->attempt)),
-                               test::time_of(row->created_ms)}});
+                               test::timestamptz(row->created_ms)}});
     }
 
-    void lose(World world, std::size_t which, const char* step) {
+    void disconnect(World world, std::size_t index, const char* step) {
         if (world.losses_left-- == 0) return;
-        if (!world.instances.at(which).lose_connection()) wrong_ = "certain of what nobody knows" + world.story();
-        reach(std::move(world), step);
+        if (!world.instances.at(index).lose_connection())
+            violation_ = "an uncertain write was reported as not applied" + world.trace();
+        enqueue(std::move(world), step);
     }
 
-    /// When he turns the generations and which he empties is his own affair (next_maintenance_step): any time will do.
-    void step_of_keeper(const World& world) {
+    /// Allows any maintenance step at any time, so that the result does not depend on next_maintenance_step().
+    void step_maintenance(const World& world) {
         auto next = world;
         auto& maintenance = next.maintenance;
         if (world.maintenance.statement) {
-            const auto& carried = *world.maintenance.statement;
-            database_.commit(next.tables, carried);
-            const auto number = world.tables.at(static_cast<std::size_t>(carried.slot)).number;
-            if (carried.is_open) maintenance.walked = {carried.slot, number};
+            const auto& scan = *world.maintenance.statement;
+            database_.commit(next.tables, scan);
+            const auto number = world.tables.at(static_cast<std::size_t>(scan.partition)).number;
+            if (scan.is_current) maintenance.scanned = {scan.partition, number};
             maintenance.statement.reset();
-            reach(std::move(next), "the keeper has carried");
-        } else if (world.maintenance.walked) {
-            const auto [slot, number] = *world.maintenance.walked;
-            maintenance.walked.reset();
-            if (ModelDatabase::empty(next.tables, world.statements(), slot, number))
-                reach(std::move(next), "the keeper has emptied a slot");
+            enqueue(std::move(next), "maintenance moves the live rows");
+        } else if (world.maintenance.scanned) {
+            const auto [partition, number] = *world.maintenance.scanned;
+            maintenance.scanned.reset();
+            if (ModelDatabase::truncate(next.tables, world.statements(), partition, number))
+                enqueue(std::move(next), "maintenance truncates a partition");
         } else {
-            return begin_upkeep(world);
+            return begin_maintenance(world);
         }
         if (world.losses_left == 0) return;
-        auto without = world;
-        without.maintenance = Keeper();
-        --without.losses_left;
-        reach(std::move(without), "the keeper is lost");
+        auto crashed = world;
+        crashed.maintenance = MaintenanceState();
+        --crashed.losses_left;
+        enqueue(std::move(crashed), "the maintenance leader crashes");
     }
 
-    void begin_upkeep(const World& world) {
-        const auto partitions = test::generations_in(world.tables);
-        auto turned = world;
-        if (partitions.number <= static_cast<std::int64_t>(slots_) && database_.turn(turned.tables, world.statements()))
-            reach(std::move(turned), "the generations have turned");
-        for (const auto slot : partitions.older) {
+    void begin_maintenance(const World& world) {
+        const auto partitions = test::partition_set(world.tables);
+        auto rotated = world;
+        if (partitions.number <= static_cast<std::int64_t>(partition_count_) &&
+            database_.rotate(rotated.tables, world.statements()))
+            enqueue(std::move(rotated), "maintenance rotates the partitions");
+        for (const auto partition : partitions.older) {
             auto next = world;
-            if (omitted_ == Omitted::walk)
-                next.maintenance.walked = {slot, world.tables.at(static_cast<std::size_t>(slot)).number};
+            if (omitted_ == Omitted::scan)
+                next.maintenance.scanned = {partition, world.tables.at(static_cast<std::size_t>(partition)).number};
             else
                 next.maintenance.statement =
-                    database_.begin(world.tables, Kind::move_live_rows, nullptr, partitions, slot);
-            reach(std::move(next), "the keeper begins a walk");
+                    database_.begin(world.tables, Kind::move_live_rows, nullptr, partitions, partition);
+            enqueue(std::move(next), "maintenance starts a scan");
         }
     }
 
     Omitted omitted_;
-    std::size_t slots_;
+    std::size_t partition_count_;
     ModelDatabase database_;
-    std::deque<World> open_;  ///< the shortest stories first
-    std::unordered_set<std::string> known_;
-    std::string wrong_;
-    std::size_t reached_ = 0;
+    std::deque<World> queue_;  ///< ordered by trace length
+    std::unordered_set<std::string> visited_;
+    std::string violation_;
+    std::size_t transitions_ = 0;
 };
 
-/// A record of another owner: unknown and of the same request, or long expired.
-StoredRecord left_behind(State state, std::int64_t expires_ms) {
+/// Returns a record of a third owner, with the same fingerprint as the claims.
+StoredRecord existing_record(State state, std::int64_t expires_ms) {
     StoredRecord row;
     row.state = state;
     row.owner.fill(9);
-    row.fingerprint = encode_fingerprint(claim_by(1).fingerprint);
+    row.fingerprint = encode_fingerprint(make_claim(1).fingerprint);
     row.created_ms = row.lease_until_ms = expires_ms - 3'600'000;
-    row.expires_ms = row.remembered_ms = expires_ms;
+    row.expires_ms = row.tombstone_until_ms = expires_ms;
     return row;
 }
 
-/// The fault that the first story with one ends in.
-std::string fault_with(Omitted omitted, std::size_t slots, std::size_t& states) {
-    const std::optional<StoredRecord> beginnings[] = {std::nullopt, left_behind(State::completed, now_ms - 1),
-                                                      left_behind(State::unknown, now_ms + 1'800'000)};
-    std::string fault;
-    for (const auto& before : beginnings) {
-        Exploration exploration(omitted, slots);
-        if (fault.empty()) fault = exploration.run(before);
+/// Searches from three initial states: no record, an expired record and an unknown record. Returns the first violation
+/// and adds the number of visited states to `states`.
+std::string find_violation(Omitted omitted, std::size_t partition_count, std::size_t& states) {
+    const std::optional<StoredRecord> initial_records[] = {std::nullopt, existing_record(State::completed, now_ms - 1),
+                                                           existing_record(State::unknown, now_ms + 1'800'000)};
+    std::string violation;
+    for (const auto& initial_record : initial_records) {
+        Exploration exploration(omitted, partition_count);
+        if (violation.empty()) violation = exploration.run(initial_record);
         states += exploration.states();
     }
-    return fault;
+    return violation;
 }
 
-TEST_CASE("in whatever order claims and a change of generation go a key has one record and one owner", "[R56][R57]") {
+TEST_CASE("a key has one record and one owner for every interleaving of claims and rotations", "[R56][R57]") {
     std::size_t states = 0;
-    CHECK(fault_with(Omitted::nothing, 2, states) == "");
+    CHECK(find_violation(Omitted::none, 2, states) == "");
     CHECK(states > 10'000);
 }
 
-/// By hand, for a change of the rules: half a minute.
-TEST_CASE("so it is with two older generations", "[.long]") {
+/// This test takes about 30 seconds. Run it manually after changing the partitioning rules.
+TEST_CASE("the partition invariants also hold with three partitions", "[.long]") {
     std::size_t states = 0;
-    CHECK(fault_with(Omitted::nothing, 3, states) == "");
+    CHECK(find_violation(Omitted::none, 3, states) == "");
     CHECK(states > 1'000'000);
 }
 
-TEST_CASE("without any one of its rules a change of generation breaks the promise", "[R56]") {
-    const auto omitted =
-        GENERATE(Omitted::share_lock, Omitted::young_snapshot, Omitted::number, Omitted::leaving, Omitted::walk);
+TEST_CASE("disabling any partitioning rule violates an invariant", "[R56]") {
+    const auto omitted = GENERATE(Omitted::share_lock, Omitted::snapshot_after_lock, Omitted::sequence_check,
+                                  Omitted::move_on_update, Omitted::scan);
     std::size_t states = 0;
-    const auto fault = fault_with(omitted, 2, states);
-    CHECK(fault != "");
+    const auto violation = find_violation(omitted, 2, states);
+    CHECK(violation != "");
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// However many records there are, each statement finds its own by an index: what a real PostgreSQL plans for the very
-// texts that the program sends, with their types. A plan that scans a table fails here, not in the tenth million.
+// Checks PostgreSQL's query plans for the exact statements and parameter types that the proxy sends. An unintended
+// table scan would otherwise become apparent only with millions of records.
 #include <re2/re2.h>
 
 #include <sstream>
@@ -13,16 +13,16 @@
 namespace oncegate::test::postgres_plans_pgtest {
 namespace {
 
-/// Asks for plans as the program's prepared statements get them: for any values, or for those of one batch.
+/// Runs EXPLAIN for both kinds of plan that a prepared statement can use: generic and custom.
 class Planner {
  public:
     explicit Planner(const std::string& url) : connection_(PQconnectdb(url.c_str())) {
-        // Which plan is chosen must not depend on what the machine's disk or memory are set to be.
-        ask("SET random_page_cost = 4; SET effective_cache_size = '4GB'; SET jit = off");
+        // Fix the cost settings, so that the plans do not depend on the server's configuration.
+        execute("SET random_page_cost = 4; SET effective_cache_size = '4GB'; SET jit = off");
     }
 
-    std::string for_any_values(const store::PgQuery& query) {
-        const auto types = types_of(query);
+    std::string generic_plan(const store::PgQuery& query) {
+        const auto types = parameter_types(query);
         const store::PgResult prepared(PQprepare(connection_.get(), "statement", query.sql->c_str(),
                                                  static_cast<int>(types.size()), types.data()));
         INFO(PQresultErrorMessage(prepared.get()));
@@ -30,14 +30,14 @@ class Planner {
         std::string nulls;
         for (std::size_t index = 0; index < types.size(); ++index) nulls += nulls.empty() ? "(NULL" : ", NULL";
         if (!nulls.empty()) nulls += ")";
-        ask("SET plan_cache_mode = force_generic_plan");
-        auto plan = ask("EXPLAIN (COSTS OFF) EXECUTE statement " + nulls);
-        ask("DEALLOCATE statement");
+        execute("SET plan_cache_mode = force_generic_plan");
+        auto plan = execute("EXPLAIN (COSTS OFF) EXECUTE statement " + nulls);
+        execute("DEALLOCATE statement");
         return plan;
     }
 
-    std::string for_these_values(const store::PgQuery& query) {
-        const auto types = types_of(query);
+    std::string custom_plan(const store::PgQuery& query) {
+        const auto types = parameter_types(query);
         std::vector<const char*> values;
         std::vector<int> lengths;
         for (const auto& value : query.values) {
@@ -51,13 +51,15 @@ class Planner {
     }
 
  private:
-    static std::vector<Oid> types_of(const store::PgQuery& query) {
+    static std::vector<Oid> parameter_types(const store::PgQuery& query) {
         std::vector<Oid> types;
         for (const auto type : query.types) types.push_back(static_cast<Oid>(type));
         return types;
     }
 
-    std::string ask(const std::string& sql) { return read(store::PgResult(PQexec(connection_.get(), sql.c_str()))); }
+    std::string execute(const std::string& sql) {
+        return read(store::PgResult(PQexec(connection_.get(), sql.c_str())));
+    }
 
     static std::string read(const store::PgResult& result) {
         INFO(PQresultErrorMessage(result.get()));
@@ -71,26 +73,26 @@ class Planner {
     store::PgConn connection_;
 };
 
-/// The ways of this plan to tables that grow with the records, each with the lines of its conditions.
-std::vector<std::pair<std::string, std::string>> scans_in(const std::string& plan) {
-    static const RE2 way(
+/// Returns the type and conditions of each scan on a table that grows with the number of records.
+std::vector<std::pair<std::string, std::string>> find_scans(const std::string& plan) {
+    static const RE2 scan_pattern(
         "([A-Z][A-Za-z ]* Scan)(?: Backward)?(?: using \\S+)? on (?:records_[012]|responses_[012]|chunks|withdrawn)(?: "
         "|$)");
-    std::vector<std::pair<std::string, std::string>> found;
+    std::vector<std::pair<std::string, std::string>> scans;
     std::istringstream lines(plan);
     bool inside = false;
     for (std::string line; std::getline(lines, line);) {
         std::string scan;
-        if (RE2::PartialMatch(line, way, &scan)) {
-            found.emplace_back(scan, "");
+        if (RE2::PartialMatch(line, scan_pattern, &scan)) {
+            scans.emplace_back(scan, "");
             inside = true;
         } else if (line.find("->") != std::string::npos) {
             inside = false;
         } else if (inside) {
-            found.back().second += line;
+            scans.back().second += line;
         }
     }
-    return found;
+    return scans;
 }
 
 bool is_allowed(const std::string& scan, const std::string& conditions, Access access) {
@@ -101,82 +103,83 @@ bool is_allowed(const std::string& scan, const std::string& conditions, Access a
     return false;
 }
 
-/// What is wrong with a statement's plan; empty when nothing is.
-std::string fault_in(const std::string& plan, Access access) {
-    bool walks = access == Access::by_index;
-    for (const auto& [scan, conditions] : scans_in(plan)) {
+/// Returns why the plan is unacceptable, or an empty string if it is acceptable.
+std::string plan_error(const std::string& plan, Access access) {
+    bool has_expected_scan = access == Access::by_index;
+    for (const auto& [scan, conditions] : find_scans(plan)) {
         if (!is_allowed(scan, conditions, access)) return scan;
-        walks = walks || scan == "Tid Range Scan" || scan == "Sample Scan";
+        has_expected_scan = has_expected_scan || scan == "Tid Range Scan" || scan == "Sample Scan";
     }
-    return walks ? "" : "no walk at all";
+    return has_expected_scan ? "" : "no page range scan or sample scan";
 }
 
-/// The faulty plans of all statements, by the statements' names.
-std::string faults(Planner& planner, const store::StatementCache& views) {
+/// Returns the name, error and plan of every statement with an unacceptable plan.
+std::string plan_errors(Planner& planner, const store::StatementCache& cache) {
     std::string text;
     for (const std::size_t operations : {1U, 128U}) {
-        for (const auto& [name, query, access] : data_path_of(views, operations)) {
-            for (const auto& plan : {planner.for_any_values(query), planner.for_these_values(query)})
-                if (const auto fault = fault_in(plan, access); !fault.empty())
-                    text.append(name).append(": ").append(fault).append("\n").append(plan).append("\n");
+        for (const auto& [name, query, access] : data_path_statements(cache, operations)) {
+            for (const auto& plan : {planner.generic_plan(query), planner.custom_plan(query)})
+                if (const auto error = plan_error(plan, access); !error.empty())
+                    text.append(name).append(": ").append(error).append("\n").append(plan).append("\n");
         }
     }
     return text;
 }
 
-constexpr int records_in_a_slot = 50'000;
+constexpr int records_per_partition = 50'000;
 
-/// Puts many records with their responses, pieces and notes of withdrawals into a slot.
-void fill(const std::string& schema, int slot) {
-    const auto place = std::to_string(slot);
-    const auto key = "sha256(('" + place + "/' || n)::bytea)";
-    const auto owner = "substr(sha256(('owner" + place + "/' || n)::bytea), 1, 16)";
-    const auto many = " FROM generate_series(1, " + std::to_string(records_in_a_slot) + ") n";
+/// Fills a partition with records and responses, and adds a chunk and an invalidation for each record.
+void fill(const std::string& schema, int partition) {
+    const auto suffix = std::to_string(partition);
+    const auto key = "sha256(('" + suffix + "/' || n)::bytea)";
+    const auto owner = "substr(sha256(('owner" + suffix + "/' || n)::bytea), 1, 16)";
+    const auto series = " FROM generate_series(1, " + std::to_string(records_per_partition) + ") n";
     PostgresServer::shared().query(
-        "SET search_path TO " + schema + "; INSERT INTO records_" + place +
+        "SET search_path TO " + schema + "; INSERT INTO records_" + suffix +
         " SELECT now(), now(), now() + interval '1 day', now() + interval '1 day', now() + n * interval '1 second',"
         " now(), 200, 1, 0, CASE WHEN n % 100 = 0 THEN 0 ELSE 2 END, " +
-        key + ", " + owner + ", sha256('request'), 'payments', ''" + many + "; INSERT INTO responses_" + place +
+        key + ", " + owner + ", sha256('request'), 'payments', ''" + series + "; INSERT INTO responses_" + suffix +
         " (owner, id, head, body) SELECT " + owner + ", " + key +
-        ", sha256('head'), convert_to(repeat('x', 200), 'UTF8')" + many + "; INSERT INTO chunks SELECT " + key + ", " +
-        owner + ", 0, sha256('piece'), now() + n * interval '1 second'" + many + "; INSERT INTO withdrawn SELECT " +
-        key + ", now() - n * interval '1 second', ''" + many);
+        ", sha256('head'), convert_to(repeat('x', 200), 'UTF8')" + series + "; INSERT INTO chunks SELECT " + key +
+        ", " + owner + ", 0, sha256('piece'), now() + n * interval '1 second'" + series +
+        "; INSERT INTO withdrawn SELECT " + key + ", now() - n * interval '1 second', ''" + series);
 }
 
-void check_plans(const std::string& schema, const store::StatementCache& views) {
+void check_plans(const std::string& schema, const store::StatementCache& cache) {
     Planner planner(PostgresServer::shared().url());
-    // Each generation begins with tables of which nobody has counted the rows yet; one slot does so once.
-    if (views.latest()->partitions.rotates()) CHECK(faults(planner, views) == "");
+    // Partitions lack statistics after every rotation, so check the plans before ANALYZE too. With a single partition,
+    // this happens only once.
+    if (cache.latest()->partitions.rotates()) CHECK(plan_errors(planner, cache) == "");
     PostgresServer::shared().query("ANALYZE");
-    CHECK(faults(planner, views) == "");
+    CHECK(plan_errors(planner, cache) == "");
 
-    // The test would see it: here the records of the first slot have lost their index.
+    // Drop an index to confirm that the check detects a sequential scan.
     PostgresServer::shared().query("ALTER TABLE " + schema + ".records_0 DROP CONSTRAINT records_0_pkey");
-    const auto statements = data_path_of(views, 1);
+    const auto statements = data_path_statements(cache, 1);
     const auto lookup = std::find_if(statements.begin(), statements.end(),
-                                     [](const DataPathStatement& one) { return one.name == "lookup"; });
-    CHECK(fault_in(planner.for_any_values(lookup->query), lookup->access) == "Seq Scan");
+                                     [](const DataPathStatement& statement) { return statement.name == "lookup"; });
+    CHECK(plan_error(planner.generic_plan(lookup->query), lookup->access) == "Seq Scan");
 }
 
-TEST_CASE("no statement scans a table of records with three generations in it") {
+TEST_CASE("no statement uses a full table scan with three active partitions") {
     const auto sut = make_store(Kind::postgres);
-    for (int slot = 0; slot < 3; ++slot) {
-        fill(sut->schema(), slot);
-        if (slot < 2)
-            PostgresServer::shared().query("SELECT " + sut->schema() + ".turn_generation(" + std::to_string(slot + 1) +
-                                           ", now())");
+    for (int partition = 0; partition < 3; ++partition) {
+        fill(sut->schema(), partition);
+        if (partition < 2)
+            PostgresServer::shared().query("SELECT " + sut->schema() + ".turn_generation(" +
+                                           std::to_string(partition + 1) + ", now())");
     }
-    store::StatementCache views(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
-    views.learn(store::PartitionSet{3, 2, {1, 0}, 8});
-    check_plans(sut->schema(), views);
+    store::StatementCache cache(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
+    cache.update(store::PartitionSet{3, 2, {1, 0}, 8});
+    check_plans(sut->schema(), cache);
 }
 
-TEST_CASE("no statement scans a table of records where there is one slot") {
+TEST_CASE("no statement uses a full table scan with a single partition") {
     const auto sut = make_store(Kind::distributed);
     fill(sut->schema(), 0);
-    store::StatementCache views(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
-    views.learn(store::PartitionSet{1, 0, {}, 1});
-    check_plans(sut->schema(), views);
+    store::StatementCache cache(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
+    cache.update(store::PartitionSet{1, 0, {}, 1});
+    check_plans(sut->schema(), cache);
 }
 
 }  // namespace

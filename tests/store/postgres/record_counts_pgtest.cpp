@@ -1,5 +1,5 @@
-// How many records there are by their state. Those with an open outcome are counted one by one: an operator has to hear
-// of a single unknown outcome among any number of completed records.
+// Tests the record counts by state. Unfinished records are counted exactly, because an operator must see a single
+// unknown outcome among any number of completed records.
 #include <optional>
 
 #include "store/postgres/client/handles.hpp"
@@ -13,10 +13,10 @@ namespace {
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-constexpr std::uint64_t many = 50'000;
+constexpr std::uint64_t completed_count = 50'000;
 
-/// `many` completed records in the current generation's slot, and two in their midst whose outcome nobody knows: one
-/// says so, the owner of the other was never heard of again.
+/// Inserts `completed_count` completed records and two unknown ones into partition 0. One of the two is marked as
+/// unknown, and the other has an expired lease.
 void fill(const StoreUnderTest& sut) {
     PostgresServer::shared().query(
         "INSERT INTO " + sut.schema() +
@@ -24,86 +24,88 @@ void fill(const StoreUnderTest& sut) {
         " interval '1 day', now() + interval '1 day', now(), 200, 1, 0, CASE n WHEN 20000 THEN 0 WHEN 30000 THEN 1 ELSE"
         " 2 END, sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16), sha256('request'), 'payments', ''"
         " FROM generate_series(1, " +
-        std::to_string(many + 2) + ") n");
+        std::to_string(completed_count + 2) + ") n");
 }
 
-/// Steps of upkeep until there is nothing left to do; what the last of them says.
-std::optional<store::RecordCounts> counts(Client& client) {
+/// Runs maintenance until no work remains and returns the counts from the last step.
+std::optional<store::RecordCounts> read_counts(Client& client) {
     for (;;) {
         const auto step = client.reap(100);
-        if (!step) FAIL("fault: " << step.error().detail);
+        if (!step) FAIL("store error: " << step.error().detail);
         if (!step->more) return step->counts;
     }
 }
 
-/// A record with a kept request that was forwarded, and whose outcome is unknown.
-void send_in_vain(Client& client, std::uint32_t number) {
-    const auto claim = keeping(claim_of(id_of(number)));
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.mark_unknown(hold_of(claim), "reset")) == WriteResult::applied);
+/// Creates an unknown record with a stored request.
+void add_failed_delivery(Client& client, std::uint32_t number) {
+    const auto claim = with_request(make_claim(make_id(number)));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
 }
 
-TEST_CASE("a few unknown outcomes among many completed records are counted and not estimated") {
+TEST_CASE("a few unknown records among many completed ones are counted exactly") {
     const auto sut = make_store(Kind::postgres);
     Client client(sut->database());
     fill(*sut);
-    // In one generation or in two.
+    // Run with one active partition and with two.
     if (GENERATE(false, true))
         PostgresServer::shared().query("SELECT " + sut->schema() + ".turn_generation(1, clock_timestamp())");
-    claimed(client.claim(claim_of(id_of(1))));
-    send_in_vain(client, 2);  // the proxy will send it again
-    send_in_vain(client, 3);
-    REQUIRE(client.ask(store::Reschedule{id_of(3), 0, std::nullopt, "given up"}) == WriteResult::applied);
+    require_claimed(client.claim(make_claim(make_id(1))));
+    add_failed_delivery(client, 2);  // awaits a retry, so it counts as in flight
+    add_failed_delivery(client, 3);
+    REQUIRE(client.execute(store::Reschedule{make_id(3), 0, std::nullopt, "retries exhausted"}) ==
+            WriteResult::applied);
 
-    const auto counted = counts(client);
-    REQUIRE(counted);
-    CHECK(counted->unknown == 3);
-    CHECK(counted->in_flight == 2);
-    CHECK(counted->completed > many / 2);
-    CHECK(counted->completed < many * 2);
+    const auto counts = read_counts(client);
+    REQUIRE(counts);
+    CHECK(counts->unknown == 3);
+    CHECK(counts->in_flight == 2);
+    CHECK(counts->completed > completed_count / 2);
+    CHECK(counts->completed < completed_count * 2);
 }
 
-TEST_CASE("whoever looks after the generations next counts anew and the one before says nothing") {
+TEST_CASE("a new maintenance leader recounts, and the previous leader stops reporting counts") {
     const auto sut = make_store(Kind::postgres);
     Client client(sut->database());
     const auto other_database = sut->open();
     Client other(*other_database);
     fill(*sut);
-    REQUIRE(counts(client));
-    CHECK_FALSE(counts(other));
-    REQUIRE(changed(client.delete_record(id_of(1))) == WriteResult::applied);
-    send_in_vain(client, 1);
-    REQUIRE(client.ask(store::Reschedule{id_of(1), 0, std::nullopt, "given up"}) == WriteResult::applied);
+    REQUIRE(read_counts(client));
+    CHECK_FALSE(read_counts(other));
+    REQUIRE(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
+    add_failed_delivery(client, 1);
+    REQUIRE(client.execute(store::Reschedule{make_id(1), 0, std::nullopt, "retries exhausted"}) ==
+            WriteResult::applied);
 
-    sut->advance(11s);  // the first has not been heard of
-    const auto counted = counts(other);
-    REQUIRE(counted);
-    CHECK(counted->unknown == 3);
-    CHECK_FALSE(counts(client));
+    sut->advance(11s);  // the first leader's lease expires
+    const auto counts = read_counts(other);
+    REQUIRE(counts);
+    CHECK(counts->unknown == 3);
+    CHECK_FALSE(read_counts(client));
 }
 
-TEST_CASE("records are counted while somebody keeps an expired generation from being emptied") {
+TEST_CASE("records are still counted while a reader blocks truncation") {
     const auto sut = make_store(Kind::postgres);
     Client client(sut->database());
-    auto claim = claim_of(id_of(1));
+    auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "done"))) == WriteResult::applied);
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     sut->advance(1h);
     const store::PgConn backup(PQconnectdb(PostgresServer::shared().url().c_str()));
-    const auto reading = "BEGIN; SELECT count(*) FROM " + sut->schema() + ".records";
-    const store::PgResult read(PQexec(backup.get(), reading.c_str()));
+    const auto read_sql = "BEGIN; SELECT count(*) FROM " + sut->schema() + ".records";
+    const store::PgResult read(PQexec(backup.get(), read_sql.c_str()));
     REQUIRE(PQresultStatus(read.get()) == PGRES_TUPLES_OK);
-    counts(client);
+    read_counts(client);
 
-    const auto next = claim_of(id_of(2));
-    claimed(client.claim(next));
-    REQUIRE(changed(client.mark_unknown(hold_of(next), "reset")) == WriteResult::applied);
+    const auto next = make_claim(make_id(2));
+    require_claimed(client.claim(next));
+    REQUIRE(write_status(client.mark_unknown(make_token(next), "reset")) == WriteResult::applied);
     sut->advance(10min);
-    client.reap(100);  // in vain again
-    const auto counted = counts(client);
-    REQUIRE(counted);
-    CHECK(counted->unknown == 1);
+    client.reap(100);  // truncation fails again
+    const auto counts = read_counts(client);
+    REQUIRE(counts);
+    CHECK(counts->unknown == 1);
 }
 
 }  // namespace

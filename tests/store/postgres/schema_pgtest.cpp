@@ -1,4 +1,5 @@
-// Making the schema on a real PostgreSQL and bringing it up to date, beside other instances, other users and backups.
+// Tests schema creation and migration on a real PostgreSQL server, with concurrent instances, limited roles and
+// backups.
 #include <array>
 #include <future>
 #include <thread>
@@ -25,71 +26,71 @@ std::unique_ptr<store::Database> open(const std::string& schema) {
 }
 
 std::string new_schema() {
-    static int made = 0;
-    return "schema_" + std::to_string(++made);
+    static int counter = 0;
+    return "schema_" + std::to_string(++counter);
 }
 
-/// A schema as the release before left it.
-void make_previous(const std::string& schema) {
+/// Creates a schema with all migrations except the latest.
+void create_previous_schema(const std::string& schema) {
     std::string sql = "CREATE SCHEMA " + schema + "; SET search_path TO " + schema +
                       "; CREATE TABLE schema_migrations (version integer PRIMARY KEY, name text NOT NULL);";
-    const auto steps = store::postgres_migrations();
-    for (const auto& step : steps.first(steps.size() - 1)) {
-        sql.append(step.sql).append("INSERT INTO schema_migrations VALUES (" + std::to_string(step.version) + ", '");
-        sql.append(step.name).append("');");
+    const auto migrations = store::postgres_migrations();
+    for (const auto& migration : migrations.first(migrations.size() - 1)) {
+        sql.append(migration.sql)
+            .append("INSERT INTO schema_migrations VALUES (" + std::to_string(migration.version) + ", '");
+        sql.append(migration.name).append("');");
     }
     PostgresServer::shared().query(sql);
 }
 
-TEST_CASE("a role that may not change the schema needs no right to where nothing is to be changed") {
+TEST_CASE("migrate needs no DDL privileges if the schema is up to date") {
     auto& server = PostgresServer::shared();
     store::DatabaseOptions options;
     options.url = server.url();
-    options.schema = "least_rights";
+    options.schema = "least_privilege";
     REQUIRE(store::open_database(options)->migrate().has_value());
-    server.query("CREATE ROLE least_user LOGIN");
-    server.query("CREATE ROLE shut_out LOGIN");
-    server.query("GRANT USAGE ON SCHEMA least_rights TO least_user");
-    server.query("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA least_rights TO least_user");
+    server.query("CREATE ROLE limited_user LOGIN");
+    server.query("CREATE ROLE no_access LOGIN");
+    server.query("GRANT USAGE ON SCHEMA least_privilege TO limited_user");
+    server.query("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA least_privilege TO limited_user");
 
-    options.url = "postgresql://least_user@127.0.0.1:" + std::to_string(server.port()) + "/postgres";
+    options.url = "postgresql://limited_user@127.0.0.1:" + std::to_string(server.port()) + "/postgres";
     CHECK(store::open_database(options)->migrate().has_value());
     CHECK(store::open_database(options)->check().has_value());
 
-    // One without any right hears the cause, not what followed from it.
-    options.url = "postgresql://shut_out@127.0.0.1:" + std::to_string(server.port()) + "/postgres";
-    CHECK(test::message_of(store::open_database(options)->migrate()).find("permission denied") != std::string::npos);
-    CHECK(test::message_of(store::open_database(options)->check()).find("permission denied") != std::string::npos);
+    // A role without any privileges gets the original permission error, not a follow-up error.
+    options.url = "postgresql://no_access@127.0.0.1:" + std::to_string(server.port()) + "/postgres";
+    CHECK(test::error_message(store::open_database(options)->migrate()).find("permission denied") != std::string::npos);
+    CHECK(test::error_message(store::open_database(options)->check()).find("permission denied") != std::string::npos);
 }
 
-TEST_CASE("a schema's name is a name and nothing else", "[R39]") {
+TEST_CASE("SQL syntax in a schema name is quoted safely", "[R39]") {
     auto& server = PostgresServer::shared();
     const std::string schema = "odd \"name\"; DROP TABLE x; --";
     const auto database = open(schema);
-    CHECK(test::message_of(database->check()) == "the store has no schema yet: run `oncegate migrate`");
+    CHECK(test::error_message(database->check()) == "the store has no schema yet: run `oncegate migrate`");
     CHECK(database->migrate().has_value());
     CHECK(database->migrate().has_value());
     CHECK(database->check().has_value());
     Client client(*database);
-    claimed(client.claim(claim_of(id_of(1))));
-    CHECK(gone(client.reap(10)) == 0);
+    require_claimed(client.claim(make_claim(make_id(1))));
+    CHECK(reaped_count(client.reap(10)) == 0);
     CHECK(server.query("SELECT count(*) FROM pg_namespace WHERE nspname LIKE 'odd %'") == "1");
 }
 
-TEST_CASE("several processes may migrate a server at once") {
-    PostgresServer::shared();  // started by this thread: it ends with the one that started it
+TEST_CASE("concurrent PostgreSQL migrations all succeed") {
+    PostgresServer::shared();  // start the server here, because it exits with the thread that started it
     const auto schema = new_schema();
-    std::vector<std::string> complaints(4);
+    std::vector<std::string> errors(4);
     {
         std::vector<std::jthread> threads;
-        for (auto& complaint : complaints)
-            threads.emplace_back([&] { complaint = test::message_of(open(schema)->migrate()); });
+        for (auto& error : errors) threads.emplace_back([&] { error = test::error_message(open(schema)->migrate()); });
     }
-    for (const auto& complaint : complaints) CHECK(complaint == "");
-    CHECK(test::message_of(open(schema)->check()) == "");
+    for (const auto& error : errors) CHECK(error == "");
+    CHECK(test::error_message(open(schema)->check()) == "");
 }
 
-TEST_CASE("the printed migration is what migrate runs on a server") {
+TEST_CASE("the printed migration SQL creates a valid PostgreSQL schema") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(schema);
@@ -98,17 +99,17 @@ TEST_CASE("the printed migration is what migrate runs on a server") {
     CHECK(database->migrate().has_value());
 }
 
-TEST_CASE("a server's schema of a newer program is not touched") {
+TEST_CASE("a PostgreSQL schema from a much newer release is rejected") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(schema);
     REQUIRE(database->migrate().has_value());
     server.query("INSERT INTO " + schema + ".schema_migrations (version, name) VALUES (999, 'future')");
-    CHECK(test::message_of(database->check()).find("newer oncegate") != std::string::npos);
-    CHECK(test::message_of(database->migrate()).find("newer oncegate") != std::string::npos);
+    CHECK(test::error_message(database->check()).find("newer oncegate") != std::string::npos);
+    CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
-TEST_CASE("the schema of the next release is worked with, so that instances can be replaced one by one") {
+TEST_CASE("the next release's schema is usable during a rolling upgrade") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(schema);
@@ -117,75 +118,75 @@ TEST_CASE("the schema of the next release is worked with, so that instances can 
         "DO $next$ DECLARE name text; BEGIN"
         " FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = '" +
         schema + "' LOOP EXECUTE format('ALTER TABLE " + schema +
-        ".%I ADD COLUMN of_the_next integer NOT NULL DEFAULT 7', name); END LOOP; END $next$");
+        ".%I ADD COLUMN new_column integer NOT NULL DEFAULT 7', name); END LOOP; END $next$");
     server.query("INSERT INTO " + schema + ".schema_migrations (version, name) SELECT max(version) + 1, 'next' FROM " +
                  schema + ".schema_migrations");
     CHECK(database->check().has_value());
     CHECK(database->migrate().has_value());
 
     Client client(*database);
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    CHECK(changed(client.complete(completion_of(hold_of(claim), "paid"))) == WriteResult::applied);
-    const auto found = client.lookup(id_of(1));
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    CHECK(write_status(client.complete(make_completion(make_token(claim), "paid"))) == WriteResult::applied);
+    const auto found = client.lookup(make_id(1));
     REQUIRE(found.has_value());
     CHECK(found->has_value());
-    CHECK(gone(client.reap(10)) == 0);
+    CHECK(reaped_count(client.reap(10)) == 0);
 }
 
-TEST_CASE("a missing schema says what to do and a later migration is found") {
+TEST_CASE("a missing schema produces an actionable error, and claims succeed after migration") {
     const auto schema = new_schema();
     const auto database = open(schema);
     Client client(*database);
-    const auto outcome = client.claim(claim_of(id_of(1)));
+    const auto outcome = client.claim(make_claim(make_id(1)));
     REQUIRE(outcome.has_error());
     CHECK(outcome.error().kind == StoreError::Kind::unreachable);
     CHECK(outcome.error().certainty == StoreError::Certainty::not_applied);
     CHECK(outcome.error().detail.find("oncegate migrate") != std::string::npos);
     CHECK_FALSE(run(client.io, client.store->probe()).has_value());
     REQUIRE(database->migrate().has_value());
-    CHECK(claimed(client.claim(claim_of(id_of(1)))).attempt == 1);
+    CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a step of the schema that waits for a backup holds no claim up", "[R70]") {
+TEST_CASE("a migration that waits for a backup does not block claims", "[R70]") {
     const auto& server = PostgresServer::shared();
     const auto schema = new_schema();
-    make_previous(schema);
+    create_previous_schema(schema);
     const store::PgConn backup(PQconnectdb(server.url().c_str()));
-    const auto ask = [&](const std::string& sql) {
+    const auto execute = [&](const std::string& sql) {
         return PQresultStatus(store::PgResult(PQexec(backup.get(), sql.c_str())).get());
     };
-    REQUIRE(ask("BEGIN; SELECT count(*) FROM " + schema + ".records") == PGRES_TUPLES_OK);
+    REQUIRE(execute("BEGIN; SELECT count(*) FROM " + schema + ".records") == PGRES_TUPLES_OK);
 
-    auto migrating = std::async(std::launch::async, [&] { return test::message_of(open(schema)->migrate()); });
-    const auto waits = "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
+    auto migration = std::async(std::launch::async, [&] { return test::error_message(open(schema)->migrate()); });
+    const auto lock_waiters_sql = "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
     const auto deadline = std::chrono::steady_clock::now() + 20s;
-    for (int met = 0; met < 3 && std::chrono::steady_clock::now() < deadline;) {
-        if (server.query(waits) == "0") continue;
-        ++met;
-        // What a claim begins with; behind a step without patience of its own it would stand until the backup ends.
+    for (int observed = 0; observed < 3 && std::chrono::steady_clock::now() < deadline;) {
+        if (server.query(lock_waiters_sql) == "0") continue;
+        ++observed;
+        // This takes the same lock as a claim. If the migration had no lock timeout, it would wait for the backup.
         server.query("SET statement_timeout = '5s'; INSERT INTO " + schema + ".records_0 SELECT * FROM " + schema +
                      ".records_0 WHERE false");
     }
     CHECK(std::chrono::steady_clock::now() < deadline);
 
-    CHECK(ask("COMMIT") == PGRES_COMMAND_OK);
-    CHECK(migrating.get().empty());
+    CHECK(execute("COMMIT") == PGRES_COMMAND_OK);
+    CHECK(migration.get().empty());
     CHECK(open(schema)->check().has_value());
 }
 
-TEST_CASE("a database that does not answer keeps nobody from starting or ending", "[R70]") {
+TEST_CASE("check and migrate time out if the database does not respond", "[R70]") {
     const auto schema = new_schema();
     REQUIRE(open(schema)->migrate().has_value());
-    const store::PgConn restoring(PQconnectdb(PostgresServer::shared().url().c_str()));
+    const store::PgConn blocker(PQconnectdb(PostgresServer::shared().url().c_str()));
     const auto lock = "BEGIN; LOCK TABLE " + schema + ".schema_migrations";
-    REQUIRE(PQresultStatus(store::PgResult(PQexec(restoring.get(), lock.c_str())).get()) == PGRES_COMMAND_OK);
+    REQUIRE(PQresultStatus(store::PgResult(PQexec(blocker.get(), lock.c_str())).get()) == PGRES_COMMAND_OK);
 
     store::DatabaseOptions options;
     options.url = PostgresServer::shared().url();
     options.schema = schema;
     options.timeout = 1500ms;  // The query must time out, not the connection attempt.
-    CHECK(test::message_of(store::open_database(options)->check()) == "the database did not answer in time");
+    CHECK(test::error_message(store::open_database(options)->check()) == "timed out waiting for the database");
     options.timeout = 300ms;
     CHECK_FALSE(store::open_database(options)->migrate().has_value());
 }

@@ -1,5 +1,5 @@
-// What an upstream that shares the database can say of its attempt in its own transaction (schema/003_requests): the
-// answer of a key and the business change are one commit, or neither is there.
+// Tests the SQL functions that an upstream calls when it shares the database (schema/003_requests). The recorded
+// response and the upstream's own changes must commit atomically.
 #include <string>
 
 #include "core/record/attempt_token.hpp"
@@ -15,10 +15,10 @@ using core::State;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-/// What the database calls a refused attempt.
-constexpr const char* refused = "OG001";
+/// The SQLSTATE for an invalid or superseded attempt token.
+constexpr const char* attempt_rejected = "OG001";
 
-/// One session of an upstream, as any driver has it.
+/// An ordinary database session of an upstream.
 class UpstreamSession {
  public:
     explicit UpstreamSession(const std::string& user = "postgres") {
@@ -30,16 +30,16 @@ class UpstreamSession {
             handle_.get(), [](void*, const char*) {}, nullptr);
     }
 
-    /// "" when it worked, else the SQLSTATE.
+    /// Runs SQL. Returns an empty string on success, and otherwise the SQLSTATE.
     std::string run(const std::string& sql) {
         result_.reset(PQexec(handle_.get(), sql.c_str()));
         const auto status = PQresultStatus(result_.get());
         if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK) return {};
         const char* state = PQresultErrorField(result_.get(), PG_DIAG_SQLSTATE);
-        return state == nullptr ? "no answer" : state;
+        return state == nullptr ? "no SQLSTATE" : state;
     }
 
-    /// The first value of the first row; what went wrong instead.
+    /// Returns the first value of the result, or a description of the failure.
     std::string value(const std::string& sql) {
         if (const auto state = run(sql); !state.empty()) return "SQLSTATE " + state;
         if (PQntuples(result_.get()) == 0) return "no row";
@@ -51,17 +51,17 @@ class UpstreamSession {
     store::PgResult result_;
 };
 
-std::string token_of(const store::Claim& claim, std::uint32_t attempt = 1) {
+std::string attempt_token(const store::Claim& claim, std::uint32_t attempt = 1) {
     return core::attempt_token(claim.id, claim.owner, attempt);
 }
 
-struct Shared {
+struct SharedDatabase {
     std::unique_ptr<StoreUnderTest> sut = make_store(Kind::postgres);
     Client client{sut->database()};
     UpstreamSession upstream;
     std::string schema = sut->schema();
 
-    Shared() { REQUIRE(upstream.run("CREATE TABLE " + schema + ".business (paid text)").empty()); }
+    SharedDatabase() { REQUIRE(upstream.run("CREATE TABLE " + schema + ".business (paid text)").empty()); }
 
     std::string complete(const std::string& token, const std::string& body = "paid") const {
         return "SELECT " + schema + ".complete('" + token +
@@ -69,32 +69,32 @@ struct Shared {
     }
     std::string pay() const { return "INSERT INTO " + schema + ".business VALUES ('once')"; }
     std::string payments() { return upstream.value("SELECT count(*) FROM " + schema + ".business"); }
-    std::string turn() {
+    std::string rotate() {
         return upstream.value("SELECT " + schema + ".turn_generation((SELECT max(number) FROM " + schema +
                               ".generations), clock_timestamp())");
     }
-    /// A claim that takes an unknown record over.
-    store::Claim take_over(const store::Claim& before) {
-        REQUIRE(changed(client.mark_unknown(hold_of(before), "broke off")) == WriteResult::applied);
-        auto claim = claim_of(before.id);
+    /// Marks the previous attempt as unknown, takes over its record and returns the new claim.
+    store::Claim take_over(const store::Claim& previous) {
+        REQUIRE(write_status(client.mark_unknown(make_token(previous), "connection closed")) == WriteResult::applied);
+        auto claim = make_claim(previous.id);
         claim.take_over_unknown = true;
-        REQUIRE(claimed(client.claim(claim)).attempt == 2);
+        REQUIRE(require_claimed(client.claim(claim)).attempt == 2);
         return claim;
     }
 };
 
-TEST_CASE("an upstream's answer is recorded in the very commit of its business change", "[R57][R68]") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
+TEST_CASE("the response is recorded when the upstream's transaction commits", "[R57][R68]") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
 
-    REQUIRE(store.upstream.run("BEGIN").empty());
-    REQUIRE(store.upstream.run(store.pay()).empty());
-    REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
-    CHECK(found(store.client.lookup(claim.id)).state == State::in_flight);
-    REQUIRE(store.upstream.run("COMMIT").empty());
+    REQUIRE(fixture.upstream.run("BEGIN").empty());
+    REQUIRE(fixture.upstream.run(fixture.pay()).empty());
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::in_flight);
+    REQUIRE(fixture.upstream.run("COMMIT").empty());
 
-    const auto record = found(store.client.lookup(claim.id));
+    const auto record = require_record(fixture.client.lookup(claim.id));
     CHECK(record.state == State::completed);
     REQUIRE(record.response);
     CHECK(record.response->status == 201);
@@ -104,222 +104,227 @@ TEST_CASE("an upstream's answer is recorded in the very commit of its business c
     CHECK(fields[0] == http::FieldView{"X-Id", "1"});
     CHECK(fields[1] == http::FieldView{"Set-Cookie", "a"});
     CHECK(fields[2] == http::FieldView{"Set-Cookie", "b"});
-    CHECK(fields[3].name == "Date");  // R79
-    CHECK(store.upstream.value("SELECT committed_owner = owner FROM " + store.schema + ".records") == "t");
-    CHECK(store.upstream.value("SELECT count(*) FROM " + store.schema + ".pending") == "0");
+    CHECK(fields[3].name == "Date");
+    CHECK(fixture.upstream.value("SELECT committed_owner = owner FROM " + fixture.schema + ".records") == "t");
+    CHECK(fixture.upstream.value("SELECT count(*) FROM " + fixture.schema + ".pending") == "0");
 
-    // Whatever the proxy saw of this attempt, the committed answer stands.
-    CHECK(changed(store.client.complete(completion_of(hold_of(claim), "something else"))) == WriteResult::committed);
-    CHECK(changed(store.client.mark_unknown(hold_of(claim), "broke off")) == WriteResult::committed);
-    CHECK(changed(store.client.release(hold_of(claim))) == WriteResult::committed);
-    CHECK(found(store.client.lookup(claim.id)).response->body == "paid");
+    // The committed response takes precedence over any later write by the proxy.
+    CHECK(write_status(fixture.client.complete(make_completion(make_token(claim), "something else"))) ==
+          WriteResult::committed);
+    CHECK(write_status(fixture.client.mark_unknown(make_token(claim), "connection closed")) == WriteResult::committed);
+    CHECK(write_status(fixture.client.release(make_token(claim))) == WriteResult::committed);
+    CHECK(require_record(fixture.client.lookup(claim.id)).response->body == "paid");
 }
 
-TEST_CASE("a business transaction that rolls back leaves the key as it was") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
-    REQUIRE(store.upstream.run("BEGIN").empty());
-    REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
-    REQUIRE(store.upstream.run("ROLLBACK").empty());
-    CHECK(found(store.client.lookup(claim.id)).state == State::in_flight);
-    CHECK(changed(store.client.complete(completion_of(hold_of(claim), "by the proxy"))) == WriteResult::applied);
+TEST_CASE("rolling back the upstream's transaction leaves the record in flight") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
+    REQUIRE(fixture.upstream.run("BEGIN").empty());
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
+    REQUIRE(fixture.upstream.run("ROLLBACK").empty());
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::in_flight);
+    CHECK(write_status(fixture.client.complete(make_completion(make_token(claim), "by the proxy"))) ==
+          WriteResult::applied);
 }
 
-TEST_CASE("an attempt that was taken over cannot commit its business change", "[R66][R68]") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
+TEST_CASE("a superseded attempt cannot commit its transaction", "[R66][R68]") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
 
-    SECTION("taken over before it says anything") {
-        store.take_over(claim);
-        REQUIRE(store.upstream.run("BEGIN").empty());
-        REQUIRE(store.upstream.run(store.pay()).empty());
-        CHECK(store.upstream.run(store.complete(token_of(claim))) == refused);
-        store.upstream.run("COMMIT");
+    SECTION("takeover before complete()") {
+        fixture.take_over(claim);
+        REQUIRE(fixture.upstream.run("BEGIN").empty());
+        REQUIRE(fixture.upstream.run(fixture.pay()).empty());
+        CHECK(fixture.upstream.run(fixture.complete(attempt_token(claim))) == attempt_rejected);
+        fixture.upstream.run("COMMIT");
     }
-    SECTION("taken over between its last word and its commit") {
-        REQUIRE(store.upstream.run("BEGIN").empty());
-        REQUIRE(store.upstream.run(store.pay()).empty());
-        REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
-        store.take_over(claim);
-        CHECK(store.upstream.run("COMMIT") == refused);
+    SECTION("takeover between complete() and the commit") {
+        REQUIRE(fixture.upstream.run("BEGIN").empty());
+        REQUIRE(fixture.upstream.run(fixture.pay()).empty());
+        REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
+        fixture.take_over(claim);
+        CHECK(fixture.upstream.run("COMMIT") == attempt_rejected);
     }
-    CHECK(store.payments() == "0");
-    CHECK(found(store.client.lookup(claim.id)).state == State::in_flight);
+    CHECK(fixture.payments() == "0");
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("a transaction that did its work twice commits once") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
-    for (const char* expected : {"", refused}) {
-        store.upstream.run("BEGIN");
-        store.upstream.run(store.pay());
-        const auto said = store.upstream.run(store.complete(token_of(claim)));
-        CHECK(said == expected);
-        store.upstream.run("COMMIT");
+TEST_CASE("a second transaction with the same token is rejected") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
+    for (const char* expected : {"", attempt_rejected}) {
+        fixture.upstream.run("BEGIN");
+        fixture.upstream.run(fixture.pay());
+        const auto sqlstate = fixture.upstream.run(fixture.complete(attempt_token(claim)));
+        CHECK(sqlstate == expected);
+        fixture.upstream.run("COMMIT");
     }
-    CHECK(store.payments() == "1");
+    CHECK(fixture.payments() == "1");
 }
 
-TEST_CASE("nobody waits for a long business transaction") {
-    Shared store;
-    auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
-    REQUIRE(store.upstream.run("BEGIN").empty());
-    REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
+TEST_CASE("an open upstream transaction does not block renewals, claims or rotation") {
+    SharedDatabase fixture;
+    auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
+    REQUIRE(fixture.upstream.run("BEGIN").empty());
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
 
-    // The lease is renewed, other keys go on, generations turn: a statement that had to wait would wait for ever here.
-    CHECK(changed(store.client.renew(hold_of(claim), 60s)) == WriteResult::applied);
-    claimed(store.client.claim(claim_of(id_of(2))));
+    // The transaction stays open during these calls, so any call that waited for it would never finish.
+    CHECK(write_status(fixture.client.renew(make_token(claim), 60s)) == WriteResult::applied);
+    require_claimed(fixture.client.claim(make_claim(make_id(2))));
     UpstreamSession other;
-    CHECK(other.value("SELECT " + store.schema + ".turn_generation(1, clock_timestamp())") == "t");
-    CHECK(changed(store.client.renew(hold_of(claim), 60s)) == WriteResult::applied);
+    CHECK(other.value("SELECT " + fixture.schema + ".turn_generation(1, clock_timestamp())") == "t");
+    CHECK(write_status(fixture.client.renew(make_token(claim), 60s)) == WriteResult::applied);
 
-    REQUIRE(store.upstream.run("COMMIT").empty());
-    CHECK(found(store.client.lookup(claim.id)).state == State::completed);
-    CHECK(other.value("SELECT string_agg(slot::text, ',') FROM " + store.schema + ".records WHERE id = '\\x" +
+    REQUIRE(fixture.upstream.run("COMMIT").empty());
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
+    CHECK(other.value("SELECT string_agg(slot::text, ',') FROM " + fixture.schema + ".records WHERE id = '\\x" +
                       base::to_hex(claim.id) + "'") == "1");
 }
 
-TEST_CASE("a transaction with a snapshot of its own is told to try again when the record moved on meanwhile") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
+TEST_CASE("a rotation causes a retryable serialization failure at higher isolation levels") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
     const std::string level = GENERATE("REPEATABLE READ", "SERIALIZABLE");
-    REQUIRE(store.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
-    REQUIRE(store.upstream.run(store.pay()).empty());
-    REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
+    REQUIRE(fixture.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
+    REQUIRE(fixture.upstream.run(fixture.pay()).empty());
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
     UpstreamSession other;
-    REQUIRE(other.value("SELECT " + store.schema + ".turn_generation(1, clock_timestamp())") == "t");
-    CHECK(store.upstream.run("COMMIT") == "40001");
+    REQUIRE(other.value("SELECT " + fixture.schema + ".turn_generation(1, clock_timestamp())") == "t");
+    CHECK(fixture.upstream.run("COMMIT") == "40001");
 
-    REQUIRE(store.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
-    REQUIRE(store.upstream.run(store.pay()).empty());
-    REQUIRE(store.upstream.run(store.complete(token_of(claim))).empty());
-    CHECK(store.upstream.run("COMMIT").empty());
-    CHECK(store.payments() == "1");
-    CHECK(found(store.client.lookup(claim.id)).state == State::completed);
+    REQUIRE(fixture.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
+    REQUIRE(fixture.upstream.run(fixture.pay()).empty());
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
+    CHECK(fixture.upstream.run("COMMIT").empty());
+    CHECK(fixture.payments() == "1");
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
 }
 
-TEST_CASE("a role that may call the functions can do nothing else", "[R39]") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    const auto other = claim_of(id_of(2));
-    claimed(store.client.claim(claim));
-    claimed(store.client.claim(other));
-    const auto role = "app_" + store.schema;
-    REQUIRE(store.upstream.run("CREATE ROLE " + role + " LOGIN; GRANT USAGE ON SCHEMA " + store.schema + " TO " + role)
-                .empty());
+TEST_CASE("the upstream's role can access records only through the functions and a valid token", "[R39]") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    const auto other = make_claim(make_id(2));
+    require_claimed(fixture.client.claim(claim));
+    require_claimed(fixture.client.claim(other));
+    const auto role = "app_" + fixture.schema;
+    REQUIRE(
+        fixture.upstream.run("CREATE ROLE " + role + " LOGIN; GRANT USAGE ON SCHEMA " + fixture.schema + " TO " + role)
+            .empty());
 
     UpstreamSession app(role);
-    CHECK(app.run(store.complete(token_of(claim))) == "42501");  // not without the right
+    CHECK(app.run(fixture.complete(attempt_token(claim))) == "42501");  // EXECUTE is not granted yet
     for (const char* function : {"complete(text, integer, jsonb, bytea)", "checkpoint(text, text, jsonb)",
                                  "recovery_point(text)", "derived_key(text, text)"})
-        REQUIRE(
-            store.upstream.run("GRANT EXECUTE ON FUNCTION " + store.schema + "." + function + " TO " + role).empty());
+        REQUIRE(fixture.upstream.run("GRANT EXECUTE ON FUNCTION " + fixture.schema + "." + function + " TO " + role)
+                    .empty());
 
     for (const char* table : {"records", "records_0", "responses_0", "chunks", "requests", "checkpoints", "pending",
                               "generations", "withdrawn"}) {
         CAPTURE(table);
-        CHECK(app.run("SELECT * FROM " + store.schema + "." + table) == "42501");
-        CHECK(app.run("TRUNCATE " + store.schema + "." + table) != "");
+        CHECK(app.run("SELECT * FROM " + fixture.schema + "." + table) == "42501");
+        CHECK(app.run("TRUNCATE " + fixture.schema + "." + table) != "");
     }
-    // Names of the caller's own do not lead the functions astray.
+    // The caller's temporary tables must not shadow the tables that the functions use.
     REQUIRE(app.run("CREATE TEMP TABLE records (id bytea, owner bytea, attempt int, state int, created_at timestamptz);"
                     "CREATE TEMP TABLE pending (id bytea, owner bytea, attempt int, head bytea, body bytea)")
                 .empty());
-    REQUIRE(app.run(store.complete(token_of(claim))).empty());
-    CHECK(found(store.client.lookup(claim.id)).state == State::completed);
+    REQUIRE(app.run(fixture.complete(attempt_token(claim))).empty());
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
 
-    // The token is the only way in: altered in any place it is none.
-    const auto good = token_of(other);
-    for (std::size_t at = 0; at < good.size(); ++at) {
+    // Changing any character invalidates the token.
+    const auto good = attempt_token(other);
+    for (std::size_t index = 0; index < good.size(); ++index) {
         auto bad = good;
-        bad[at] = bad[at] == 'A' ? 'B' : 'A';
-        CAPTURE(at);
-        CHECK(app.run(store.complete(bad)) == refused);
+        bad[index] = bad[index] == 'A' ? 'B' : 'A';
+        CAPTURE(index);
+        CHECK(app.run(fixture.complete(bad)) == attempt_rejected);
     }
     for (const auto* bad : {"", "x", "'' OR true"})
-        CHECK(app.run("SELECT " + store.schema + ".derived_key($$" + bad + "$$, 'x')") == refused);
-    CHECK(app.run(store.complete(good)).empty());
-    store.upstream.run("DROP OWNED BY " + role + "; DROP ROLE " + role);
+        CHECK(app.run("SELECT " + fixture.schema + ".derived_key($$" + bad + "$$, 'x')") == attempt_rejected);
+    CHECK(app.run(fixture.complete(good)).empty());
+    fixture.upstream.run("DROP OWNED BY " + role + "; DROP ROLE " + role);
 }
 
-TEST_CASE("a large committed body is read piece by piece") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
-    constexpr std::size_t piece_bytes = 262'144;
-    const auto sql = "SELECT " + store.schema + ".complete('" + token_of(claim) +
+TEST_CASE("a large body committed by the upstream is stored in chunks") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
+    constexpr std::size_t chunk_bytes = 262'144;
+    const auto sql = "SELECT " + fixture.schema + ".complete('" + attempt_token(claim) +
                      "', 200, '{\"Content-Type\":\"text/plain\"}', convert_to(repeat('0123456789', 60000), 'UTF8'))";
-    REQUIRE(store.upstream.run(sql) == "");
-    const auto record = found(store.client.lookup(claim.id));
+    REQUIRE(fixture.upstream.run(sql) == "");
+    const auto record = require_record(fixture.client.lookup(claim.id));
     REQUIRE(record.response);
     CHECK(record.response->body_bytes == 600'000);
     REQUIRE(record.response->chunks == 3);
     std::string body;
-    for (std::uint32_t index = 0; index < 3; ++index) body += *piece(store.client.get_chunk(record, index));
+    for (std::uint32_t index = 0; index < 3; ++index) body += *chunk_data(fixture.client.get_chunk(record, index));
     REQUIRE(body.size() == 600'000);
-    CHECK(body.substr(piece_bytes - 4, 10) == "0123456789");
+    CHECK(body.substr(chunk_bytes - 4, 10) == "0123456789");
 }
 
-TEST_CASE("a checkpoint of one attempt is the next one's recovery point") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    const auto created_ms = claimed(store.client.claim(claim)).created_ms;
-    const auto point = [&](const store::Claim& of, std::uint32_t attempt) {
-        return store.upstream.value("SELECT name || ' ' || state::text FROM " + store.schema + ".recovery_point('" +
-                                    token_of(of, attempt) + "')");
+TEST_CASE("an attempt's checkpoint is the recovery point of the next attempt") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    const auto created_ms = require_claimed(fixture.client.claim(claim)).created_ms;
+    const auto recovery_point = [&](const store::Claim& owner, std::uint32_t attempt) {
+        return fixture.upstream.value("SELECT name || ' ' || state::text FROM " + fixture.schema + ".recovery_point('" +
+                                      attempt_token(owner, attempt) + "')");
     };
-    const auto reach = [&](const store::Claim& of, std::uint32_t attempt, const std::string& name) {
-        return store.upstream.run("SELECT " + store.schema + ".checkpoint('" + token_of(of, attempt) + "', '" + name +
-                                  "', '{\"ride\": 7}')");
+    const auto checkpoint = [&](const store::Claim& owner, std::uint32_t attempt, const std::string& name) {
+        return fixture.upstream.run("SELECT " + fixture.schema + ".checkpoint('" + attempt_token(owner, attempt) +
+                                    "', '" + name + "', '{\"ride\": 7}')");
     };
-    CHECK(point(claim, 1) == "no row");
-    REQUIRE(reach(claim, 1, "RIDE_CREATED").empty());
-    CHECK(point(claim, 1) == "RIDE_CREATED {\"ride\": 7}");
+    CHECK(recovery_point(claim, 1) == "no row");
+    REQUIRE(checkpoint(claim, 1, "RIDE_CREATED").empty());
+    CHECK(recovery_point(claim, 1) == "RIDE_CREATED {\"ride\": 7}");
 
-    const auto next = store.take_over(claim);
-    CHECK(reach(claim, 1, "CHARGE_CREATED") == refused);
-    CHECK(point(next, 2) == "RIDE_CREATED {\"ride\": 7}");
+    const auto next = fixture.take_over(claim);
+    CHECK(checkpoint(claim, 1, "CHARGE_CREATED") == attempt_rejected);
+    CHECK(recovery_point(next, 2) == "RIDE_CREATED {\"ride\": 7}");
     const auto from_proxy =
-        run(store.client.io, store.client.store->execute(store::GetCheckpoint{claim.id, created_ms}));
+        run(fixture.client.io, fixture.client.store->execute(store::GetCheckpoint{claim.id, created_ms}));
     REQUIRE(from_proxy.has_value());
     REQUIRE(*from_proxy);
     CHECK((*from_proxy)->name == "RIDE_CREATED");
 
-    const auto derived = [&](const store::Claim& of, std::uint32_t attempt, const char* name) {
-        return store.upstream.value("SELECT " + store.schema + ".derived_key('" + token_of(of, attempt) + "', '" +
-                                    name + "')");
+    const auto derive_key = [&](const store::Claim& owner, std::uint32_t attempt, const char* name) {
+        return fixture.upstream.value("SELECT " + fixture.schema + ".derived_key('" + attempt_token(owner, attempt) +
+                                      "', '" + name + "')");
     };
-    const auto charge = derived(next, 2, "charge");
+    const auto charge = derive_key(next, 2, "charge");
     CHECK(charge.size() == 36);
     CHECK(charge[14] == '8');
-    CHECK(derived(next, 2, "charge") == charge);
-    CHECK(derived(next, 2, "e-mail") != charge);
+    CHECK(derive_key(next, 2, "charge") == charge);
+    CHECK(derive_key(next, 2, "e-mail") != charge);
 }
 
-TEST_CASE("what HTTP cannot carry is refused before anything is written") {
-    Shared store;
-    const auto claim = claim_of(id_of(1));
-    claimed(store.client.claim(claim));
-    const auto with = [&](const std::string& arguments) {
-        return store.upstream.run("SELECT " + store.schema + ".complete('" + token_of(claim) + "', " + arguments + ")");
+TEST_CASE("complete() rejects an invalid HTTP response without changing the record") {
+    SharedDatabase fixture;
+    const auto claim = make_claim(make_id(1));
+    require_claimed(fixture.client.claim(claim));
+    const auto complete_with = [&](const std::string& arguments) {
+        return fixture.upstream.run("SELECT " + fixture.schema + ".complete('" + attempt_token(claim) + "', " +
+                                    arguments + ")");
     };
-    CHECK(with("100, '[]', ''") == "22023");
-    CHECK(with("600, '[]', ''") == "22023");
-    CHECK(with("204, '[]', 'x'") == "22023");
-    CHECK(with("200, '[[\"a b\", \"x\"]]', ''") == "22023");
-    CHECK(with("200, '[[\"X\", \"a\\r\\nSet-Cookie: b\"]]', ''") == "22023");
-    CHECK(with("200, '[\"X\"]', ''") == "22023");
-    CHECK(found(store.client.lookup(claim.id)).state == State::in_flight);
-    // What frames a message or belongs to a connection is the proxy's to make.
-    CHECK(with("200, '{\"Content-Length\": \"99\", \"Connection\": \"close\", \"Date\": \"Thu, 01 Jan 1970 00:00:00 "
-               "GMT\"}', ''")
+    CHECK(complete_with("100, '[]', ''") == "22023");
+    CHECK(complete_with("600, '[]', ''") == "22023");
+    CHECK(complete_with("204, '[]', 'x'") == "22023");
+    CHECK(complete_with("200, '[[\"a b\", \"x\"]]', ''") == "22023");
+    CHECK(complete_with("200, '[[\"X\", \"a\\r\\nSet-Cookie: b\"]]', ''") == "22023");
+    CHECK(complete_with("200, '[\"X\"]', ''") == "22023");
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::in_flight);
+    // Framing and hop-by-hop headers are dropped, because the proxy generates them.
+    CHECK(complete_with(
+              "200, '{\"Content-Length\": \"99\", \"Connection\": \"close\", \"Date\": \"Thu, 01 Jan 1970 00:00:00 "
+              "GMT\"}', ''")
               .empty());
-    const auto fields = found(store.client.lookup(claim.id)).response->fields;
+    const auto fields = require_record(fixture.client.lookup(claim.id)).response->fields;
     REQUIRE(fields.size() == 1);
     CHECK(fields[0] == http::FieldView{"Date", "Thu, 01 Jan 1970 00:00:00 GMT"});
 }

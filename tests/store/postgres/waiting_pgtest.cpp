@@ -1,4 +1,4 @@
-// Commits that a real PostgreSQL does not finish: what waits for a standby that never comes (R57, R70).
+// Tests commits that hang because PostgreSQL waits for an unavailable synchronous standby.
 #include <thread>
 
 #include "support/catch.hpp"
@@ -19,8 +19,8 @@ std::unique_ptr<store::Database> open(const std::string& url, std::chrono::milli
     return store::open_database(options);
 }
 
-/// From now on every commit on this server waits for a standby of that name; an empty one: for none.
-void wait_for_standby(const PostgresServer& server, const std::string& name) {
+/// Makes every later commit wait for the named standby. An empty name disables synchronous replication.
+void set_synchronous_standby(const PostgresServer& server, const std::string& name) {
     server.query("ALTER SYSTEM SET synchronous_standby_names = '" + name + "'");
     server.query("SELECT pg_reload_conf()");
     const auto deadline = Clock::now() + 20s;
@@ -29,69 +29,69 @@ void wait_for_standby(const PostgresServer& server, const std::string& name) {
     if (!name.empty()) server.query("CHECKPOINT");
 }
 
-std::string sessions_that_wait() { return "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
+std::string waiting_sessions_sql() { return "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"; }
 
-void until_claimed(Client& client, std::uint32_t number) {
+void wait_until_available(Client& client, std::uint32_t number) {
     const auto deadline = Clock::now() + 30s;
-    while (!client.claim(claim_of(id_of(number)))) REQUIRE(Clock::now() < deadline);
+    while (!client.claim(make_claim(make_id(number)))) REQUIRE(Clock::now() < deadline);
 }
 
-TEST_CASE("a claim whose session was made to give up waiting for the standby is not granted", "[R57]") {
+TEST_CASE("a claim is uncertain if its wait for the standby is cancelled", "[R57]") {
     PostgresServer server;
     const auto database = open(server.url(), 20s);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
-    until_claimed(client, 1);
-    wait_for_standby(server, "nobody");
-    // The server then reports success, and warns that it is none.
+    wait_until_available(client, 1);
+    set_synchronous_standby(server, "missing");
+    // After the cancellation, the server reports a successful commit and only warns that it was not replicated.
     std::jthread administrator([&] {
         const auto deadline = Clock::now() + 15s;
-        while (server.query("SELECT bool_or(pg_cancel_backend(pid)) " + sessions_that_wait()) != "t")
+        while (server.query("SELECT bool_or(pg_cancel_backend(pid)) " + waiting_sessions_sql()) != "t")
             if (Clock::now() > deadline) return;
     });
-    const auto outcome = client.claim(claim_of(id_of(2)));
+    const auto outcome = client.claim(make_claim(make_id(2)));
     REQUIRE(outcome.has_error());
     CHECK(outcome.error().certainty == StoreError::Certainty::uncertain);
     CHECK(outcome.error().detail.find("standby") != std::string::npos);
-    wait_for_standby(server, "");
-    until_claimed(client, 3);
+    set_synchronous_standby(server, "");
+    wait_until_available(client, 3);
 }
 
-TEST_CASE("sessions that go on waiting in the server are few however long it lasts", "[R70]") {
+TEST_CASE("the number of sessions left waiting on the server is limited", "[R70]") {
     PostgresServer server;
     const auto database = open(server.url(), 500ms);  // Each session must connect and reach its commit in this time.
     REQUIRE(open(server.url(), 5s)->migrate().has_value());
     Client client(*database);
-    until_claimed(client, 1);
-    wait_for_standby(server, "nobody");
-    // Until it says so; then it keeps to that.
+    wait_until_available(client, 1);
+    set_synchronous_standby(server, "missing");
+    // Claim until the backend reaches its limit, and then check that further claims open no more sessions.
     const auto deadline = Clock::now() + 30s;
     std::uint32_t number = 10;
-    for (bool keeps_away = false; !keeps_away; ++number) {
+    for (bool limit_reached = false; !limit_reached; ++number) {
         REQUIRE(Clock::now() < deadline);
-        const auto outcome = client.claim(claim_of(id_of(number)));
+        const auto outcome = client.claim(make_claim(make_id(number)));
         REQUIRE(outcome.has_error());
-        keeps_away = outcome.error().detail.find("still has not answered") != std::string::npos;
+        limit_reached = outcome.error().detail.find("too many timed-out queries") != std::string::npos;
     }
     for (const auto until = Clock::now() + 1s; Clock::now() < until; ++number)
-        REQUIRE(client.claim(claim_of(id_of(number))).has_error());
-    const auto waiting = std::stoi(server.query("SELECT count(*) " + sessions_that_wait()));
+        REQUIRE(client.claim(make_claim(make_id(number))).has_error());
+    const auto waiting = std::stoi(server.query("SELECT count(*) " + waiting_sessions_sql()));
     CHECK(waiting == 4);
-    wait_for_standby(server, "");
-    until_claimed(client, 100'000);
+    set_synchronous_standby(server, "");
+    wait_until_available(client, 100'000);
 }
 
-TEST_CASE("where commits hang the next server of the list is tried", "[R70]") {
-    PostgresServer replaced;  // a primary that was replaced and does not know: its standby follows another one now
+TEST_CASE("the next server is tried if commits hang", "[R70]") {
+    PostgresServer replaced;  // a former primary whose standby now follows the new primary
     PostgresServer current;
     for (const auto* server : {&replaced, &current}) REQUIRE(open(server->url(), 5s)->migrate().has_value());
-    wait_for_standby(replaced, "gone");
+    set_synchronous_standby(replaced, "missing");
     const auto url = "postgresql://postgres@127.0.0.1:" + std::to_string(replaced.port()) +
                      ",127.0.0.1:" + std::to_string(current.port()) + "/postgres";
     const auto database = open(url, 500ms);
     Client client(*database);
-    REQUIRE(client.claim(claim_of(id_of(1))).has_error());
-    until_claimed(client, 2);
+    REQUIRE(client.claim(make_claim(make_id(1))).has_error());
+    wait_until_available(client, 2);
     CHECK(current.query("SELECT count(*) > 0 FROM pg_stat_activity WHERE application_name = 'oncegate'") == "t");
 }
 

@@ -1,5 +1,5 @@
-// The embedded store's file among others: one process at a time, for its owner alone, and never one that was taken
-// away; what a disk without room leaves possible.
+// Tests the protection of the SQLite file: exclusive use by one process, permissions, and the detection of a corrupt,
+// removed or replaced file.
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -19,14 +19,14 @@ namespace fs = std::filesystem;
 using store::StoreError;
 using namespace std::chrono_literals;
 
-class Folder {
+class TempDirectory {
  public:
-    Folder() {
+    TempDirectory() {
         std::string pattern = (fs::temp_directory_path() / "oncegate-file-XXXXXX").string();
         REQUIRE(::mkdtemp(pattern.data()) != nullptr);
         path = pattern;
     }
-    ~Folder() { fs::remove_all(path); }
+    ~TempDirectory() { fs::remove_all(path); }
     fs::path path;
 };
 
@@ -37,51 +37,51 @@ std::unique_ptr<store::Database> open(const fs::path& file, std::chrono::millise
     return store::open_database(options);
 }
 
-bool says(const std::string& complaint, const std::string& what) {
-    INFO(complaint);
-    CHECK(complaint.find(what) != std::string::npos);
-    return complaint.find(what) != std::string::npos;
+bool check_contains(const std::string& error, const std::string& expected) {
+    INFO(error);
+    CHECK(error.find(expected) != std::string::npos);
+    return error.find(expected) != std::string::npos;
 }
 
-TEST_CASE("whoever begins a database is told where it is", "[R57]") {
-    const Folder folder;
-    const auto before = fs::current_path();
-    fs::current_path(folder.path);
+TEST_CASE("created_path returns the absolute path only for a new database", "[R57]") {
+    const TempDirectory directory;
+    const auto original_path = fs::current_path();
+    fs::current_path(directory.path);
     auto database = open("a.db");
-    fs::current_path(before);
+    fs::current_path(original_path);
     REQUIRE(database->migrate().has_value());
-    CHECK(database->begun() == (fs::canonical(folder.path) / "a.db").string());
+    CHECK(database->created_path() == (fs::canonical(directory.path) / "a.db").string());
     database.reset();
-    database = open(folder.path / "a.db");
+    database = open(directory.path / "a.db");
     REQUIRE(database->migrate().has_value());
-    CHECK(database->begun().empty());
+    CHECK(database->created_path().empty());
 }
 
-TEST_CASE("a second holder of the file is refused and told who has it", "[R57]") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("opening a locked database fails with an error that identifies the lock holder", "[R57]") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     auto first = open(file);
     REQUIRE(first->migrate().has_value());
     const auto second = open(file, 50ms);
     const auto holder = file.string() + " is in use by process " + std::to_string(::getpid()) + " on ";
-    says(test::message_of(second->migrate()), holder);
-    says(test::message_of(second->check()), holder);
+    check_contains(test::error_message(second->migrate()), holder);
+    check_contains(test::error_message(second->check()), holder);
     {
         Client client(*second);
-        const auto outcome = client.claim(claim_of(id_of(1)));
+        const auto outcome = client.claim(make_claim(make_id(1)));
         REQUIRE(outcome.has_error());
         CHECK(outcome.error().kind == StoreError::Kind::unreachable);
         CHECK(outcome.error().certainty == StoreError::Certainty::not_applied);
         first.reset();
-        claimed(client.claim(claim_of(id_of(1))));
+        require_claimed(client.claim(make_claim(make_id(1))));
     }
     CHECK(second->check().has_value());
 }
 
-TEST_CASE("every commit is on the disk before it is one", "[R57]") {
-    const Folder folder;
-    REQUIRE(store::prepare_file(folder.path / "a.db").has_value());
-    auto connection = store::SqliteConnection::open(folder.path / "a.db", 2s);
+TEST_CASE("connections use WAL mode with synchronous commits", "[R57]") {
+    const TempDirectory directory;
+    REQUIRE(store::prepare_file(directory.path / "a.db").has_value());
+    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
     REQUIRE(connection.has_value());
     auto level = connection->prepare("PRAGMA synchronous");
     REQUIRE(level->step() == SQLITE_ROW);
@@ -91,145 +91,145 @@ TEST_CASE("every commit is on the disk before it is one", "[R57]") {
     CHECK(mode->bytes(0) == "wal");
 }
 
-TEST_CASE("another name of the same file is the same file") {
-    const Folder folder;
-    const auto first = open(folder.path / "a.db");
+TEST_CASE("the file lock also applies through a symbolic link") {
+    const TempDirectory directory;
+    const auto first = open(directory.path / "a.db");
     REQUIRE(first->migrate().has_value());
-    fs::create_symlink(folder.path / "a.db", folder.path / "b.db");
-    says(test::message_of(open(folder.path / "b.db", 50ms)->check()), "is in use by");
+    fs::create_symlink(directory.path / "a.db", directory.path / "b.db");
+    check_contains(test::error_message(open(directory.path / "b.db", 50ms)->check()), "is in use by");
 }
 
-TEST_CASE("whoever waits for the file gets it when its holder is killed") {
-    const Folder folder;
-    const auto file = (folder.path / "a.db").string();
+TEST_CASE("the file lock is released when its holder is killed") {
+    const TempDirectory directory;
+    const auto file = (directory.path / "a.db").string();
     int ready[2];
     REQUIRE(::pipe(ready) == 0);
     const auto child = ::fork();
     if (child == 0) {
-        store::SqliteFile held(file);
-        const bool got = held.hold(0ms).has_value();
-        if (::write(ready[1], got ? "y" : "n", 1) != 1) ::_exit(1);
+        store::SqliteFile holder(file);
+        const bool acquired = holder.acquire(0ms).has_value();
+        if (::write(ready[1], acquired ? "y" : "n", 1) != 1) ::_exit(1);
         for (;;) ::pause();
     }
-    char got = 0;
-    REQUIRE(::read(ready[0], &got, 1) == 1);
-    CHECK(got == 'y');
-    store::SqliteFile waiting(file);
-    says(test::message_of(waiting.hold(0ms)), "process " + std::to_string(child));
+    char acquired = 0;
+    REQUIRE(::read(ready[0], &acquired, 1) == 1);
+    CHECK(acquired == 'y');
+    store::SqliteFile waiter(file);
+    check_contains(test::error_message(waiter.acquire(0ms)), "process " + std::to_string(child));
     ::kill(child, SIGKILL);
-    CHECK(waiting.hold(20s).has_value());
+    CHECK(waiter.acquire(20s).has_value());
     ::waitpid(child, nullptr, 0);
     ::close(ready[0]);
     ::close(ready[1]);
 }
 
-TEST_CASE("a file that everybody may read is refused and the words say what to do") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("a world-readable database is rejected with a hint to run chmod") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     REQUIRE(open(file)->migrate().has_value());
     ::chmod(file.c_str(), 0644);
-    const auto complaint = test::message_of(open(file)->check());
-    says(complaint, "mode 0644");
-    says(complaint, "chmod 0600");
-    ::chmod(file.c_str(), 0640);  // a group for backups is the operator's choice
+    const auto error = test::error_message(open(file)->check());
+    check_contains(error, "mode 0644");
+    check_contains(error, "chmod 0600");
+    ::chmod(file.c_str(), 0640);  // group access is allowed, for example for backups
     CHECK(open(file)->check().has_value());
 }
 
-TEST_CASE("what is not a database file is named") {
-    const Folder folder;
-    fs::create_directory(folder.path / "folder.db");
-    says(test::message_of(open(folder.path / "folder.db")->check()),
-         (folder.path / "folder.db").string() + ": it is a folder");
-    const auto garbage = folder.path / "garbage.db";
+TEST_CASE("a directory or a file that is not a database is rejected with its path") {
+    const TempDirectory directory;
+    fs::create_directory(directory.path / "folder.db");
+    check_contains(test::error_message(open(directory.path / "folder.db")->check()),
+                   (directory.path / "folder.db").string() + " is a directory; set store.url");
+    const auto garbage = directory.path / "garbage.db";
     REQUIRE(store::prepare_file(garbage).has_value());
     std::ofstream(garbage) << std::string(8192, 'x');
-    says(test::message_of(open(garbage)->check()), garbage.string() + ": file is not a database");
-    says(test::message_of(open(garbage)->migrate()), garbage.string() + ": file is not a database");
+    check_contains(test::error_message(open(garbage)->check()), garbage.string() + ": file is not a database");
+    check_contains(test::error_message(open(garbage)->migrate()), garbage.string() + ": file is not a database");
 }
 
-TEST_CASE("a damaged database is said to be damaged and nothing is granted") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("a claim on a corrupt database fails with an error that includes the path") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     REQUIRE(open(file)->migrate().has_value());
     fs::resize_file(file, 4096);
     const auto database = open(file);
     Client client(*database);
-    const auto outcome = client.claim(claim_of(id_of(1)));
+    const auto outcome = client.claim(make_claim(make_id(1)));
     REQUIRE(outcome.has_error());
-    says(outcome.error().detail, file.string());
+    check_contains(outcome.error().detail, file.string());
 }
 
-TEST_CASE("a file that this process may not write is named", "[R57]") {
-    if (::geteuid() != 0) return;  // only root can become somebody else
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("a database without write permission is rejected with its path", "[R57]") {
+    if (::geteuid() != 0) return;  // switching to another user requires root
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     REQUIRE(open(file)->migrate().has_value());
-    ::chmod(folder.path.c_str(), 0777);
+    ::chmod(directory.path.c_str(), 0777);
     ::chmod(file.c_str(), 0640);
     fs::remove(file.string() + "-lock");
     REQUIRE(::chown(file.c_str(), 0, 65534) == 0);
     const auto child = ::fork();
     if (child == 0) {
         if (::setgid(65534) != 0 || ::setuid(65534) != 0) ::_exit(3);
-        const auto complaint = test::message_of(open(file)->check());
-        ::_exit(complaint.find("a.db: this process may not write it") != std::string::npos ? 0 : 1);
+        const auto error = test::error_message(open(file)->check());
+        ::_exit(error.find("a.db: no write permission") != std::string::npos ? 0 : 1);
     }
     int status = 0;
     ::waitpid(child, &status, 0);
     CHECK(status == 0);
 }
 
-TEST_CASE("nothing is recorded in a file that was taken away", "[R57]") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("claims fail after the database file is removed or replaced", "[R57]") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     const auto database = open(file);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
-    claimed(client.claim(claim_of(id_of(1))));
+    require_claimed(client.claim(make_claim(make_id(1))));
     const bool replaced = GENERATE(false, true);
-    fs::rename(file, folder.path / "away.db");
+    fs::rename(file, directory.path / "moved.db");
     if (replaced) REQUIRE(store::prepare_file(file).has_value());
     for (std::uint32_t number = 2; number < 4; ++number) {
-        const auto outcome = client.claim(claim_of(id_of(number)));
+        const auto outcome = client.claim(make_claim(make_id(number)));
         REQUIRE(outcome.has_error());
         CHECK(outcome.error().kind == StoreError::Kind::unreachable);
-        says(outcome.error().detail, "was removed or replaced while in use");
+        check_contains(outcome.error().detail, "was removed or replaced while in use");
     }
-    says(test::message_of(database->migrate()), "was removed or replaced");
+    check_contains(test::error_message(database->migrate()), "was removed or replaced");
     CHECK(fs::exists(file) == replaced);
-    fs::rename(folder.path / "away.db", file);
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == core::State::in_flight);
+    fs::rename(directory.path / "moved.db", file);
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
 }
 
-TEST_CASE("what was granted survives the loss of the log's name", "[R57]") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("committed claims survive the removal of the WAL file", "[R57]") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     const auto database = open(file);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
-    claimed(client.claim(claim_of(id_of(1))));
+    require_claimed(client.claim(make_claim(make_id(1))));
     fs::remove(file.string() + "-wal");
-    const auto outcome = client.claim(claim_of(id_of(2)));
+    const auto outcome = client.claim(make_claim(make_id(2)));
     REQUIRE(outcome.has_error());
     CHECK(outcome.error().certainty == StoreError::Certainty::uncertain);
-    CHECK(standing(client.claim(claim_of(id_of(1)))).state == core::State::in_flight);
-    claimed(client.claim(claim_of(id_of(3))));
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
+    require_claimed(client.claim(make_claim(make_id(3))));
 }
 
-TEST_CASE("replays go on while another process is writing", "[R70]") {
-    const Folder folder;
-    const auto file = folder.path / "a.db";
+TEST_CASE("replays continue while another connection holds the write lock", "[R70]") {
+    const TempDirectory directory;
+    const auto file = directory.path / "a.db";
     const auto database = open(file, 10s);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
-    const auto claim = claim_of(id_of(1));
-    claimed(client.claim(claim));
-    REQUIRE(changed(client.complete(completion_of(hold_of(claim), "body"))) == store::WriteResult::applied);
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "body"))) == store::WriteResult::applied);
     auto other = store::SqliteConnection::open(file, 2s);
     REQUIRE(other->run("BEGIN IMMEDIATE") == SQLITE_OK);
-    const auto begun = std::chrono::steady_clock::now();
-    CHECK(standing(client.claim(claim_of(id_of(1)))).response->body == "body");
-    CHECK(std::chrono::steady_clock::now() - begun < 5s);
+    const auto start = std::chrono::steady_clock::now();
+    CHECK(require_existing(client.claim(make_claim(make_id(1)))).response->body == "body");
+    CHECK(std::chrono::steady_clock::now() - start < 5s);
     REQUIRE(other->run("ROLLBACK") == SQLITE_OK);
 }
 

@@ -1,6 +1,5 @@
 #pragma once
-// Both ends of one loopback connection: ours is what the code under test gets, theirs is driven by the test in the same
-// thread.
+// Both ends of a loopback connection. The code under test uses `local`, and the test controls `remote`.
 
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
@@ -12,16 +11,16 @@ namespace oncegate::test {
 
 class ConnectedPair {
  public:
-    explicit ConnectedPair(boost::asio::io_context& io) : theirs(-1), ours(open(io, theirs)) {}
+    explicit ConnectedPair(boost::asio::io_context& io) : remote(-1), local(open(io, remote)) {}
 
-    RawSocket theirs;
-    net::BufferedStream ours;
+    RawSocket remote;
+    net::BufferedStream local;
 
  private:
-    static std::unique_ptr<net::Stream> open(boost::asio::io_context& io, RawSocket& theirs) {
+    static std::unique_ptr<net::Stream> open(boost::asio::io_context& io, RawSocket& remote) {
         using boost::asio::ip::tcp;
         net::TcpAcceptor acceptor(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
-        theirs = RawSocket::connect(acceptor.local_endpoint().port());
+        remote = RawSocket::connect(acceptor.local_endpoint().port());
         return net::make_socket_stream(acceptor.accept());
     }
 };

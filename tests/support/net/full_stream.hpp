@@ -1,5 +1,5 @@
 #pragma once
-// A stream whose socket is full when the test says so.
+// Simulates a full socket send buffer.
 
 #include <chrono>
 #include <memory>
@@ -10,47 +10,47 @@
 
 namespace oncegate::test {
 
-/// A stream that has no room for writes while the test says so.
+/// Wraps a stream. While `full` is true, try_write() returns would_block and wait_writable() does not complete.
 class FullStream : public net::Stream {
  public:
-    FullStream(std::unique_ptr<net::Stream> below, const bool& full)
-        : below_(std::move(below)), full_(full), pause_(below_->executor()) {}
+    FullStream(std::unique_ptr<net::Stream> inner, const bool& full)
+        : inner_(std::move(inner)), full_(full), poll_timer_(inner_->executor()) {}
 
-    net::IoResult try_write(boost::asio::const_buffer from) override {
-        if (!full_) return below_->try_write(from);
-        net::IoResult nothing;
-        nothing.error = boost::asio::error::would_block;
-        return nothing;
+    net::IoResult try_write(boost::asio::const_buffer buffer) override {
+        if (!full_) return inner_->try_write(buffer);
+        net::IoResult result;
+        result.error = boost::asio::error::would_block;
+        return result;
     }
     Task<error_code> wait_writable() override {
         while (full_) {
-            pause_.expires_after(std::chrono::milliseconds(1));
-            co_await pause_.async_wait(use_task);
+            poll_timer_.expires_after(std::chrono::milliseconds(1));
+            co_await poll_timer_.async_wait(use_task);
         }
         co_return error_code();
     }
-    net::IoResult try_read(boost::asio::mutable_buffer into) override { return below_->try_read(into); }
-    Task<error_code> wait_readable() override { return below_->wait_readable(); }
-    Task<net::IoResult> read_some(boost::asio::mutable_buffer into) override { return below_->read_some(into); }
-    Task<net::IoResult> write(std::span<const boost::asio::const_buffer> pieces) override {
-        return below_->write(pieces);
+    net::IoResult try_read(boost::asio::mutable_buffer buffer) override { return inner_->try_read(buffer); }
+    Task<error_code> wait_readable() override { return inner_->wait_readable(); }
+    Task<net::IoResult> read_some(boost::asio::mutable_buffer buffer) override { return inner_->read_some(buffer); }
+    Task<net::IoResult> write(std::span<const boost::asio::const_buffer> buffers) override {
+        return inner_->write(buffers);
     }
-    void deadline(net::milliseconds limit) override { below_->deadline(limit); }
-    void no_deadline() override { below_->no_deadline(); }
-    void cancel() override { below_->cancel(); }
-    void shutdown_send() override { below_->shutdown_send(); }
-    void close() override { below_->close(); }
-    void reset() override { below_->reset(); }
-    bool is_idle() override { return below_->is_idle(); }
-    std::uint64_t bytes_written() const override { return below_->bytes_written(); }
-    const std::string& peer_address() const override { return below_->peer_address(); }
-    void set_peer_address(std::string address) override { below_->set_peer_address(std::move(address)); }
-    Executor executor() override { return below_->executor(); }
+    void deadline(net::milliseconds timeout) override { inner_->deadline(timeout); }
+    void no_deadline() override { inner_->no_deadline(); }
+    void cancel() override { inner_->cancel(); }
+    void shutdown_send() override { inner_->shutdown_send(); }
+    void close() override { inner_->close(); }
+    void reset() override { inner_->reset(); }
+    bool is_idle() override { return inner_->is_idle(); }
+    std::uint64_t bytes_written() const override { return inner_->bytes_written(); }
+    const std::string& peer_address() const override { return inner_->peer_address(); }
+    void set_peer_address(std::string address) override { inner_->set_peer_address(std::move(address)); }
+    Executor executor() override { return inner_->executor(); }
 
  private:
-    std::unique_ptr<net::Stream> below_;
+    std::unique_ptr<net::Stream> inner_;
     const bool& full_;
-    Timer pause_;
+    Timer poll_timer_;
 };
 
 }  // namespace oncegate::test

@@ -16,9 +16,9 @@ namespace oncegate::test {
 
 namespace {
 
-constexpr int patience_ms = 20'000;
+constexpr int accept_timeout_ms = 20'000;
 
-sockaddr_un address_of(const std::string& path) {
+sockaddr_un unix_address(const std::string& path) {
     sockaddr_un address{};
     address.sun_family = AF_UNIX;
     path.copy(address.sun_path, sizeof address.sun_path - 1);
@@ -28,33 +28,33 @@ sockaddr_un address_of(const std::string& path) {
 }  // namespace
 
 ListeningSocket ListeningSocket::tcp(const char* address, std::uint16_t port) {
-    ListeningSocket made;
-    made.descriptor_ = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ListeningSocket listener;
+    listener.descriptor_ = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in bound{};
     bound.sin_family = AF_INET;
     bound.sin_port = htons(port);
     ::inet_pton(AF_INET, address, &bound.sin_addr);
     socklen_t size = sizeof bound;
     auto* generic = reinterpret_cast<sockaddr*>(&bound);
-    if (::bind(made.descriptor_, generic, size) != 0 || ::listen(made.descriptor_, 16) != 0 ||
-        ::getsockname(made.descriptor_, generic, &size) != 0)
+    if (::bind(listener.descriptor_, generic, size) != 0 || ::listen(listener.descriptor_, 16) != 0 ||
+        ::getsockname(listener.descriptor_, generic, &size) != 0)
         throw PeerFailure(std::string("bind: ") + std::strerror(errno));
-    made.port_ = ntohs(bound.sin_port);
-    return made;
+    listener.port_ = ntohs(bound.sin_port);
+    return listener;
 }
 
 ListeningSocket ListeningSocket::unix_domain(int backlog) {
-    ListeningSocket made;
+    ListeningSocket listener;
     std::string pattern = "/tmp/oncegate-socket-XXXXXX";
     if (::mkdtemp(pattern.data()) == nullptr) throw PeerFailure("mkdtemp");
-    made.directory_ = pattern;
-    made.path_ = made.directory_ + "/app.sock";
-    made.descriptor_ = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    const sockaddr_un address = address_of(made.path_);
-    if (::bind(made.descriptor_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
-        ::listen(made.descriptor_, backlog) != 0)
+    listener.directory_ = pattern;
+    listener.path_ = listener.directory_ + "/app.sock";
+    listener.descriptor_ = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const sockaddr_un address = unix_address(listener.path_);
+    if (::bind(listener.descriptor_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
+        ::listen(listener.descriptor_, backlog) != 0)
         throw PeerFailure(std::string("bind: ") + std::strerror(errno));
-    return made;
+    return listener;
 }
 
 ListeningSocket::ListeningSocket(ListeningSocket&& other) noexcept
@@ -73,13 +73,13 @@ ListeningSocket::~ListeningSocket() {
 }
 
 RawSocket ListeningSocket::accept() {
-    pollfd waiting{descriptor_, POLLIN, 0};
-    if (::poll(&waiting, 1, patience_ms) != 1) throw PeerFailure("nobody connected");
+    pollfd poll_entry{descriptor_, POLLIN, 0};
+    if (::poll(&poll_entry, 1, accept_timeout_ms) != 1) throw PeerFailure("timed out waiting for a connection");
     return RawSocket(::accept4(descriptor_, nullptr, nullptr, SOCK_CLOEXEC));
 }
 
-void ListeningSocket::fill_queue() {
-    const sockaddr_un address = address_of(path_);
+void ListeningSocket::fill_backlog() {
+    const sockaddr_un address = unix_address(path_);
     for (;;) {
         const int descriptor = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
         queued_.push_back(descriptor);

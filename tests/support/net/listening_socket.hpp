@@ -1,6 +1,6 @@
 #pragma once
-// A socket that listens where a test says, an address of the loopback net or a path, and accepts when the test says.
-// The system completes connects to it by itself until its queue is full.
+// A listening loopback or unix socket that accepts only when the test calls accept(). Until then, the kernel completes
+// incoming connections as long as the listen backlog is not full.
 
 #include <cstdint>
 #include <string>
@@ -12,9 +12,9 @@ namespace oncegate::test {
 
 class ListeningSocket {
  public:
-    /// `port` 0: a free one.
+    /// Listens on an IPv4 address. Port 0 selects a free port.
     static ListeningSocket tcp(const char* address, std::uint16_t port);
-    /// In a directory of its own. `backlog`: how many connects the system completes beyond the first.
+    /// Listens on a unix socket in a new temporary directory. The kernel queues up to `backlog` + 1 connections.
     static ListeningSocket unix_domain(int backlog = 16);
     ~ListeningSocket();
     ListeningSocket(ListeningSocket&& other) noexcept;
@@ -23,11 +23,11 @@ class ListeningSocket {
     std::uint16_t port() const { return port_; }
     const std::string& path() const { return path_; }
 
-    /// Waits for a client; throws PeerFailure when none comes.
+    /// Waits for a client. Throws PeerFailure on timeout.
     RawSocket accept();
 
-    /// Makes a unix socket's queue full: the next connect is not completed before an accept().
-    void fill_queue();
+    /// Fills the listen backlog of a unix socket, so that no further connect succeeds until accept() is called.
+    void fill_backlog();
 
  private:
     ListeningSocket() = default;
@@ -35,7 +35,7 @@ class ListeningSocket {
     std::uint16_t port_ = 0;
     std::string directory_;
     std::string path_;
-    std::vector<int> queued_;  ///< connected for nothing but to fill the queue
+    std::vector<int> queued_;  ///< Client sockets that fill the backlog.
 };
 
 }  // namespace oncegate::test

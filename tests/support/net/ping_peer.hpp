@@ -1,5 +1,5 @@
 #pragma once
-// The smallest conversation there is, for tests of pools: "ping" is answered with "pong".
+// A minimal protocol for connection pool tests: the client sends "ping" and the server replies with "pong".
 
 #include <array>
 #include <boost/asio/buffer.hpp>
@@ -12,8 +12,8 @@
 
 namespace oncegate::test {
 
-/// A script: answers until the client is gone.
-inline void answer_pings(RawSocket& client) {
+/// A ScriptedPeer script that replies to pings until the client disconnects.
+inline void serve_pings(RawSocket& client) {
     try {
         while (true) {
             client.expect("ping");
@@ -25,18 +25,18 @@ inline void answer_pings(RawSocket& client) {
 
 inline Task<std::string> ping(upstream::PooledConnection& connection) {
     const std::string text = "ping";
-    const std::array<boost::asio::const_buffer, 1> pieces{boost::asio::buffer(text)};
-    co_await connection.connection().stream().write(pieces);
+    const std::array<boost::asio::const_buffer, 1> buffers{boost::asio::buffer(text)};
+    co_await connection.connection().stream().write(buffers);
     while (connection.connection().buffered().size() < 4) {
         const auto read = co_await connection.connection().fill(100);
         if (read.error) break;
     }
-    std::string answer(connection.connection().buffered());
-    connection.connection().consume(answer.size());
-    co_return answer;
+    std::string response(connection.connection().buffered());
+    connection.connection().consume(response.size());
+    co_return response;
 }
 
-/// An upstream of ports on loopback.
+/// Returns pool options with one loopback server for each port.
 inline upstream::PoolOptions loopback_upstream(const std::vector<std::uint16_t>& ports) {
     upstream::PoolOptions options;
     for (const auto port : ports) {

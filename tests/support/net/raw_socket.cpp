@@ -18,11 +18,11 @@ namespace oncegate::test {
 
 namespace {
 
-constexpr std::chrono::seconds limit{20};
+constexpr std::chrono::seconds raw_socket_timeout{20};
 
-[[noreturn]] void fail(const std::string& what) {
+[[noreturn]] void fail(const std::string& operation) {
     const int error = errno;
-    throw PeerFailure(what + ": " + std::strerror(error), error);
+    throw PeerFailure(operation + ": " + std::strerror(error), error);
 }
 
 std::string lower(std::string text) {
@@ -41,25 +41,26 @@ void Gate::open() {
 
 void Gate::wait() {
     std::unique_lock lock(mutex_);
-    if (!changed_.wait_for(lock, limit, [&] { return open_; })) throw PeerFailure("the gate stayed closed");
+    if (!changed_.wait_for(lock, raw_socket_timeout, [&] { return open_; }))
+        throw PeerFailure("timed out waiting for the gate to open");
 }
 
 RawSocket::RawSocket(int descriptor) : descriptor_(descriptor) {
-    const timeval patience{limit.count(), 0};
+    const timeval timeout{raw_socket_timeout.count(), 0};
     const int on = 1;
-    ::setsockopt(descriptor_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    ::setsockopt(descriptor_, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+    ::setsockopt(descriptor_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    ::setsockopt(descriptor_, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
     ::setsockopt(descriptor_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
 }
 
 RawSocket::~RawSocket() { close(); }
 
 RawSocket::RawSocket(RawSocket&& other) noexcept
-    : descriptor_(std::exchange(other.descriptor_, -1)), held_(std::move(other.held_)) {}
+    : descriptor_(std::exchange(other.descriptor_, -1)), buffer_(std::move(other.buffer_)) {}
 
 RawSocket& RawSocket::operator=(RawSocket&& other) noexcept {
     std::swap(descriptor_, other.descriptor_);
-    std::swap(held_, other.held_);
+    std::swap(buffer_, other.buffer_);
     return *this;
 }
 
@@ -77,58 +78,58 @@ RawSocket RawSocket::connect(std::uint16_t port) {
 
 void RawSocket::send(std::string_view bytes) {
     while (!bytes.empty()) {
-        const auto taken = ::send(descriptor_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
-        if (taken < 0 && errno == EINTR) continue;
-        if (taken < 0) fail("send");
-        bytes.remove_prefix(static_cast<std::size_t>(taken));
+        const auto sent = ::send(descriptor_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
+        if (sent < 0 && errno == EINTR) continue;
+        if (sent < 0) fail("send");
+        bytes.remove_prefix(static_cast<std::size_t>(sent));
     }
 }
 
 void RawSocket::send_slowly(std::string_view bytes) {
-    for (std::size_t at = 0; at < bytes.size(); ++at) send(bytes.substr(at, 1));
+    for (std::size_t pos = 0; pos < bytes.size(); ++pos) send(bytes.substr(pos, 1));
 }
 
 bool RawSocket::fill() {
-    std::array<char, 16384> piece;
+    std::array<char, 16384> chunk;
     while (true) {
-        const auto got = ::recv(descriptor_, piece.data(), piece.size(), 0);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0) fail("receive");
-        held_.append(piece.data(), static_cast<std::size_t>(got));
-        return got > 0;
+        const auto received = ::recv(descriptor_, chunk.data(), chunk.size(), 0);
+        if (received < 0 && errno == EINTR) continue;
+        if (received < 0) fail("receive");
+        buffer_.append(chunk.data(), static_cast<std::size_t>(received));
+        return received > 0;
     }
 }
 
 std::string RawSocket::read(std::size_t bytes) {
-    while (held_.size() < bytes) {
-        if (!fill()) throw PeerFailure("the connection ended early, after: " + held_);
+    while (buffer_.size() < bytes) {
+        if (!fill()) throw PeerFailure("unexpected end of input; received: " + buffer_);
     }
-    std::string out = held_.substr(0, bytes);
-    held_.erase(0, bytes);
+    std::string out = buffer_.substr(0, bytes);
+    buffer_.erase(0, bytes);
     return out;
 }
 
-std::string RawSocket::read_until(std::string_view mark) {
-    while (held_.find(mark) == std::string::npos) {
-        if (!fill()) throw PeerFailure("the connection ended early, after: " + held_);
+std::string RawSocket::read_until(std::string_view delimiter) {
+    while (buffer_.find(delimiter) == std::string::npos) {
+        if (!fill()) throw PeerFailure("unexpected end of input; received: " + buffer_);
     }
-    return read(held_.find(mark) + mark.size());
+    return read(buffer_.find(delimiter) + delimiter.size());
 }
 
 void RawSocket::expect(std::string_view bytes) {
-    const std::string got = read(bytes.size());
-    if (got != bytes) throw PeerFailure("expected: " + std::string(bytes) + "\nreceived: " + got);
+    const std::string actual = read(bytes.size());
+    if (actual != bytes) throw PeerFailure("expected: " + std::string(bytes) + "\nreceived: " + actual);
 }
 
 std::string RawSocket::read_all() {
     while (fill()) {
     }
-    return std::exchange(held_, {});
+    return std::exchange(buffer_, {});
 }
 
 RawSocket::End RawSocket::wait_end() {
     try {
-        while (fill()) held_.clear();
+        while (fill()) buffer_.clear();
     } catch (const PeerFailure& failure) {
         if (failure.error == ECONNRESET || failure.error == EPIPE) return End::reset;
         throw;
@@ -141,8 +142,8 @@ RawSocket::Message RawSocket::read_message() {
     message.head = read_head();
     const std::string head = lower(message.head);
     constexpr std::string_view length = "\r\ncontent-length: ";
-    if (const auto at = head.find(length); at != std::string::npos) {
-        message.body = read(std::stoul(head.substr(at + length.size())));
+    if (const auto pos = head.find(length); pos != std::string::npos) {
+        message.body = read(std::stoul(head.substr(pos + length.size())));
     } else if (head.find("\r\ntransfer-encoding: chunked\r\n") != std::string::npos) {
         std::string line;
         do {
@@ -163,14 +164,14 @@ void RawSocket::close() {
 }
 
 void RawSocket::reset() {
-    const linger at_once{1, 0};
-    ::setsockopt(descriptor_, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+    const linger no_linger{1, 0};
+    ::setsockopt(descriptor_, SOL_SOCKET, SO_LINGER, &no_linger, sizeof no_linger);
     close();
 }
 
 void RawSocket::shrink_receive_buffer() {
-    const int smallest = 1;
-    ::setsockopt(descriptor_, SOL_SOCKET, SO_RCVBUF, &smallest, sizeof smallest);
+    const int min_size = 1;
+    ::setsockopt(descriptor_, SOL_SOCKET, SO_RCVBUF, &min_size, sizeof min_size);
 }
 
 std::uint16_t RawSocket::local_port() const {

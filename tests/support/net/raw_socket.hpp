@@ -1,6 +1,6 @@
 #pragma once
-// A TCP socket for tests that speaks bytes, not HTTP: blocking calls that throw PeerFailure instead of waiting for
-// ever. Independent of Asio, so that the code under test is not checked by itself.
+// A blocking TCP socket for byte-level tests. Calls throw PeerFailure after a timeout. It does not use Asio, so it is
+// independent of the code under test.
 
 #include <chrono>
 #include <condition_variable>
@@ -12,17 +12,17 @@
 
 namespace oncegate::test {
 
-/// Something a script expected did not happen.
+/// Thrown when a test peer gets an I/O error, a timeout or unexpected data.
 struct PeerFailure : std::runtime_error {
-    explicit PeerFailure(const std::string& what, int number = 0) : std::runtime_error(what), error(number) {}
-    int error;  ///< errno, where the system said no
+    explicit PeerFailure(const std::string& message, int code = 0) : std::runtime_error(message), error(code) {}
+    int error;  ///< The errno value if a system call failed, otherwise 0.
 };
 
-/// Holds a script until the test lets it go on.
+/// A latch that blocks one thread until another thread opens it.
 class Gate {
  public:
     void open();
-    /// Throws PeerFailure when it is not opened in time.
+    /// Waits until the gate is open. Throws PeerFailure on timeout.
     void wait();
 
  private:
@@ -33,47 +33,47 @@ class Gate {
 
 class RawSocket {
  public:
-    /// How the other side ended the connection.
+    /// How the peer closed the connection.
     enum class End { closed, reset };
 
-    /// Takes an open descriptor.
+    /// Takes ownership of `descriptor`.
     explicit RawSocket(int descriptor);
     ~RawSocket();
     RawSocket(RawSocket&& other) noexcept;
     RawSocket& operator=(RawSocket&& other) noexcept;
 
-    /// A client of 127.0.0.1:`port`.
+    /// Connects to 127.0.0.1:`port`.
     static RawSocket connect(std::uint16_t port);
 
     void send(std::string_view bytes);
-    /// One byte a packet.
+    /// Sends one byte per packet.
     void send_slowly(std::string_view bytes);
 
-    /// Exactly so many bytes.
+    /// Reads exactly `bytes` bytes.
     std::string read(std::size_t bytes);
-    /// Up to and including `mark`.
-    std::string read_until(std::string_view mark);
-    /// A message head with its empty line.
+    /// Reads up to and including `delimiter`.
+    std::string read_until(std::string_view delimiter);
+    /// Reads an HTTP message head, including the final empty line.
     std::string read_head() { return read_until("\r\n\r\n"); }
-    /// Throws when the next bytes differ.
+    /// Reads `bytes.size()` bytes and throws PeerFailure if they differ from `bytes`.
     void expect(std::string_view bytes);
-    /// Everything up to the end; a reset throws.
+    /// Reads until the peer closes the connection. Throws PeerFailure on a reset.
     std::string read_all();
-    /// Reads and drops until the connection ends, and tells how.
+    /// Discards input until the connection ends, and returns whether it was closed or reset.
     End wait_end();
-    /// A message with Content-Length or chunked framing: the head, and the body with its chunk framing as received.
+    /// An HTTP message as it was received. A chunked body still contains its framing.
     struct Message {
         std::string head;
         std::string body;
     };
     Message read_message();
 
-    /// No more bytes from here; reading goes on.
+    /// Shuts down the sending direction. Reads still work.
     void half_close();
     void close();
-    /// Closes with a reset.
+    /// Closes the connection with a TCP reset.
     void reset();
-    /// Makes the receive buffer as small as the system allows: the other side soon cannot write.
+    /// Minimizes the receive buffer, so that the peer's writes block sooner.
     void shrink_receive_buffer();
 
     std::uint16_t local_port() const;
@@ -82,7 +82,7 @@ class RawSocket {
     bool fill();
 
     int descriptor_ = -1;
-    std::string held_;  ///< received and not yet asked for
+    std::string buffer_;  ///< Received bytes that the test has not read yet.
 };
 
 }  // namespace oncegate::test

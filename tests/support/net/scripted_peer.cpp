@@ -14,7 +14,7 @@ namespace oncegate::test {
 
 namespace {
 
-/// A socket bound to a free port of 127.0.0.1, and that port.
+/// Binds a socket to a free port on 127.0.0.1. Returns the descriptor and the port.
 std::pair<int, std::uint16_t> bind_loopback() {
     const int descriptor = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in address{};
@@ -30,8 +30,8 @@ std::pair<int, std::uint16_t> bind_loopback() {
 }  // namespace
 
 ScriptedPeer::ScriptedPeer(std::vector<Script> scripts) : scripts_(std::move(scripts)) {
-    std::tie(listening_, port_) = bind_loopback();
-    if (::listen(listening_, 128) != 0) throw PeerFailure("listen");
+    std::tie(descriptor_, port_) = bind_loopback();
+    if (::listen(descriptor_, 128) != 0) throw PeerFailure("listen");
     acceptor_ = std::thread([this] { accept_all(); });
 }
 
@@ -39,10 +39,10 @@ ScriptedPeer::~ScriptedPeer() { stop(); }
 
 void ScriptedPeer::accept_all() {
     while (true) {
-        const int descriptor = ::accept4(listening_, nullptr, nullptr, SOCK_CLOEXEC);
+        const int descriptor = ::accept4(descriptor_, nullptr, nullptr, SOCK_CLOEXEC);
         if (descriptor < 0) return;
-        const auto number = static_cast<std::size_t>(accepted_++);
-        const Script& script = scripts_[std::min(number, scripts_.size() - 1)];
+        const auto index = static_cast<std::size_t>(accepted_++);
+        const Script& script = scripts_[std::min(index, scripts_.size() - 1)];
         threads_.emplace_back([this, descriptor, &script] { serve(descriptor, script); });
     }
 }
@@ -59,9 +59,9 @@ void ScriptedPeer::serve(int descriptor, const Script& script) {
 
 void ScriptedPeer::stop() {
     if (!acceptor_.joinable()) return;
-    ::shutdown(listening_, SHUT_RDWR);
+    ::shutdown(descriptor_, SHUT_RDWR);
     acceptor_.join();
-    ::close(listening_);
+    ::close(descriptor_);
     for (auto& thread : threads_) thread.join();
 }
 
@@ -70,27 +70,27 @@ void ScriptedPeer::finish() {
     if (failure_) std::rethrow_exception(std::exchange(failure_, nullptr));
 }
 
-RefusingPort::RefusingPort() { std::tie(bound_, port_) = bind_loopback(); }
+RefusingPort::RefusingPort() { std::tie(descriptor_, port_) = bind_loopback(); }
 
-RefusingPort::~RefusingPort() { ::close(bound_); }
+RefusingPort::~RefusingPort() { ::close(descriptor_); }
 
 SilentPort::SilentPort() {
-    std::tie(listening_, port_) = bind_loopback();
-    if (::listen(listening_, 0) != 0) throw PeerFailure("listen");
+    std::tie(descriptor_, port_) = bind_loopback();
+    if (::listen(descriptor_, 0) != 0) throw PeerFailure("listen");
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port_);
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     for (int i = 0; i < 4; ++i) {
         queued_.push_back(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-        // Not blocking: that it is only under way is what is wanted.
+        // The non-blocking connect only needs to occupy the backlog, so its result is irrelevant.
         std::ignore = ::connect(queued_.back(), reinterpret_cast<const sockaddr*>(&address), sizeof address);
     }
 }
 
 SilentPort::~SilentPort() {
     for (const int descriptor : queued_) ::close(descriptor);
-    ::close(listening_);
+    ::close(descriptor_);
 }
 
 }  // namespace oncegate::test

@@ -1,6 +1,5 @@
 #pragma once
-// A server on loopback that does exactly what a test tells it: each connection it accepts runs the script on a thread
-// of its own.
+// A loopback server that runs a test-supplied script for each connection, on a separate thread.
 //
 //     ScriptedPeer upstream([](RawSocket& client) {
 //         client.read_message();
@@ -8,9 +7,9 @@
 //         client.reset();
 //     });
 //     ... use upstream.port() ...
-//     upstream.finish();     // rethrows what went wrong in a script
+//     upstream.finish();     // Rethrows the first exception from a script.
 //
-// Scripts may differ by connection: ScriptedPeer peer({first, second}); the last one serves all that follow.
+// ScriptedPeer peer({first, second}) uses one script per connection, and the last script for all further connections.
 
 #include <atomic>
 #include <exception>
@@ -29,14 +28,14 @@ class ScriptedPeer {
 
     explicit ScriptedPeer(Script script) : ScriptedPeer(std::vector<Script>{std::move(script)}) {}
     explicit ScriptedPeer(std::vector<Script> scripts);
-    /// Stops accepting and waits for the scripts; what went wrong in them is lost unless finish() was called.
+    /// Stops accepting and waits for the scripts. Unlike finish(), it ignores their exceptions.
     ~ScriptedPeer();
     ScriptedPeer(const ScriptedPeer&) = delete;
     ScriptedPeer& operator=(const ScriptedPeer&) = delete;
 
     std::uint16_t port() const { return port_; }
 
-    /// Connections accepted so far.
+    /// Returns the number of connections accepted so far.
     int connections() const { return accepted_; }
 
     /// Stops accepting, waits for all scripts, and rethrows the first failure.
@@ -48,7 +47,7 @@ class ScriptedPeer {
     void stop();
 
     std::vector<Script> scripts_;
-    int listening_ = -1;
+    int descriptor_ = -1;
     std::uint16_t port_ = 0;
     std::atomic<int> accepted_ = 0;
     std::mutex mutex_;
@@ -57,7 +56,7 @@ class ScriptedPeer {
     std::thread acceptor_;
 };
 
-/// A port on loopback that refuses connections, kept from others while the object lives.
+/// Reserves a loopback port that refuses connections.
 class RefusingPort {
  public:
     RefusingPort();
@@ -67,11 +66,11 @@ class RefusingPort {
     std::uint16_t port() const { return port_; }
 
  private:
-    int bound_ = -1;
+    int descriptor_ = -1;
     std::uint16_t port_ = 0;
 };
 
-/// A port on loopback that gives no answer to a connect: its queue is full and nobody accepts.
+/// A loopback port on which connection attempts time out, because its listen backlog is full.
 class SilentPort {
  public:
     SilentPort();
@@ -81,7 +80,7 @@ class SilentPort {
     std::uint16_t port() const { return port_; }
 
  private:
-    int listening_ = -1;
+    int descriptor_ = -1;
     std::uint16_t port_ = 0;
     std::vector<int> queued_;
 };

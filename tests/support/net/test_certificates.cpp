@@ -25,13 +25,13 @@ struct Free {
 template <class T>
 using Owned = std::unique_ptr<T, Free>;
 
-void require_success(bool fine, const char* what) {
-    if (!fine) throw std::runtime_error(std::string("test certificates: ").append(what));
+void require_success(bool ok, const char* subject) {
+    if (!ok) throw std::runtime_error(std::string("cannot generate test certificates; failed step: ").append(subject));
 }
 
-EVP_PKEY* make_key(CertificateWish::Key kind) {
-    if (kind == CertificateWish::Key::rsa) return EVP_RSA_gen(2048);
-    if (kind == CertificateWish::Key::ed25519) return EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
+EVP_PKEY* make_key(CertificateSpec::Key kind) {
+    if (kind == CertificateSpec::Key::rsa) return EVP_RSA_gen(2048);
+    if (kind == CertificateSpec::Key::ed25519) return EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
     return EVP_EC_gen("P-256");
 }
 
@@ -42,7 +42,7 @@ void add_extension(X509* certificate, X509* issuer, int kind, const std::string&
     require_success(extension && X509_add_ext(certificate, extension.get(), -1) == 1, "extension");
 }
 
-void name_it(X509* certificate, const std::string& common_name) {
+void set_subject(X509* certificate, const std::string& common_name) {
     X509_NAME* subject = X509_get_subject_name(certificate);
     const auto add = [&](const char* field, const std::string& value) {
         X509_NAME_add_entry_by_txt(subject, field, MBSTRING_UTF8, reinterpret_cast<const unsigned char*>(value.data()),
@@ -52,10 +52,10 @@ void name_it(X509* certificate, const std::string& common_name) {
     if (!common_name.empty()) add("CN", common_name);
 }
 
-std::string joined(const std::vector<std::string>& names) {
-    std::string all;
-    for (const auto& name : names) all.append(all.empty() ? "" : ",").append(name);
-    return all;
+std::string join_names(const std::vector<std::string>& names) {
+    std::string result;
+    for (const auto& name : names) result.append(result.empty() ? "" : ",").append(name);
+    return result;
 }
 
 Owned<std::FILE> create(const std::string& path) {
@@ -69,26 +69,26 @@ Owned<std::FILE> create(const std::string& path) {
 struct TestAuthority::Signer {
     enum class Use { authority, leaf };
 
-    /// `issuer` null: signed by itself.
-    Signer(const CertificateWish& wish, const Signer* issuer, Use use)
-        : key(make_key(wish.key)), certificate(X509_new()) {
+    /// Generates a key and a certificate. The certificate is self-signed if `issuer` is null.
+    Signer(const CertificateSpec& spec, const Signer* issuer, Use use)
+        : key(make_key(spec.key)), certificate(X509_new()) {
         static std::atomic<long> serial{1};
-        X509* made = certificate.get();
-        require_success(key && made != nullptr, "memory");
-        X509_set_version(made, X509_VERSION_3);
-        ASN1_INTEGER_set(X509_get_serialNumber(made), ::getpid() * 1000L + serial++);
-        X509_gmtime_adj(X509_getm_notBefore(made), std::chrono::seconds(wish.valid_from).count());
-        X509_gmtime_adj(X509_getm_notAfter(made), std::chrono::seconds(wish.valid_to).count());
-        X509_set_pubkey(made, key.get());
-        name_it(made, wish.common_name);
-        X509* parent = issuer != nullptr ? issuer->certificate.get() : made;
-        X509_set_issuer_name(made, X509_get_subject_name(parent));
-        add_extension(made, parent, NID_basic_constraints, use == Use::authority ? "critical,CA:TRUE" : "CA:FALSE");
-        add_extension(made, parent, NID_subject_key_identifier, "hash");
-        if (!wish.names.empty()) add_extension(made, parent, NID_subject_alt_name, joined(wish.names));
-        EVP_PKEY* signing = issuer != nullptr ? issuer->key.get() : key.get();
-        const bool hashes_itself = EVP_PKEY_get_base_id(signing) == EVP_PKEY_ED25519;
-        require_success(X509_sign(made, signing, hashes_itself ? nullptr : EVP_sha256()) > 0, "signature");
+        X509* x509 = certificate.get();
+        require_success(key && x509 != nullptr, "memory");
+        X509_set_version(x509, X509_VERSION_3);
+        ASN1_INTEGER_set(X509_get_serialNumber(x509), ::getpid() * 1000L + serial++);
+        X509_gmtime_adj(X509_getm_notBefore(x509), std::chrono::seconds(spec.valid_from).count());
+        X509_gmtime_adj(X509_getm_notAfter(x509), std::chrono::seconds(spec.valid_to).count());
+        X509_set_pubkey(x509, key.get());
+        set_subject(x509, spec.common_name);
+        X509* parent = issuer != nullptr ? issuer->certificate.get() : x509;
+        X509_set_issuer_name(x509, X509_get_subject_name(parent));
+        add_extension(x509, parent, NID_basic_constraints, use == Use::authority ? "critical,CA:TRUE" : "CA:FALSE");
+        add_extension(x509, parent, NID_subject_key_identifier, "hash");
+        if (!spec.names.empty()) add_extension(x509, parent, NID_subject_alt_name, join_names(spec.names));
+        EVP_PKEY* signing_key = issuer != nullptr ? issuer->key.get() : key.get();
+        const bool has_builtin_digest = EVP_PKEY_get_base_id(signing_key) == EVP_PKEY_ED25519;
+        require_success(X509_sign(x509, signing_key, has_builtin_digest ? nullptr : EVP_sha256()) > 0, "signature");
     }
 
     Owned<EVP_PKEY> key;
@@ -99,9 +99,9 @@ TestAuthority::TestAuthority(const std::string& common_name) {
     std::string name = (std::filesystem::temp_directory_path() / "oncegate-certificates-XXXXXX").string();
     require_success(::mkdtemp(name.data()) != nullptr, "directory");
     directory_ = name;
-    CertificateWish wish;
-    wish.common_name = common_name;
-    root_ = std::make_unique<Signer>(wish, nullptr, Signer::Use::authority);
+    CertificateSpec spec;
+    spec.common_name = common_name;
+    root_ = std::make_unique<Signer>(spec, nullptr, Signer::Use::authority);
     certificate_ = next_path(".crt");
     PEM_write_X509(create(certificate_).get(), root_->certificate.get());
 }
@@ -111,8 +111,8 @@ TestAuthority::~TestAuthority() {
     std::filesystem::remove_all(directory_, ignored);
 }
 
-std::string TestAuthority::next_path(const std::string& ending) const {
-    return (directory_ / std::to_string(files_++).append(ending)).string();
+std::string TestAuthority::next_path(const std::string& extension) const {
+    return (directory_ / std::to_string(files_++).append(extension)).string();
 }
 
 CertificateFiles TestAuthority::write(const Signer& leaf, const Signer* intermediate) const {
@@ -124,16 +124,16 @@ CertificateFiles TestAuthority::write(const Signer& leaf, const Signer* intermed
     return files;
 }
 
-CertificateFiles TestAuthority::issue(const CertificateWish& wish) const {
-    const Signer leaf(wish, root_.get(), Signer::Use::leaf);
+CertificateFiles TestAuthority::issue(const CertificateSpec& spec) const {
+    const Signer leaf(spec, root_.get(), Signer::Use::leaf);
     return write(leaf, nullptr);
 }
 
-CertificateFiles TestAuthority::issue_by_intermediate(const CertificateWish& wish) const {
-    CertificateWish between;
-    between.common_name = "Intermediate";
-    const Signer intermediate(between, root_.get(), Signer::Use::authority);
-    const Signer leaf(wish, &intermediate, Signer::Use::leaf);
+CertificateFiles TestAuthority::issue_with_intermediate(const CertificateSpec& spec) const {
+    CertificateSpec intermediate_spec;
+    intermediate_spec.common_name = "Intermediate";
+    const Signer intermediate(intermediate_spec, root_.get(), Signer::Use::authority);
+    const Signer leaf(spec, &intermediate, Signer::Use::leaf);
     return write(leaf, &intermediate);
 }
 
@@ -148,19 +148,19 @@ std::string TestAuthority::encrypted_key(const CertificateFiles& files) const {
     return path;
 }
 
-std::string TestAuthority::write_file(const std::string& content) const {
+std::string TestAuthority::write_file(const std::string& contents) const {
     const std::string path = next_path(".pem");
-    std::ofstream(path) << content;
+    std::ofstream(path) << contents;
     return path;
 }
 
-std::string content_of(const std::string& path) {
-    std::ostringstream all;
-    all << std::ifstream(path).rdbuf();
-    return all.str();
+std::string read_pem_file(const std::string& path) {
+    std::ostringstream result;
+    result << std::ifstream(path).rdbuf();
+    return result.str();
 }
 
-std::string fingerprint_of(const std::string& path) {
+std::string certificate_fingerprint(const std::string& path) {
     const Owned<std::FILE> file(std::fopen(path.c_str(), "r"));
     const Owned<X509> certificate(PEM_read_X509(file.get(), nullptr, nullptr, nullptr));
     require_success(certificate != nullptr, "certificate");
@@ -171,9 +171,9 @@ std::string fingerprint_of(const std::string& path) {
     OPENSSL_free(der);
     std::string text;
     for (const unsigned char byte : digest) {
-        char two[3];
-        std::snprintf(two, sizeof two, "%02x", byte);
-        text += two;
+        char hex[3];
+        std::snprintf(hex, sizeof hex, "%02x", byte);
+        text += hex;
     }
     return text;
 }

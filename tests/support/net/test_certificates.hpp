@@ -1,6 +1,6 @@
 #pragma once
-// Certificates made when a test runs, in a directory that goes with the object: no key is ever kept. Made with
-// OpenSSL's own functions, so that the code under test is not checked by itself.
+// Generates certificates at test time, in a temporary directory that the destructor removes, so no private key
+// persists. It calls OpenSSL directly and is independent of the code under test.
 
 #include <chrono>
 #include <filesystem>
@@ -16,13 +16,13 @@ struct CertificateFiles {
     std::string private_key;
 };
 
-/// What a certificate is to say.
-struct CertificateWish {
+/// The properties of a certificate to generate.
+struct CertificateSpec {
     enum class Key { ecdsa, rsa, ed25519 };
     std::string common_name;
     std::vector<std::string> names{};  ///< "DNS:a.example", "IP:127.0.0.1", "URI:spiffe://x/y", "email:a@b.example"
     Key key = Key::ecdsa;
-    std::chrono::hours valid_from{-1};  ///< from now
+    std::chrono::hours valid_from{-1};  ///< Relative to the current time.
     std::chrono::hours valid_to{24};
 };
 
@@ -33,23 +33,23 @@ class TestAuthority {
     TestAuthority(const TestAuthority&) = delete;
     TestAuthority& operator=(const TestAuthority&) = delete;
 
-    /// PEM file of the authority's own certificate.
+    /// Returns the path of the CA certificate.
     const std::string& certificate() const { return certificate_; }
 
-    CertificateFiles issue(const CertificateWish& wish) const;
+    CertificateFiles issue(const CertificateSpec& spec) const;
 
-    /// The same with an intermediate authority between: the file holds the leaf and then the intermediate.
-    CertificateFiles issue_by_intermediate(const CertificateWish& wish) const;
+    /// Like issue(), but signs with a new intermediate CA. The file contains the leaf, followed by the intermediate.
+    CertificateFiles issue_with_intermediate(const CertificateSpec& spec) const;
 
-    /// The private key of `files` in a new file that needs a password.
+    /// Writes a password-protected copy of the private key and returns its path.
     std::string encrypted_key(const CertificateFiles& files) const;
 
-    /// A new file in the directory with this content.
-    std::string write_file(const std::string& content) const;
+    /// Writes `contents` to a new temporary file and returns its path.
+    std::string write_file(const std::string& contents) const;
 
  private:
     struct Signer;
-    std::string next_path(const std::string& ending) const;
+    std::string next_path(const std::string& extension) const;
     CertificateFiles write(const Signer& leaf, const Signer* intermediate) const;
 
     std::filesystem::path directory_;
@@ -58,10 +58,10 @@ class TestAuthority {
     std::string certificate_;
 };
 
-/// What a file holds.
-std::string content_of(const std::string& path);
+/// Returns the contents of a PEM file.
+std::string read_pem_file(const std::string& path);
 
-/// Of the first certificate in the file: lower-case hex of the SHA-256 of its DER form.
-std::string fingerprint_of(const std::string& path);
+/// Returns the SHA-256 fingerprint of the first certificate in a file, in lower-case hex.
+std::string certificate_fingerprint(const std::string& path);
 
 }  // namespace oncegate::test

@@ -1,6 +1,6 @@
 #pragma once
-// The other end of a TLS connection, on OpenSSL's blocking calls: independent of the code under test. Calls throw
-// PeerFailure instead of waiting for ever; run them on a thread while the event loop serves the other side.
+// A TLS client or server that uses OpenSSL's blocking API and is independent of the code under test. Calls fail after
+// a timeout. A call that waits for the code under test must run on a separate thread from the event loop.
 
 #include <openssl/ssl.h>
 
@@ -23,51 +23,53 @@ class TlsPeer {
 
     struct Options {
         Role role = Role::client;
-        std::string ca{};                 ///< PEM file; empty: the other side is not verified
-        CertificateFiles own{};           ///< empty: none is shown
-        std::string server_name{};        ///< SNI
-        std::vector<std::string> alpn{};  ///< offered, or as a server: the first is chosen
-        int lowest = TLS1_2_VERSION;
-        int highest = TLS1_3_VERSION;
-        std::string tls12_ciphers{};  ///< empty: OpenSSL's default
-        SSL_SESSION* resumed = nullptr;
+        std::string ca{};                 ///< A PEM file with trusted CAs. If empty, verification is disabled.
+        CertificateFiles credentials{};   ///< An optional certificate to present.
+        std::string server_name{};        ///< The SNI name to send.
+        std::vector<std::string> alpn{};  ///< A client offers all of these protocols. A server selects the first.
+        int min_version = TLS1_2_VERSION;
+        int max_version = TLS1_3_VERSION;
+        std::string tls12_ciphers{};  ///< If empty, OpenSSL's default list is used.
+        SSL_SESSION* session = nullptr;
     };
 
-    /// Takes a connected descriptor.
+    /// Takes ownership of a connected descriptor.
     TlsPeer(int descriptor, const Options& options);
     ~TlsPeer();
     TlsPeer(const TlsPeer&) = delete;
     TlsPeer& operator=(const TlsPeer&) = delete;
 
-    /// Empty when it went well, OpenSSL's reason otherwise.
+    /// Performs the handshake. Returns an empty string on success, or OpenSSL's error reason.
     std::string handshake();
 
     void write(const std::string& text);
-    /// Exactly so many bytes.
+    /// Reads exactly `bytes` bytes.
     std::string read(std::size_t bytes);
 
-    /// How the other side ended what it sends.
-    enum class End { close_notify, truncated, fault };
-    /// Reads and drops up to the end.
+    /// How the other side closed the connection.
+    enum class End { close_notify, truncated, error };
+    /// Discards input until the connection ends.
     End wait_end();
-    /// OpenSSL's reason for the end.
-    const std::string& fault() const { return fault_; }
+    /// Returns OpenSSL's reason for the error that ended wait_end().
+    const std::string& error() const { return error_; }
 
     void close_notify();
-    /// Ends what is sent, without close_notify.
-    void shut_down_sending();
-    /// With the next write, and asks the other side for the same.
+    /// Half-closes the socket without sending close_notify.
+    void half_close();
+    /// Schedules a key update for the next write and requests one from the other side. Does nothing while an earlier
+    /// request is outstanding, because RFC 9846, section 4.7.3 forbids a second one.
     void update_keys();
     void reset();
 
     int version() const;
     bool resumed() const;
-    std::string chosen_protocol() const;
-    /// What the client asked for; empty: nothing.
-    std::string asked_name() const;
-    /// Common name of the certificate that the other side showed; empty: none.
-    std::string shown_name() const;
-    /// For a later connection; released with SSL_SESSION_free. Of TLS 1.3: something must have been read before.
+    std::string alpn_protocol() const;
+    /// Returns the SNI name that the client sent, or an empty string.
+    std::string sni_name() const;
+    /// Returns the common name of the other side's certificate, or an empty string.
+    std::string peer_common_name() const;
+    /// Returns the session for resumption. The caller must free it with SSL_SESSION_free. In TLS 1.3, the session
+    /// ticket is available only after a read.
     SSL_SESSION* session();
     int descriptor() const { return descriptor_; }
 
@@ -75,7 +77,7 @@ class TlsPeer {
     struct State;
     int descriptor_;
     std::unique_ptr<State> state_;
-    std::string fault_;
+    std::string error_;
 };
 
 /// A loopback connection: a stream for the code under test, a descriptor for the peer.
@@ -85,7 +87,7 @@ struct Loopback {
     int descriptor = -1;
 };
 
-/// Runs `script` of a peer on a thread of its own; what it throws comes out of get().
+/// Runs `script` on a separate thread. The returned future delivers its result or exception.
 template <class Script>
 auto in_background(Script script) {
     return std::async(std::launch::async, std::move(script));
@@ -95,13 +97,13 @@ auto in_background(Script script) {
 struct Handshake {
     using Result = oncegate::Result<std::unique_ptr<net::Stream>, error_code>;
 
-    /// `side` makes the task of the code under test from the transport.
-    template <class Side>
-    Handshake(boost::asio::io_context& io, const TlsPeer::Options& options, Side side)
+    /// `start` receives the transport and returns the handshake task of the code under test.
+    template <class Start>
+    Handshake(boost::asio::io_context& io, const TlsPeer::Options& options, Start start)
         : loopback(io), peer(loopback.descriptor, options) {
         auto background = in_background([this] { return peer.handshake(); });
-        Result result = run(io, side(std::move(loopback.stream)));
-        peer_says = background.get();
+        Result result = run(io, start(std::move(loopback.stream)));
+        peer_error = background.get();
         if (result) {
             stream = std::move(*result);
         } else {
@@ -111,9 +113,9 @@ struct Handshake {
 
     Loopback loopback;
     TlsPeer peer;
-    std::string peer_says;  ///< empty: fine as the peer sees it
+    std::string peer_error;  ///< Empty if the handshake succeeded for the peer.
     error_code error;
-    std::unique_ptr<net::Stream> stream;  ///< null on an error
+    std::unique_ptr<net::Stream> stream;  ///< Null if the handshake failed.
 };
 
 }  // namespace oncegate::test

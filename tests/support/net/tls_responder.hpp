@@ -1,5 +1,5 @@
 #pragma once
-// A TLS server in the test's own loop that answers every `question` with `answer`, on as many connections as come.
+// A TLS server that runs on the test's event loop and sends `response` whenever a connection receives `request`.
 
 #include <array>
 #include <boost/asio/co_spawn.hpp>
@@ -19,28 +19,28 @@ namespace oncegate::test {
 
 class TlsResponder {
  public:
-    /// `files` are PEM files of the certificate and its key.
+    /// `files` holds the paths of the PEM certificate and private key.
     template <class Files>
-    TlsResponder(boost::asio::io_context& io, const Files& files, std::string question, std::string answer)
+    TlsResponder(boost::asio::io_context& io, const Files& files, std::string request, std::string response)
         : io_(io),
-          question_(std::move(question)),
-          answer_(std::move(answer)),
+          request_(std::move(request)),
+          response_(std::move(response)),
           listener_(io.get_executor(), {"127.0.0.1", 0}) {
         net::TlsServerOptions options;
         options.certificates.push_back({files.certificate, files.private_key});
         const auto loaded = net::TlsServer::load(options);
         if (loaded.has_error()) throw PeerFailure(loaded.error().message);
         tls_ = *loaded;
-        auto accepted = [this](std::unique_ptr<net::Stream> stream) {
+        auto on_accept = [this](std::unique_ptr<net::Stream> stream) {
             boost::asio::co_spawn(io_, serve(std::move(stream)), boost::asio::detached);
         };
-        boost::asio::co_spawn(io_, listener_.run(accepted), boost::asio::detached);
+        boost::asio::co_spawn(io_, listener_.run(on_accept), boost::asio::detached);
     }
     TlsResponder(const TlsResponder&) = delete;
     TlsResponder& operator=(const TlsResponder&) = delete;
 
     std::uint16_t port() const { return listener_.port(); }
-    /// Handshakes that succeeded.
+    /// Returns the number of successful handshakes.
     int handshakes() const { return handshakes_; }
 
  private:
@@ -50,19 +50,19 @@ class TlsResponder {
         ++handshakes_;
         net::BufferedStream client(std::move(*stream));
         for (;;) {
-            while (client.buffered().find(question_) == std::string_view::npos) {
+            while (client.buffered().find(request_) == std::string_view::npos) {
                 const auto read = co_await client.fill(1U << 16);
                 if (read.error) co_return;
             }
-            client.consume(client.buffered().find(question_) + question_.size());
-            const std::array<boost::asio::const_buffer, 1> pieces{boost::asio::buffer(answer_)};
-            co_await client.stream().write(pieces);
+            client.consume(client.buffered().find(request_) + request_.size());
+            const std::array<boost::asio::const_buffer, 1> buffers{boost::asio::buffer(response_)};
+            co_await client.stream().write(buffers);
         }
     }
 
     boost::asio::io_context& io_;
-    std::string question_;
-    std::string answer_;
+    std::string request_;
+    std::string response_;
     std::shared_ptr<const net::TlsServer> tls_;
     net::Listener listener_;
     int handshakes_ = 0;

@@ -17,7 +17,7 @@ namespace {
 
 http::PathPattern pattern(std::string_view text) { return http::PathPattern::parse(text).value(); }
 
-config::Config two_routes(std::uint16_t upstream) {
+config::Config default_config(std::uint16_t upstream) {
     config::Config config;
     config.server.listeners.emplace_back();
     config.log.file = "/dev/null";
@@ -47,40 +47,40 @@ config::Config two_routes(std::uint16_t upstream) {
     return config;
 }
 
-config::Config adjusted(std::uint16_t upstream, const ProxyUnderTest::Adjust& adjust) {
-    auto config = two_routes(upstream);
+config::Config make_proxy_config(std::uint16_t upstream, const ProxyUnderTest::Adjust& adjust) {
+    auto config = default_config(upstream);
     if (adjust) adjust(config);
     return config;
 }
 
-store::FencingToken hold_of(std::string_view token) {
-    const auto named = core::read_attempt_token(token);
-    if (!named) throw std::invalid_argument("no token");
-    return store::FencingToken{named->id, named->owner, named->attempt};
+store::FencingToken parse_fencing_token(std::string_view token) {
+    const auto parsed = core::read_attempt_token(token);
+    if (!parsed) throw std::invalid_argument("invalid attempt token");
+    return store::FencingToken{parsed->id, parsed->owner, parsed->attempt};
 }
 
 }  // namespace
 
 ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, WrapStream wrap) : wrap_(std::move(wrap)) {
     metrics_ = std::make_unique<telemetry::Metrics>("test");
-    auto config = adjusted(upstream, adjust);
+    auto config = make_proxy_config(upstream, adjust);
     access_log_ = std::make_unique<telemetry::AccessLog>(config.log);
     log_ = std::make_unique<telemetry::Logger>(config.log);
-    generation_ = *proxy::ConfigSnapshot::make(std::move(config), *metrics_, *log_, nullptr);
-    shared_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_ids_, "oncegate-test"});
+    snapshot_ = *proxy::ConfigSnapshot::make(std::move(config), *metrics_, *log_, nullptr);
+    process_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_ids_, "oncegate-test"});
 
     const auto executor = io_.get_executor();
     std::vector<std::unique_ptr<store::Backend>> backends;
     backends.push_back(store_.connect(executor));
     auto store = store::make_batched_store(executor, std::move(backends), store::BatcherLimits(), *metrics_);
-    const auto& remembered = generation_->config().store.cache;
-    if (remembered.bytes > 0) {
-        cache_ =
-            std::make_unique<store::ResponseCache>(store::ResponseCache::Bounds{remembered.bytes, remembered.max_age});
+    const auto& cache_config = snapshot_->config().store.cache;
+    if (cache_config.bytes > 0) {
+        cache_ = std::make_unique<store::ResponseCache>(
+            store::ResponseCache::Bounds{cache_config.bytes, cache_config.max_age});
         metrics_->cache = &*cache_;
         store = store::make_cached_store(std::move(store), *cache_);
     }
-    worker_ = std::make_unique<server::Worker>(executor, *shared_, idempotency_, generation_, std::move(store),
+    worker_ = std::make_unique<server::Worker>(executor, *process_, idempotency_, snapshot_, std::move(store),
                                                proxy::WorkerIndex{});
     services_ = std::make_unique<async::TaskSet>(executor, [](std::exception_ptr) {});
     listener_ = std::make_unique<net::Listener>(executor, net::BindAddress{"127.0.0.1", 0});
@@ -94,14 +94,14 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
 }
 
 ProxyUnderTest::~ProxyUnderTest() {
-    store_.let_go();
+    store_.resume();
     asio::post(io_, [this] {
         listener_->close();
         services_->cancel_all();
         worker_->tasks.cancel_all();
         worker_->config->retire(nullptr);
     });
-    thread_.join();  // nothing is left to wait for once every task has ended
+    thread_.join();  // io_.run() returns when all tasks have finished.
 }
 
 void ProxyUnderTest::cancel_tasks() {
@@ -114,17 +114,18 @@ Task<void> ProxyUnderTest::serve(std::unique_ptr<net::Stream> stream) {
     co_await connection.run(std::move(stream));
 }
 
-test::RawSocket::Message ProxyUnderTest::ask(std::string_view request) const {
+test::RawSocket::Message ProxyUnderTest::send(std::string_view request) const {
     auto client = connect();
     client.send(request);
     return client.read_message();
 }
 
 void ProxyUnderTest::wait_for_metric(std::string_view line) const {
-    const std::string whole = "\n" + std::string(line) + "\n";
-    const auto limit = std::chrono::steady_clock::now() + patience;
-    while (metrics().find(whole) == std::string::npos) {
-        if (std::chrono::steady_clock::now() > limit) throw std::runtime_error("never counted: " + std::string(line));
+    const std::string needle = "\n" + std::string(line) + "\n";
+    const auto deadline = std::chrono::steady_clock::now() + test_timeout;
+    while (metrics().find(needle) == std::string::npos) {
+        if (std::chrono::steady_clock::now() > deadline)
+            throw std::runtime_error("timed out waiting for metric: " + std::string(line));
         std::this_thread::yield();
     }
 }
@@ -136,7 +137,7 @@ void ProxyUnderTest::commit_as_upstream(std::string_view token, int status, std:
     response->body_bytes = body.size();
     response->body = std::move(body);
     store::Complete operation;
-    operation.token = hold_of(token);
+    operation.token = parse_fencing_token(token);
     operation.response = std::move(response);
     operation.by = store::Complete::By::upstream;
     asio::io_context io;
@@ -144,20 +145,20 @@ void ProxyUnderTest::commit_as_upstream(std::string_view token, int status, std:
     store::Batch batch;
     batch.emplace_back(std::move(operation));
     const auto results = run(io, backend->apply(std::move(batch)));
-    const auto* change = std::get_if<store::WriteResult>(&results.at(0));
-    if (change == nullptr || *change != store::WriteResult::applied)
-        throw std::runtime_error("the upstream has no say");
+    const auto* result = std::get_if<store::WriteResult>(&results.at(0));
+    if (result == nullptr || *result != store::WriteResult::applied)
+        throw std::runtime_error("the store did not apply the upstream's commit");
 }
 
-void ProxyUnderTest::note_checkpoint(std::string_view token, std::string name) {
+void ProxyUnderTest::put_checkpoint(std::string_view token, std::string name) {
     asio::io_context io;
     const auto backend = store_.connect(io.get_executor());
-    store::PutCheckpoint point;
-    point.token = hold_of(token);
-    point.checkpoint = store::Checkpoint{std::move(name), "{}"};
-    const auto noted = run(io, backend->run(store::Command(std::move(point))));
-    if (noted.has_error() || std::get<store::WriteResult>(*noted) != store::WriteResult::applied)
-        throw std::runtime_error("the upstream has no say");
+    store::PutCheckpoint command;
+    command.token = parse_fencing_token(token);
+    command.checkpoint = store::Checkpoint{std::move(name), "{}"};
+    const auto result = run(io, backend->run(store::Command(std::move(command))));
+    if (result.has_error() || std::get<store::WriteResult>(*result) != store::WriteResult::applied)
+        throw std::runtime_error("the store did not apply the checkpoint");
 }
 
 std::string pay(std::string_view key, std::string_view body) {
@@ -166,14 +167,14 @@ std::string pay(std::string_view key, std::string_view body) {
     return request.append(body);
 }
 
-int status_of(std::string_view head) {
-    if (!head.starts_with("HTTP/1.1 ") || head.size() < 12) throw std::invalid_argument("no response head");
+int status_code(std::string_view head) {
+    if (!head.starts_with("HTTP/1.1 ") || head.size() < 12) throw std::invalid_argument("invalid response head");
     return std::stoi(std::string(head.substr(9, 3)));
 }
 
 bool has_line(std::string_view head, std::string_view line) {
-    const std::string whole = "\r\n" + std::string(line) + "\r\n";
-    return head.find(whole) != std::string_view::npos;
+    const std::string needle = "\r\n" + std::string(line) + "\r\n";
+    return head.find(needle) != std::string_view::npos;
 }
 
 }  // namespace oncegate::test

@@ -1,6 +1,6 @@
 #pragma once
-// One worker of the proxy on a thread of its own, with the store in memory and whatever upstream the test scripts: real
-// sockets on both sides, faults and clock of the store in the test's hand.
+// Runs one proxy worker on a separate thread, with real client and upstream sockets. The store is in memory, so a test
+// can inject store errors and advance the store's clock.
 
 #include <boost/asio/io_context.hpp>
 #include <cstdint>
@@ -25,9 +25,9 @@ class ProxyUnderTest {
     using Adjust = std::function<void(config::Config&)>;
     using WrapStream = std::function<std::unique_ptr<net::Stream>(std::unique_ptr<net::Stream>)>;
 
-    /// Routes: "pay" (POST /pay, enforced, scope [route], key syntax any) and "rest" (everything, plain), both to
-    /// 127.0.0.1:`upstream`; nothing is remembered unless store.cache has a size. `adjust` may change the configuration
-    /// before it is used. `wrap` may replace each accepted stream.
+    /// Starts a proxy with two routes to 127.0.0.1:`upstream`. The keyed route "pay" matches POST /pay, with scope
+    /// [route] and key syntax `any`. The pass-through route "rest" matches all other requests. The response cache is
+    /// disabled by default. `adjust` may change this configuration, and `wrap` may replace each accepted stream.
     explicit ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust = {}, WrapStream wrap = {});
     ~ProxyUnderTest();
     ProxyUnderTest(const ProxyUnderTest&) = delete;
@@ -35,23 +35,24 @@ class ProxyUnderTest {
 
     MemoryDatabase& store() { return store_; }
     test::RawSocket connect() const { return test::RawSocket::connect(port_); }
-    const config::Config& config() const { return generation_->config(); }
+    const config::Config& config() const { return snapshot_->config(); }
     std::string metrics() const { return metrics_->text(); }
-    const proxy::ProcessContext& process() const { return *shared_; }
+    const proxy::ProcessContext& process() const { return *process_; }
 
     /// Cancels all connection tasks, as the end of a drain does. It does not wait for them.
     void cancel_tasks();
 
-    /// Sends `request` on a connection of its own and reads one answer.
-    test::RawSocket::Message ask(std::string_view request) const;
+    /// Sends `request` on a new connection and returns the response.
+    test::RawSocket::Message send(std::string_view request) const;
 
-    /// Waits until the metrics hold this line.
+    /// Waits until the metrics output contains `line`. Throws std::runtime_error on timeout.
     void wait_for_metric(std::string_view line) const;
 
-    /// Records the answer of an attempt as its upstream does, in the transaction of its own work.
+    /// Completes the record as an upstream transaction would. `token` is the value of the Idempotency-Token header.
+    /// Throws if the token is invalid or the store does not apply the write.
     void commit_as_upstream(std::string_view token, int status, std::string body);
-    /// Records how far an attempt has come, as its upstream does.
-    void note_checkpoint(std::string_view token, std::string name);
+    /// Stores a checkpoint as an upstream would. Throws in the same cases as commit_as_upstream().
+    void put_checkpoint(std::string_view token, std::string name);
 
  private:
     Task<void> serve(std::unique_ptr<net::Stream> stream);
@@ -62,8 +63,8 @@ class ProxyUnderTest {
     std::unique_ptr<telemetry::AccessLog> access_log_;
     std::unique_ptr<telemetry::Logger> log_;
     core::LogIdCodec log_ids_{"test"};
-    std::unique_ptr<proxy::ProcessContext> shared_;
-    std::shared_ptr<const proxy::ConfigSnapshot> generation_;
+    std::unique_ptr<proxy::ProcessContext> process_;
+    std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;
     MemoryDatabase store_;
     std::unique_ptr<store::ResponseCache> cache_;
     boost::asio::io_context io_{1};
@@ -74,13 +75,13 @@ class ProxyUnderTest {
     std::thread thread_;
 };
 
-/// A POST of `body` to /pay with this key, on a connection that stays open.
+/// Returns a raw keep-alive POST /pay request with the given idempotency key and body.
 std::string pay(std::string_view key, std::string_view body = "{}");
 
-/// The status of a response head.
-int status_of(std::string_view head);
+/// Returns the status code of an HTTP/1.1 response head. Throws std::invalid_argument for other input.
+int status_code(std::string_view head);
 
-/// True when a head line is exactly `line`.
+/// Returns true if `head` contains exactly this header line.
 bool has_line(std::string_view head, std::string_view line);
 
 }  // namespace oncegate::test

@@ -17,9 +17,9 @@ using store::Transition;
 using store::WriteResult;
 
 struct MemoryDatabase::Waiter {
-    explicit Waiter(const Executor& on) : executor(on), freed(on) {}
+    explicit Waiter(const Executor& owner) : executor(owner), resumed(owner) {}
     Executor executor;
-    async::OneShot<bool> freed;
+    async::OneShot<bool> resumed;
 };
 
 class MemoryBackend final : public store::Backend {
@@ -27,43 +27,43 @@ class MemoryBackend final : public store::Backend {
     MemoryBackend(MemoryDatabase& database, Executor executor) : database_(database), executor_(std::move(executor)) {}
 
     Task<std::vector<OperationResult>> apply(store::Batch batch) override {
-        co_await wait_while_held();
+        co_await wait_while_paused();
         co_return database_.apply(batch);
     }
 
     Task<store::StoreResult<void>> probe() override {
-        co_await wait_while_held();
+        co_await wait_while_paused();
         const std::lock_guard lock(database_.mutex_);
         if (database_.outage_) co_return *database_.outage_;
         co_return store::StoreResult<void>();
     }
 
     Task<store::StoreResult<store::Reaped>> reap(std::size_t limit) override {
-        co_await wait_while_held();
+        co_await wait_while_paused();
         co_return database_.reap(limit);
     }
 
     Task<store::StoreResult<store::Invalidations>> invalidations() override {
-        co_await wait_while_held();
+        co_await wait_while_paused();
         co_return database_.invalidations();
     }
 
     Task<store::StoreResult<store::CommandResult>> run(store::Command command) override {
-        co_await wait_while_held();
-        co_return database_.do_errand(command);
+        co_await wait_while_paused();
+        co_return database_.execute(command);
     }
 
  private:
-    Task<void> wait_while_held() {
+    Task<void> wait_while_paused() {
         std::shared_ptr<MemoryDatabase::Waiter> waiter;
         {
             const std::lock_guard lock(database_.mutex_);
-            if (database_.held_) {
+            if (database_.paused_) {
                 waiter = std::make_shared<MemoryDatabase::Waiter>(executor_);
                 database_.waiters_.push_back(waiter);
             }
         }
-        if (waiter) co_await waiter->freed.get();
+        if (waiter) co_await waiter->resumed.get();
     }
 
     MemoryDatabase& database_;
@@ -82,9 +82,9 @@ std::int64_t MemoryDatabase::now_ms() const {
     return now_ms_;
 }
 
-void MemoryDatabase::advance(store::milliseconds by) {
+void MemoryDatabase::advance(store::milliseconds duration) {
     const std::lock_guard lock(mutex_);
-    now_ms_ += by.count();
+    now_ms_ += duration.count();
 }
 
 void MemoryDatabase::set_schema_version(std::int64_t version) {
@@ -92,14 +92,14 @@ void MemoryDatabase::set_schema_version(std::int64_t version) {
     schema_version_ = version;
 }
 
-void MemoryDatabase::fail_next(store::StoreError fault, When when, std::string_view operation, std::size_t times) {
+void MemoryDatabase::fail_next(store::StoreError error, When when, std::string_view operation, std::size_t times) {
     const std::lock_guard lock(mutex_);
-    failures_.push_back({std::move(fault), when, std::string(operation), times});
+    failures_.push_back({std::move(error), when, std::string(operation), times});
 }
 
-void MemoryDatabase::fail_always(store::StoreError fault) {
+void MemoryDatabase::fail_always(store::StoreError error) {
     const std::lock_guard lock(mutex_);
-    outage_ = std::move(fault);
+    outage_ = std::move(error);
 }
 
 void MemoryDatabase::recover() {
@@ -108,28 +108,28 @@ void MemoryDatabase::recover() {
     failures_.clear();
 }
 
-void MemoryDatabase::hold() {
+void MemoryDatabase::pause() {
     const std::lock_guard lock(mutex_);
-    held_ = true;
+    paused_ = true;
 }
 
-void MemoryDatabase::let_go() {
-    std::vector<std::shared_ptr<Waiter>> freed;
+void MemoryDatabase::resume() {
+    std::vector<std::shared_ptr<Waiter>> resumed;
     {
         const std::lock_guard lock(mutex_);
-        held_ = false;
-        freed.swap(waiters_);
+        paused_ = false;
+        resumed.swap(waiters_);
     }
-    for (auto& waiter : freed) {
+    for (auto& waiter : resumed) {
         const auto executor = waiter->executor;
-        asio::post(executor, [waiter] { waiter->freed.set(true); });
+        asio::post(executor, [waiter] { waiter->resumed.set(true); });
     }
 }
 
-std::size_t MemoryDatabase::tried(std::string_view operation) const {
+std::size_t MemoryDatabase::call_count(std::string_view operation) const {
     const std::lock_guard lock(mutex_);
-    const auto found = tried_.find(operation);
-    return found == tried_.end() ? 0 : found->second;
+    const auto found = call_counts_.find(operation);
+    return found == call_counts_.end() ? 0 : found->second;
 }
 
 std::size_t MemoryDatabase::batches() const {
@@ -160,33 +160,34 @@ std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
     std::vector<OperationResult> results;
     for (const auto& operation : batch)
         results.push_back(
-            apply_or_fail<OperationResult>(store::name_of(operation), [&] { return apply_one(operation); }));
+            apply_or_fail<OperationResult>(store::operation_name(operation), [&] { return apply_one(operation); }));
     return results;
 }
 
-store::StoreResult<store::CommandResult> MemoryDatabase::do_errand(const store::Command& command) {
+store::StoreResult<store::CommandResult> MemoryDatabase::execute(const store::Command& command) {
     const std::lock_guard lock(mutex_);
-    return apply_or_fail<store::StoreResult<store::CommandResult>>(
-        name_of(command), [&] { return std::visit([this](const auto& what) { return run(what); }, command); });
+    return apply_or_fail<store::StoreResult<store::CommandResult>>(command_name(command), [&] {
+        return std::visit([this](const auto& alternative) { return run(alternative); }, command);
+    });
 }
 
-template <class Answer, class Apply>
-Answer MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
-    ++tried_[std::string(name)];
+template <class Output, class Apply>
+Output MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
+    ++call_counts_[std::string(name)];
     if (outage_) return *outage_;
     for (auto failure = failures_.begin(); failure != failures_.end(); ++failure) {
         if (!failure->operation.empty() && failure->operation != name) continue;
-        auto fault = failure->fault;
+        auto error = failure->error;
         const auto when = failure->when;
         if (--failure->times == 0) failures_.erase(failure);
         if (when == When::after_applying) apply();
-        return fault;
+        return error;
     }
     return apply();
 }
 
 OperationResult MemoryDatabase::apply_one(const store::Operation& operation) {
-    return std::visit([this](const auto& what) { return run(what); }, operation);
+    return std::visit([this](const auto& alternative) { return run(alternative); }, operation);
 }
 
 MemoryDatabase::Row* MemoryDatabase::find(const store::RecordId& id) {
@@ -195,7 +196,7 @@ MemoryDatabase::Row* MemoryDatabase::find(const store::RecordId& id) {
 }
 
 store::Record MemoryDatabase::read(const store::RecordId& id, const Row& row, State state) const {
-    auto record = store::record_of(id, row.record, state);
+    auto record = store::make_record(id, row.record, state);
     record->now_ms = now_ms_;
     if (state == State::completed) record->response = row.response;
     return std::move(*record);
@@ -205,20 +206,20 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
     auto* row = find(operation.id);
     auto fingerprint = store::encode_fingerprint(operation.fingerprint);
     const auto* before = row == nullptr ? nullptr : &row->record;
-    const auto granted = store::decide_claim(before, operation, fingerprint, now_ms_);
-    if (granted == store::ClaimDecision::existing) {
+    const auto decision = store::decide_claim(before, operation, fingerprint, now_ms_);
+    if (decision == store::ClaimDecision::existing) {
         const auto state = store::effective_state(*before, now_ms_).value_or(State::tombstone);
         return store::ClaimOutcome(read(operation.id, *row, state));
     }
-    if (granted == store::ClaimDecision::repeat) return store::ClaimOutcome(store::claimed_of(granted, *before));
-    // Whoever takes over finds what the first attempt left.
-    Row next = granted == store::ClaimDecision::take_over ? *row : Row();
-    next.record = store::begin_attempt(before, granted, operation, std::move(fingerprint), now_ms_);
+    if (decision == store::ClaimDecision::repeat) return store::ClaimOutcome(store::make_claimed(decision, *before));
+    // A takeover preserves the stored request and the checkpoint.
+    Row next = decision == store::ClaimDecision::take_over ? *row : Row();
+    next.record = store::begin_attempt(before, decision, operation, std::move(fingerprint), now_ms_);
     if (operation.request && next.record.attempt == 1) {
-        next.kept = Kept{operation.request, now_ms_ + operation.request->after.count(), 0, false, {}};
+        next.delivery = Delivery{operation.request, now_ms_ + operation.request->after.count(), 0, false, {}};
         next.record.awaits_delivery = operation.request->acknowledged;
     }
-    const auto claimed = store::claimed_of(granted, next.record);
+    const auto claimed = store::make_claimed(decision, next.record);
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_[operation.id] = std::move(next);
     return store::ClaimOutcome(claimed);
@@ -226,22 +227,22 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
 
 OperationResult MemoryDatabase::run(const store::Complete& operation) {
     auto* row = find(operation.token.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Transition::write) return store::write_result(step);
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (transition != Transition::write) return store::write_result(transition);
     row->record.state = operation.state;
     row->record.completed_ms = now_ms_;
     row->record.reason = store::stored_reason(operation);
     row->record.upstream_committed = operation.by == store::Complete::By::upstream;
     row->record.awaits_delivery = false;
     row->response = operation.response;
-    row->kept.reset();
+    row->delivery.reset();
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::Release& operation) {
     auto* row = find(operation.token.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Transition::write) return store::write_result(step);
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (transition != Transition::write) return store::write_result(transition);
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.token.id; });
     rows_.erase(operation.token.id);
     return WriteResult::applied;
@@ -249,24 +250,24 @@ OperationResult MemoryDatabase::run(const store::Release& operation) {
 
 OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
     auto* row = find(operation.token.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Transition::write) return store::write_result(step);
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (transition != Transition::write) return store::write_result(transition);
     row->record = store::marked_unknown(row->record, operation, now_ms_);
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::Renew& operation) {
     auto* row = find(operation.token.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Transition::write) return store::write_result(step);
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (transition != Transition::write) return store::write_result(transition);
     row->record.lease_until_ms = now_ms_ + operation.lease.count();
     return WriteResult::applied;
 }
 
 OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
     const auto* row = find(operation.token.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (step != Transition::write) return WriteResult::stale;
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
+    if (transition != Transition::write) return WriteResult::stale;
     chunks_[{operation.token.id, operation.token.owner, operation.index}] = operation.bytes;
     return WriteResult::applied;
 }
@@ -291,43 +292,45 @@ OperationResult MemoryDatabase::run(const store::GetChunk& operation) {
 
 OperationResult MemoryDatabase::run(const store::Delete& operation) {
     const auto* row = find(operation.id);
-    const auto step = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
-    if (step == Transition::stale) return WriteResult::stale;
-    if (operation.spares_waiting && row != nullptr && row->kept && !row->kept->dead_lettered) return WriteResult::stale;
+    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
+    if (transition == Transition::stale) return WriteResult::stale;
+    if (operation.unless_delivery_pending && row != nullptr && row->delivery && !row->delivery->dead_lettered)
+        return WriteResult::stale;
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_.erase(operation.id);
-    const auto note = withdrawn_.find(operation.id);
-    const auto earlier = note == withdrawn_.end() ? std::nullopt : std::optional(note->second);
-    withdrawn_[operation.id] = earlier ? std::max(now_ms_, *earlier + 1) : now_ms_;
+    const auto invalidation = invalidations_.find(operation.id);
+    const auto earlier = invalidation == invalidations_.end() ? std::nullopt : std::optional(invalidation->second);
+    invalidations_[operation.id] = earlier ? std::max(now_ms_, *earlier + 1) : now_ms_;
     return WriteResult::applied;
 }
 
 store::StoreResult<store::Invalidations> MemoryDatabase::invalidations() {
     const std::lock_guard lock(mutex_);
-    ++tried_["withdrawn"];
+    ++call_counts_["invalidations"];
     if (outage_) return *outage_;
-    store::Invalidations seen;
-    seen.now_ms = now_ms_;
-    seen.schema_version = schema_version_;
-    for (const auto& [id, at_ms] : withdrawn_) {
-        if (at_ms > now_ms_ - store::invalidation_window.count()) seen.listed.push_back({id, at_ms});
+    store::Invalidations result;
+    result.now_ms = now_ms_;
+    result.schema_version = schema_version_;
+    for (const auto& [id, at_ms] : invalidations_) {
+        if (at_ms > now_ms_ - store::invalidation_window.count()) result.listed.push_back({id, at_ms});
     }
-    seen.too_many = seen.listed.size() > store::invalidations_listed_max;
-    if (seen.too_many) seen.listed.clear();
-    return seen;
+    result.too_many = result.listed.size() > store::invalidations_listed_max;
+    if (result.too_many) result.listed.clear();
+    return result;
 }
 
 store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
     const std::lock_guard lock(mutex_);
     if (outage_) return *outage_;
-    std::erase_if(withdrawn_,
-                  [&](const auto& note) { return note.second <= now_ms_ - store::invalidation_window.count(); });
+    std::erase_if(invalidations_, [&](const auto& invalidation) {
+        return invalidation.second <= now_ms_ - store::invalidation_window.count();
+    });
     store::Reaped reaped;
     std::size_t chunks = 0;
     std::size_t bytes = 0;
     for (auto next = rows_.begin(); next != rows_.end();) {
         const auto current = next++;
-        const auto removal = store::removal_of(current->second.record, now_ms_);
+        const auto removal = store::decide_removal(current->second.record, now_ms_);
         if (removal == store::Removal::keep) continue;
         auto chunk = chunks_.lower_bound({current->first, {}, 0});
         for (; chunk != chunks_.end() && chunk->first.id == current->first && chunks < store::reap_chunks_max; ++chunks)
@@ -342,7 +345,7 @@ store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
         }
         Row tombstone;
         tombstone.record = std::move(current->second.record);
-        tombstone.record.remembered_ms = store::purge_at(tombstone.record);
+        tombstone.record.tombstone_until_ms = store::purge_at(tombstone.record);
         tombstone.record.completed_ms.reset();
         tombstone.record.state = State::tombstone;
         current->second = std::move(tombstone);

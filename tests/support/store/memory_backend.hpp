@@ -1,6 +1,6 @@
 #pragma once
-// A store in memory for tests: the real rules, a clock that is moved by hand, and faults on demand. Several backends
-// (also on several threads) may share one database.
+// An in-memory store for tests. It uses the production state transitions and adds a manual clock and error injection.
+// Backends on different threads may share one database.
 
 #include <cstdint>
 #include <list>
@@ -18,12 +18,12 @@
 
 namespace oncegate::test {
 
-/// "dequeue_due", "postpone" and so on.
-std::string_view name_of(const store::Command& command);
+/// Returns the name that identifies a command in fail_next() and call_count(), such as "dequeue_due".
+std::string_view command_name(const store::Command& command);
 
 class MemoryDatabase final : public store::Database {
  public:
-    /// Whether a failing operation has had its effect all the same.
+    /// Whether an injected error occurs before or after the operation takes effect.
     enum class When : std::uint8_t { before_applying, after_applying };
 
     MemoryDatabase();
@@ -36,39 +36,39 @@ class MemoryDatabase final : public store::Database {
     Result<void, Error> check() override { return {}; }
     std::string log_secret() override { return {}; }
 
-    /// The store's clock.
+    /// Returns the store's time, which changes only through advance().
     std::int64_t now_ms() const;
-    void advance(store::milliseconds by);
+    void advance(store::milliseconds duration);
 
-    /// What invalidations() says of the schema from now on.
+    /// Sets the schema version that invalidations() reports.
     void set_schema_version(std::int64_t version);
 
-    /// The next `times` operations or commands called `operation` ("claim", "dequeue_due", ...; empty: any) get this
-    /// fault.
-    void fail_next(store::StoreError fault, When when, std::string_view operation = {}, std::size_t times = 1);
+    /// Makes the next `times` operations or commands named `operation`, such as "claim", fail with `error`. An empty
+    /// name matches all of them.
+    void fail_next(store::StoreError error, When when, std::string_view operation = {}, std::size_t times = 1);
 
-    /// Every operation gets this fault until recover(). Nothing is applied.
-    void fail_always(store::StoreError fault);
+    /// Makes every operation fail with `error`, without taking effect, until recover() is called.
+    void fail_always(store::StoreError error);
     void recover();
 
-    /// Batches wait from hold() on until let_go().
-    void hold();
-    void let_go();
+    /// Blocks new backend calls until resume() is called.
+    void pause();
+    void resume();
 
-    /// How many operations or commands called `operation` have been tried, faults included.
-    std::size_t tried(std::string_view operation) const;
-    /// How many batches have been applied.
+    /// Returns the number of calls to the named operation or command, including failed calls.
+    std::size_t call_count(std::string_view operation) const;
+    /// Returns the number of batches applied.
     std::size_t batches() const;
-    /// How many records there are, expired ones included.
+    /// Returns the number of records, including expired ones.
     std::size_t records() const;
     std::vector<store::RecordId> ids() const;
-    /// How many chunks there are, of whatever attempt.
+    /// Returns the number of body chunks from all attempts.
     std::size_t chunks() const;
 
  private:
     friend class MemoryBackend;
-    /// A request kept beside its record.
-    struct Kept {
+    /// A stored request and its delivery state.
+    struct Delivery {
         std::shared_ptr<const store::StoredRequest> request;
         std::int64_t due_ms = 0;
         std::uint32_t tries = 0;
@@ -80,43 +80,43 @@ class MemoryDatabase final : public store::Database {
     struct Row {
         store::StoredRecord record;
         std::shared_ptr<const core::StoredResponse> response;
-        std::optional<Kept> kept;
+        std::optional<Delivery> delivery;
         std::optional<store::Checkpoint> checkpoint;
     };
     struct EntityLock {
-        std::string sequence;  ///< delivered last
+        std::string sequence;  ///< the sort key of the last delivered message
         store::RecordId holder{};
         std::int64_t expires_ms = 0;
     };
     struct Failure {
-        store::StoreError fault;
+        store::StoreError error;
         When when;
         std::string operation;
         std::size_t times;
     };
-    struct ChunkName {
+    struct ChunkKey {
         store::RecordId id;
         store::OwnerToken owner;
         std::uint32_t index;
-        friend auto operator<=>(const ChunkName&, const ChunkName&) = default;
+        friend auto operator<=>(const ChunkKey&, const ChunkKey&) = default;
     };
     struct Waiter;
 
     std::vector<store::OperationResult> apply(const store::Batch& batch);
     store::OperationResult apply_one(const store::Operation& operation);
-    store::StoreResult<store::CommandResult> do_errand(const store::Command& command);
-    /// What `apply` returns, unless a fault was ordered for operations called `name`.
-    template <class Answer, class Apply>
-    Answer apply_or_fail(std::string_view name, Apply apply);
+    store::StoreResult<store::CommandResult> execute(const store::Command& command);
+    /// Returns the error injected for `name` if there is one, and otherwise the result of `apply`.
+    template <class Output, class Apply>
+    Output apply_or_fail(std::string_view name, Apply apply);
     store::StoreResult<store::Reaped> reap(std::size_t limit);
     store::StoreResult<store::Invalidations> invalidations();
     store::Record read(const store::RecordId& id, const Row& row, core::State state) const;
     Row* find(const store::RecordId& id);
-    /// The row when a request is kept beside it, and counts still.
-    Row* find_kept(const store::RecordId& id);
-    /// What is due between these times, the longest first.
+    /// Returns the row if it has a stored request and has not expired, or null.
+    Row* find_with_request(const store::RecordId& id);
+    /// Returns the due time and ID of each request that is due in the inclusive range, most overdue first.
     std::vector<std::pair<std::int64_t, store::RecordId>> due_between(std::int64_t from_ms, std::int64_t until_ms);
-    store::DeliveryStatus status_of(const store::RecordId& id, const Row& row) const;
+    store::DeliveryStatus delivery_status(const store::RecordId& id, const Row& row) const;
     bool is_running(const store::RecordId& id);
     std::size_t purge_entity_locks(std::size_t limit);
 
@@ -145,15 +145,15 @@ class MemoryDatabase final : public store::Database {
     mutable std::mutex mutex_;
     std::int64_t now_ms_ = 1'700'000'000'000;
     std::map<store::RecordId, Row> rows_;
-    std::map<ChunkName, std::string> chunks_;
-    std::map<store::RecordId, EntityLock> turns_;        ///< by entity
-    std::map<store::RecordId, std::int64_t> withdrawn_;  ///< when each was withdrawn last
+    std::map<ChunkKey, std::string> chunks_;
+    std::map<store::RecordId, EntityLock> entity_locks_;     ///< by entity
+    std::map<store::RecordId, std::int64_t> invalidations_;  ///< the time of each record's latest deletion
     std::int64_t schema_version_ = 1;
     std::list<Failure> failures_;
     std::optional<store::StoreError> outage_;
-    std::map<std::string, std::size_t, std::less<>> tried_;
+    std::map<std::string, std::size_t, std::less<>> call_counts_;
     std::size_t batches_ = 0;
-    bool held_ = false;
+    bool paused_ = false;
     std::vector<std::shared_ptr<Waiter>> waiters_;
 };
 

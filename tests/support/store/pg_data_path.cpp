@@ -10,25 +10,25 @@ namespace {
 using store::PgValue;
 using store::WithRequest;
 
-/// A batch of one kind of operation, each for a record of its own.
+/// A batch of operations of one type, each with a different record ID.
 template <class Operation>
-class Many {
+class OperationBatch {
  public:
-    explicit Many(std::size_t count) : operations_(count) {
+    explicit OperationBatch(std::size_t count) : operations_(count) {
         std::uint32_t number = 0;
         for (auto& operation : operations_) {
-            auto& id = id_in(operation);
+            auto& id = mutable_id(operation);
             for (std::size_t byte = 0; byte < sizeof number; ++byte)
                 id[byte] = static_cast<std::uint8_t>(number * 2654435761U >> (8 * byte));
             ++number;
             pointers_.push_back(&operation);
         }
     }
-    const std::vector<const Operation*>& all() const { return pointers_; }
-    std::vector<Operation>& each() { return operations_; }
+    const std::vector<const Operation*>& pointers() const { return pointers_; }
+    std::vector<Operation>& operations() { return operations_; }
 
  private:
-    static store::RecordId& id_in(Operation& operation) {
+    static store::RecordId& mutable_id(Operation& operation) {
         if constexpr (requires { operation.token; })
             return operation.token.id;
         else
@@ -40,104 +40,111 @@ class Many {
 };
 
 std::vector<store::RecordId> ids(std::size_t count) {
-    const Many<store::Lookup> lookups(count);
-    std::vector<store::RecordId> found;
-    for (const auto* lookup : lookups.all()) found.push_back(lookup->id);
-    return found;
+    const OperationBatch<store::Lookup> lookups(count);
+    std::vector<store::RecordId> result;
+    for (const auto* lookup : lookups.pointers()) result.push_back(lookup->id);
+    return result;
 }
 
-/// Claims that bring a request each.
-store::PgQuery keeping(const std::string& sql, std::size_t count, std::int64_t number) {
-    Many<store::Claim> claims(count);
-    for (auto& claim : claims.each()) claim.request = std::make_shared<const store::StoredRequest>();
-    return claim_query(sql, claims.all(), number, WithRequest::yes);
+/// Builds the query for `count` claims that each store a request.
+store::PgQuery claim_with_request_query(const std::string& sql, std::size_t count, std::int64_t number) {
+    OperationBatch<store::Claim> claims(count);
+    for (auto& claim : claims.operations()) claim.request = std::make_shared<const store::StoredRequest>();
+    return claim_query(sql, claims.pointers(), number, WithRequest::yes);
 }
 
-/// Commands are no part of the data path; databases that spread one table over many machines are not held to them.
-enum class Errands { listed, left_out };
+/// Whether to list the statements of store commands. Commands are not on the data path, so their statements are not
+/// checked for distributed databases.
+enum class Commands { included, excluded };
 
-void add_slot(std::vector<DataPathStatement>& list, store::PartitionId slot, const store::PartitionStatements& texts,
-              std::size_t count, std::int64_t number, Errands commands) {
-    const auto& [take, take_with_request, complete, complete_with_request, release, release_with_request, mark_unknown,
-                 renew, put_chunk, sample, count_open, move_live_rows, pages, list_by_place, list_by_id] = texts;
-    const auto place = " in slot " + std::to_string(slot);
-    const Many<store::Claim> claims(count);
-    const Many<store::Complete> completions(count);
-    const Many<store::Release> releases(count);
-    const Many<store::MarkUnknown> marks(count);
-    const Many<store::Renew> renewals(count);
-    const Many<store::PutChunk> pieces(count);
-    list.push_back({"take" + place, claim_query(take, claims.all(), number, WithRequest::no)});
-    list.push_back({"take with request" + place, keeping(take_with_request, count, number)});
-    list.push_back({"complete" + place, complete_query(complete, completions.all(), number)});
-    list.push_back({"complete with request" + place, complete_query(complete_with_request, completions.all(), number)});
-    list.push_back({"release" + place, release_query(release, releases.all())});
-    list.push_back({"release with request" + place, release_query(release_with_request, releases.all())});
-    list.push_back({"mark_unknown" + place, mark_unknown_query(mark_unknown, marks.all(), number)});
-    list.push_back({"renew" + place, renew_query(renew, renewals.all(), number)});
-    list.push_back({"put_chunk" + place, put_chunk_query(put_chunk, pieces.all())});
-    list.push_back({"survey" + place, store::query_of(sample), Access::by_sample});
-    list.push_back({"count_open" + place, store::query_of(count_open, {0, 8}), Access::by_pages});
-    list.push_back({"carry" + place, store::query_of(move_live_rows, {number, 0, 8}), Access::by_pages});
-    if (commands == Errands::left_out) return;
+void add_partition_statements(std::vector<DataPathStatement>& list, store::PartitionId partition,
+                              const store::PartitionStatements& statements, std::size_t count, std::int64_t number,
+                              Commands commands) {
+    const auto& [reclaim, reclaim_with_request, complete, complete_with_request, release, release_with_request,
+                 mark_unknown, renew, put_chunk, sample, count_open, move_live_rows, pages, list_by_ctid, list_by_id] =
+        statements;
+    const auto suffix = " in partition " + std::to_string(partition);
+    const OperationBatch<store::Claim> claims(count);
+    const OperationBatch<store::Complete> completions(count);
+    const OperationBatch<store::Release> releases(count);
+    const OperationBatch<store::MarkUnknown> marks(count);
+    const OperationBatch<store::Renew> renewals(count);
+    const OperationBatch<store::PutChunk> chunks(count);
+    list.push_back({"reclaim" + suffix, claim_query(reclaim, claims.pointers(), number, WithRequest::no)});
+    list.push_back({"reclaim with request" + suffix, claim_with_request_query(reclaim_with_request, count, number)});
+    list.push_back({"complete" + suffix, complete_query(complete, completions.pointers(), number)});
+    list.push_back(
+        {"complete with request" + suffix, complete_query(complete_with_request, completions.pointers(), number)});
+    list.push_back({"release" + suffix, release_query(release, releases.pointers())});
+    list.push_back({"release with request" + suffix, release_query(release_with_request, releases.pointers())});
+    list.push_back({"mark_unknown" + suffix, mark_unknown_query(mark_unknown, marks.pointers(), number)});
+    list.push_back({"renew" + suffix, renew_query(renew, renewals.pointers(), number)});
+    list.push_back({"put_chunk" + suffix, put_chunk_query(put_chunk, chunks.pointers())});
+    list.push_back({"sample" + suffix, store::make_query(sample), Access::by_sample});
+    list.push_back({"count_open" + suffix, store::make_query(count_open, {0, 8}), Access::by_pages});
+    list.push_back({"move_live_rows" + suffix, store::make_query(move_live_rows, {number, 0, 8}), Access::by_pages});
+    if (commands == Commands::excluded) return;
     const store::RecordId id{};
-    list.push_back({"pages" + place, store::query_of(pages)});
-    list.push_back({"list_by_id" + place, store::query_of(list_by_id, {id, id, std::int64_t{100}})});
-    list.push_back({"list_by_place" + place,
-                    store::query_of(list_by_place, {std::int64_t{0}, PgValue::text("(8,0)"), std::int64_t{0},
-                                                    std::int64_t{4}, PgValue::text(""), std::int64_t{100}}),
+    list.push_back({"pages" + suffix, store::make_query(pages)});
+    list.push_back({"list_by_id" + suffix, store::make_query(list_by_id, {id, id, std::int64_t{100}})});
+    list.push_back({"list_by_ctid" + suffix,
+                    store::make_query(list_by_ctid, {std::int64_t{0}, PgValue::text("(8,0)"), std::int64_t{0},
+                                                     std::int64_t{4}, PgValue::text(""), std::int64_t{100}}),
                     Access::by_pages});
 }
 
-void add_errands(std::vector<DataPathStatement>& list, const store::PgCommandStatements& texts) {
+void add_command_statements(std::vector<DataPathStatement>& list, const store::PgCommandStatements& statements) {
     const auto& [dequeue_due, find_scan_bound, reschedule, drop_request, find_request, list_dead_letters,
-                 get_entity_lock, is_running, lock_entity, advance_sequence, put_checkpoint, get_checkpoint] = texts;
+                 get_entity_lock, is_running, lock_entity, advance_sequence, put_checkpoint, get_checkpoint] =
+        statements;
     const store::RecordId id{};
     const std::int64_t number = 1;
     const auto text = PgValue::text("{}");
-    list.push_back({"take_due", store::query_of(dequeue_due, {number, number, text, number, number})});
-    list.push_back({"look_ahead", store::query_of(find_scan_bound, {number, number})});
+    list.push_back({"dequeue_due", store::make_query(dequeue_due, {number, number, text, number, number})});
+    list.push_back({"find_scan_bound", store::make_query(find_scan_bound, {number, number})});
+    list.push_back({"reschedule",
+                    store::make_query(reschedule, {id, number, number, text, number, number, number, number, number})});
+    list.push_back({"drop_request", store::make_query(drop_request, {id, number})});
+    list.push_back({"find_request", store::make_query(find_request, {id})});
+    list.push_back({"list_dead_letters", store::make_query(list_dead_letters, {id, number})});
+    list.push_back({"get_entity_lock", store::make_query(get_entity_lock, {id})});
+    list.push_back({"is_running", store::make_query(is_running, {id})});
+    list.push_back({"lock_entity", store::make_query(lock_entity, {id, id, id, id, number})});
+    list.push_back({"advance_sequence", store::make_query(advance_sequence, {id, id, number})});
     list.push_back(
-        {"postpone", store::query_of(reschedule, {id, number, number, text, number, number, number, number, number})});
-    list.push_back({"drop_request", store::query_of(drop_request, {id, number})});
-    list.push_back({"find_request", store::query_of(find_request, {id})});
-    list.push_back({"list_given_up", store::query_of(list_dead_letters, {id, number})});
-    list.push_back({"turn_of", store::query_of(get_entity_lock, {id})});
-    list.push_back({"is_running", store::query_of(is_running, {id})});
-    list.push_back({"take_turn", store::query_of(lock_entity, {id, id, id, id, number})});
-    list.push_back({"note_delivered", store::query_of(advance_sequence, {id, id, number})});
-    list.push_back({"put_checkpoint", store::query_of(put_checkpoint, {id, store::OwnerToken{}, number, text, text})});
-    list.push_back({"get_checkpoint", store::query_of(get_checkpoint, {id, number})});
+        {"put_checkpoint", store::make_query(put_checkpoint, {id, store::OwnerToken{}, number, text, text})});
+    list.push_back({"get_checkpoint", store::make_query(get_checkpoint, {id, number})});
 }
 
 }  // namespace
 
-std::vector<DataPathStatement> data_path_of(const store::StatementCache& views, std::size_t operations) {
-    const auto view = views.latest();
-    const auto number = view->partitions.number;
-    const auto& [claim, claim_with_request, lookup, get_chunk, verify, drop_old_chunks, delete_record, slots,
-                 errand_texts, turn, empty, reap, reap_chunks, become_leader] = *view->statements;
-    const auto commands = view->partitions.rotates() ? Errands::listed : Errands::left_out;
-    const Many<store::Claim> claims(operations);
-    const Many<store::GetChunk> pieces(operations);
-    const Many<store::Delete> invalidations(operations);
+std::vector<DataPathStatement> data_path_statements(const store::StatementCache& cache, std::size_t operations) {
+    const auto snapshot = cache.latest();
+    const auto number = snapshot->partitions.number;
+    const auto& [claim, claim_with_request, lookup, get_chunk, verify, drop_old_chunks, delete_record, by_partition,
+                 command_statements, rotate, truncate, reap, reap_chunks, become_leader] = *snapshot->statements;
+    const auto commands = snapshot->partitions.rotates() ? Commands::included : Commands::excluded;
+    const OperationBatch<store::Claim> claims(operations);
+    const OperationBatch<store::GetChunk> chunks(operations);
+    const OperationBatch<store::Delete> deletions(operations);
     std::vector<DataPathStatement> list;
-    list.push_back({"claim", claim_query(claim, claims.all(), number, WithRequest::no)});
-    list.push_back({"claim with request", keeping(claim_with_request, operations, number)});
+    list.push_back({"claim", claim_query(claim, claims.pointers(), number, WithRequest::no)});
+    list.push_back({"claim with request", claim_with_request_query(claim_with_request, operations, number)});
     list.push_back({"lookup", store::ids_query(lookup, ids(operations))});
-    list.push_back({"get_chunk", get_chunk_query(get_chunk, pieces.all())});
+    list.push_back({"get_chunk", get_chunk_query(get_chunk, chunks.pointers())});
     list.push_back({"verify", store::ids_query(verify, ids(operations))});
-    list.push_back({"drop_old_pieces", drop_old_chunks_query(drop_old_chunks, claims.all())});
-    list.push_back({"withdraw", delete_record_query(delete_record, invalidations.all(), number)});
-    for (const auto& [slot, texts] : slots) add_slot(list, slot, texts, operations, number, commands);
-    if (commands == Errands::listed) add_errands(list, errand_texts);
-    list.push_back({"turn", store::query_of(turn, {number})});
-    list.push_back({"empty", store::query_of(empty, {0, number})});
-    list.push_back({"reap", store::query_of(reap, {1000})});
-    list.push_back({"reap_pieces", store::query_of(reap_chunks)});
-    list.push_back({"become_keeper", store::query_of(become_leader, {PgValue::text("somebody")})});
-    list.push_back({"generations", store::query_of(views.partitions_text())});
-    list.push_back({"withdrawn", store::query_of(views.invalidations_text())});
+    list.push_back({"drop_old_chunks", drop_old_chunks_query(drop_old_chunks, claims.pointers())});
+    list.push_back({"delete_record", delete_record_query(delete_record, deletions.pointers(), number)});
+    for (const auto& [partition, statements] : by_partition)
+        add_partition_statements(list, partition, statements, operations, number, commands);
+    if (commands == Commands::included) add_command_statements(list, command_statements);
+    list.push_back({"rotate", store::make_query(rotate, {number})});
+    list.push_back({"truncate", store::make_query(truncate, {0, number})});
+    list.push_back({"reap", store::make_query(reap, {1000})});
+    list.push_back({"reap_chunks", store::make_query(reap_chunks)});
+    list.push_back({"become_leader", store::make_query(become_leader, {PgValue::text("instance")})});
+    list.push_back({"partitions", store::make_query(cache.partitions_text())});
+    list.push_back({"invalidations", store::make_query(cache.invalidations_text())});
     std::erase_if(list, [](const DataPathStatement& statement) { return statement.query.sql->empty(); });
     return list;
 }

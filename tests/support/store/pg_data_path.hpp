@@ -1,7 +1,6 @@
 #pragma once
-// Every statement that the program sends once it serves, each with the parameters of a batch: for tests that hold all
-// of them to something. A member that is added to PgStatements or PartitionStatements does not compile until it is
-// listed.
+// Lists every SQL statement that the proxy runs after startup, with sample parameters, so that tests can check all of
+// them. Adding a member to PgStatements or PartitionStatements causes a compile error until it is listed.
 
 #include <string>
 #include <vector>
@@ -11,21 +10,21 @@
 
 namespace oncegate::test {
 
-/// How a statement may come to the rows of records, responses, pieces of bodies and notes.
+/// The access method that a statement may use for records, responses, chunks and invalidations.
 enum class Access {
-    by_index,  ///< by an index's condition, or by the place of a row that was found so
-    by_pages,  ///< a walk: the pages it names, in their order (and what belongs to their rows as above)
-    by_sample  ///< a survey: pages drawn by chance
+    by_index,  ///< an index condition, or the ctid of a row found through an index
+    by_pages,  ///< a scan of a page range, with index lookups for related rows
+    by_sample  ///< a random sample of pages
 };
 
 struct DataPathStatement {
-    std::string name;  ///< "claim", "complete in slot 2"
+    std::string name;  ///< for example, "claim" or "complete in partition 2"
     store::PgQuery query;
     Access access = Access::by_index;
 };
 
-/// The statements of `views`' latest view, as a batch of so many operations sends them. Those that a schema of this
-/// shape never needs are empty texts and left out. `views` must outlive the result.
-std::vector<DataPathStatement> data_path_of(const store::StatementCache& views, std::size_t operations);
+/// Returns the statements of the latest snapshot in `cache`, with parameters for a batch of size `operations`. Omits
+/// statements that the schema layout does not use. `cache` must outlive the result.
+std::vector<DataPathStatement> data_path_statements(const store::StatementCache& cache, std::size_t operations);
 
 }  // namespace oncegate::test

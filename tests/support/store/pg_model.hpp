@@ -1,7 +1,7 @@
 #pragma once
-// A model of the database behind one key: what a snapshot sees, whom a lock keeps out, and what each statement that
-// changes records does, as pg_sql_*.cpp and the migrations say it. It decides by the real rules of transitions. Each
-// rule of the generations can be left out, to see what it is for.
+// Models PostgreSQL for a single key: snapshot visibility, table locks, and the write statements in
+// src/store/postgres/sql and the migrations. The model uses the production state transitions. Each partitioning rule
+// can be disabled to show that it is necessary.
 
 #include <optional>
 #include <string>
@@ -12,63 +12,65 @@
 
 namespace oncegate::test {
 
-/// A rule that is not kept.
+/// The partitioning rule to disable.
 enum class Omitted {
-    nothing,
-    share_lock,      ///< claims hold the table of generations against a turn
-    young_snapshot,  ///< they look after they have their locks
-    number,          ///< they do nothing when the generations have moved on
-    leaving,         ///< what changes in an older generation leaves it
-    walk,            ///< what is alive is carried before a slot is emptied
+    none,
+    share_lock,           ///< a claim holds a shared lock on the partition list, which blocks rotation
+    snapshot_after_lock,  ///< a claim takes its snapshot after it acquires its locks
+    sequence_check,       ///< a statement has no effect if a rotation occurred after it was built
+    move_on_update,       ///< an update moves a record from an older partition to the current one
+    scan,                 ///< live records are moved before their partition is truncated
 };
 
-struct ModelSlot {
-    std::int64_t number = 0;                 ///< of its generation; 0: empty
-    std::optional<store::StoredRecord> row;  ///< the key's, if it lies here
+struct ModelPartition {
+    std::int64_t number = 0;                 ///< the sequence number, or 0 if the partition is free
+    std::optional<store::StoredRecord> row;  ///< the key's record, if it is in this partition
 };
 
-/// What is committed, by slot.
-using ModelTables = std::vector<ModelSlot>;
+/// The committed data, indexed by partition ID.
+using ModelTables = std::vector<ModelPartition>;
 
-store::PartitionSet generations_in(const ModelTables& tables);
+store::PartitionSet partition_set(const ModelTables& tables);
 
-/// A statement under way, which is a transaction: it has its snapshot and its locks, and then it commits. What it has
-/// changed before only makes others wait, who go on as if they had come after the commit; so the two are one step.
+/// A running statement, which forms its own transaction. It first acquires its snapshot and locks, and later commits.
+/// Writing and committing are one step, because a conflicting statement waits and then sees the committed result.
 struct ModelStatement {
-    enum class Kind { claim, take, complete, move_live_rows };
+    enum class Kind { claim, reclaim, complete, move_live_rows };
 
     Kind kind;
-    const store::Operation* operation;  ///< none for `carry`
-    store::PartitionSet made_for;       ///< those that its text and its number name
-    store::PartitionId slot;            ///< where the record is that it changes; for a claim the current one
+    const store::Operation* operation;  ///< null for `move_live_rows`
+    store::PartitionSet built_for;      ///< the partition set for which the statement was built
+    store::PartitionId partition;       ///< the partition of the target record, or the current one for a claim
 
-    bool is_open = false;    ///< its snapshot says that the generations are still those
-    bool is_there = false;   ///< and that the key has a record where the statement looks for one
-    bool is_locked = false;  ///< it holds the tables that it names
+    bool is_current = false;  ///< `built_for` is still current in the statement's snapshot
+    bool has_record = false;  ///< the snapshot has a record in a partition that the statement searches
+    bool is_locked = false;   ///< the statement holds locks on its tables
 
-    bool uses(store::PartitionId which) const;
+    bool uses(store::PartitionId id) const;
 };
 
-/// A text that is the same for equal values, and differs for others.
-std::string name_of(const ModelTables& tables);
-std::string name_of(const ModelStatement& statement);
+/// Returns a string that uniquely identifies the value.
+std::string describe(const ModelTables& tables);
+std::string describe(const ModelStatement& statement);
 
 class ModelDatabase {
  public:
     static constexpr std::int64_t now_ms = 1'800'000'000'000;
     using Row = std::optional<store::StoredRecord>;
-    using Others = std::vector<const ModelStatement*>;
+    using RunningStatements = std::vector<const ModelStatement*>;
 
     explicit ModelDatabase(Omitted omitted) : omitted_(omitted) {}
 
     ModelStatement begin(const ModelTables& tables, ModelStatement::Kind kind, const store::Operation* operation,
-                         const store::PartitionSet& made_for, store::PartitionId slot) const;
-    /// The record as the statement leaves it; none when it changes nothing.
+                         const store::PartitionSet& built_for, store::PartitionId partition) const;
+    /// Commits the statement. Returns the row that it wrote, or nullopt if it had no effect.
     Row commit(ModelTables& tables, const ModelStatement& statement) const;
 
-    /// turn_generation() and empty_generation(), which have their tables alone; false while others have them.
-    bool turn(ModelTables& tables, const Others& others) const;
-    static bool empty(ModelTables& tables, const Others& others, store::PartitionId slot, std::int64_t number);
+    /// These model the SQL functions turn_generation() and empty_generation(). Both need exclusive table locks and
+    /// return false if another statement holds a conflicting lock.
+    bool rotate(ModelTables& tables, const RunningStatements& others) const;
+    static bool truncate(ModelTables& tables, const RunningStatements& others, store::PartitionId partition,
+                         std::int64_t number);
 
  private:
     Omitted omitted_;

@@ -16,41 +16,41 @@ store::PgReply rows(int columns, const std::vector<PgRow>& values) {
         attribute.name = name.data();
         attribute.format = 1;
     }
-    bool made = PQsetResultAttrs(reply.rows.get(), columns, attributes.data()) == 1;
+    bool ok = PQsetResultAttrs(reply.rows.get(), columns, attributes.data()) == 1;
     for (std::size_t row = 0; row < values.size(); ++row)
         for (std::size_t column = 0; column < values[row].size(); ++column) {
             auto value = values[row][column];
-            made = made && PQsetvalue(reply.rows.get(), static_cast<int>(row), static_cast<int>(column), value.data(),
-                                      static_cast<int>(value.size())) == 1;
+            ok = ok && PQsetvalue(reply.rows.get(), static_cast<int>(row), static_cast<int>(column), value.data(),
+                                  static_cast<int>(value.size())) == 1;
         }
-    if (!made) throw std::runtime_error("a result cannot be made");
+    if (!ok) throw std::runtime_error("cannot build the PGresult");
     return reply;
 }
 
 std::string int4(std::int32_t value) { return store::pg_int8(value).substr(4); }
 std::string int2(std::int16_t value) { return store::pg_int8(value).substr(6); }
 
-std::string time_of(std::int64_t ms) {
+std::string timestamptz(std::int64_t ms) {
     constexpr std::int64_t year_2000_ms = 946'684'800'000;
     return store::pg_int8((ms - year_2000_ms) * 1000);
 }
 
-PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId slot, const store::RecordId& id,
+PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId partition, const store::RecordId& id,
                  const store::StoredRecord& stored) {
     PgRow row = {store::pg_int8(number),
-                 time_of(now_ms),
-                 int2(static_cast<std::int16_t>(slot)),
+                 timestamptz(now_ms),
+                 int2(static_cast<std::int16_t>(partition)),
                  {id.begin(), id.end()},
                  stored.route,
                  int2(static_cast<std::int16_t>(stored.state)),
                  int4(static_cast<std::int32_t>(stored.attempt)),
                  {stored.owner.begin(), stored.owner.end()},
                  stored.fingerprint,
-                 time_of(stored.created_ms),
-                 time_of(stored.lease_until_ms),
-                 time_of(stored.expires_ms),
-                 time_of(stored.remembered_ms),
-                 time_of(stored.completed_ms.value_or(stored.created_ms)),
+                 timestamptz(stored.created_ms),
+                 timestamptz(stored.lease_until_ms),
+                 timestamptz(stored.expires_ms),
+                 timestamptz(stored.tombstone_until_ms),
+                 timestamptz(stored.completed_ms.value_or(stored.created_ms)),
                  stored.reason,
                  std::string(1, stored.upstream_committed ? '\1' : '\0'),
                  std::string(stored.trace.trace()),

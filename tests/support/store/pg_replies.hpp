@@ -1,5 +1,5 @@
 #pragma once
-// Replies as a server sends them, made up: in binary, for tests that play the database.
+// Builds PostgreSQL replies in binary format, for tests that simulate the database.
 
 #include <string>
 #include <vector>
@@ -9,18 +9,19 @@
 
 namespace oncegate::test {
 
-/// The values of a row in the order of its columns; the columns that are missing at its end are null.
+/// The values of a row in column order. Omitted trailing columns are null.
 using PgRow = std::vector<std::string>;
 
 store::PgReply rows(int columns, const std::vector<PgRow>& values);
 
 std::string int4(std::int32_t value);
 std::string int2(std::int16_t value);
-/// A timestamptz, given as milliseconds since 1970.
-std::string time_of(std::int64_t ms);
+/// Encodes milliseconds since the Unix epoch as a timestamptz.
+std::string timestamptz(std::int64_t ms);
 
-/// A row of `lookup`: what is stored, where, and under which number of the generations and at what time it was read.
-PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId slot, const store::RecordId& id,
+/// Builds a result row of the `lookup` statement. `number` is the current partition sequence number and `now_ms` is the
+/// time of the read.
+PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId partition, const store::RecordId& id,
                  const store::StoredRecord& stored);
 
 }  // namespace oncegate::test

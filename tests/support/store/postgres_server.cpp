@@ -30,8 +30,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-/// The newest installed version's programs; Debian keeps them off the PATH.
-fs::path programs() {
+/// Returns the bin directory of the newest installed PostgreSQL. Debian does not add it to PATH.
+fs::path postgres_bin_dir() {
     std::vector<fs::path> versions;
     std::error_code ignored;
     for (const auto& entry : fs::directory_iterator("/usr/lib/postgresql", ignored))
@@ -43,9 +43,9 @@ fs::path programs() {
     return *newest / "bin";
 }
 
-/// Locks the byte at the port's number in the file by which the test processes of this user keep off each other's ports
-/// (tests/system/harness/ports.py); the lock ends with the process.
-bool reserve(int port) {
+/// Reserves a port until the process exits, by locking the byte at offset `port` in a file that all test processes of
+/// this user share (see tests/system/harness/ports.py).
+bool reserve_port(int port) {
     static const int file =
         ::open((fs::temp_directory_path() / ("oncegate-test-ports-" + std::to_string(::getuid()))).c_str(),
                O_RDWR | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
@@ -57,7 +57,7 @@ bool reserve(int port) {
     return file >= 0 && ::fcntl(file, F_SETLK, &lock) == 0;
 }
 
-/// Below those that the system gives to outgoing connections, any of which could have it while the server is down.
+/// Returns a free port below the ephemeral range, so that no outgoing connection can use it while the server is down.
 int free_port() {
     constexpr int first = 10'000;
     int end = 0;
@@ -74,23 +74,24 @@ int free_port() {
         auto* generic = reinterpret_cast<sockaddr*>(&address);
         const bool free = ::bind(socket, generic, size) == 0 && ::getsockname(socket, generic, &size) == 0;
         ::close(socket);
-        if (free && reserve(ntohs(address.sin_port))) return ntohs(address.sin_port);
+        if (free && reserve_port(ntohs(address.sin_port))) return ntohs(address.sin_port);
     }
     throw std::runtime_error("no free port");
 }
 
-/// PostgreSQL refuses to run as root: then it runs as the user its package made.
+/// Returns the postgres user if this process is root, because PostgreSQL cannot run as root. Otherwise returns null.
 const passwd* server_user() {
     if (::geteuid() != 0) return nullptr;
     const auto* user = ::getpwnam("postgres");
-    if (user == nullptr) throw std::runtime_error("root needs the user postgres to run a server as");
+    if (user == nullptr) throw std::runtime_error("running the tests as root requires a user named 'postgres'");
     return user;
 }
 
-/// Starts a program as the server's user, its output in `log`. Only calls that are allowed between fork and exec.
+/// Starts a program as the server user and appends its output to `log`. The code between fork and exec must be
+/// async-signal-safe.
 pid_t spawn(const std::vector<std::string>& command, const fs::path& log) {
     std::vector<char*> arguments;
-    for (const auto& word : command) arguments.push_back(const_cast<char*>(word.c_str()));
+    for (const auto& argument : command) arguments.push_back(const_cast<char*>(argument.c_str()));
     arguments.push_back(nullptr);
     const auto* user = server_user();
     const auto parent = ::getpid();
@@ -102,7 +103,7 @@ pid_t spawn(const std::vector<std::string>& command, const fs::path& log) {
     ::dup2(output, 2);
     if (user != nullptr && (::setgroups(0, nullptr) != 0 || ::setgid(user->pw_gid) != 0 || ::setuid(user->pw_uid) != 0))
         _exit(126);
-    ::prctl(PR_SET_PDEATHSIG, SIGQUIT);  // a test that crashes takes its server along
+    ::prctl(PR_SET_PDEATHSIG, SIGQUIT);  // stops the server if the test process crashes
     if (::getppid() != parent) _exit(125);
     ::execv(arguments.front(), arguments.data());
     _exit(127);
@@ -115,13 +116,13 @@ int wait_for(pid_t process) {
     return status;
 }
 
-/// The processes whose parent is `parent`.
-std::vector<pid_t> children_of(pid_t parent) {
+std::vector<pid_t> child_processes(pid_t parent) {
     std::vector<pid_t> children;
     std::error_code ignored;
     for (const auto& entry : fs::directory_iterator("/proc", ignored)) {
         const auto name = entry.path().filename().string();
-        if (!std::all_of(name.begin(), name.end(), [](unsigned char letter) { return std::isdigit(letter) != 0; }))
+        if (!std::all_of(name.begin(), name.end(),
+                         [](unsigned char character) { return std::isdigit(character) != 0; }))
             continue;
         std::ifstream file(entry.path() / "stat");
         std::string stat((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
@@ -129,9 +130,9 @@ std::vector<pid_t> children_of(pid_t parent) {
         if (after_name == std::string::npos) continue;
         std::istringstream fields(stat.substr(after_name + 1));
         std::string state;
-        pid_t its_parent = 0;
-        fields >> state >> its_parent;
-        if (its_parent == parent) children.push_back(static_cast<pid_t>(std::atoi(name.c_str())));
+        pid_t parent_pid = 0;
+        fields >> state >> parent_pid;
+        if (parent_pid == parent) children.push_back(static_cast<pid_t>(std::atoi(name.c_str())));
     }
     return children;
 }
@@ -165,9 +166,10 @@ void PostgresServer::make_cluster() const {
         if (wait_for(spawn(command, folder_ / "log")) != 0)
             throw std::runtime_error(command.front() + ": " + read_all(folder_ / "log"));
     };
-    const char* kept = std::getenv("ONCEGATE_EMPTY_CLUSTER");
-    if (kept != nullptr && fs::exists(kept)) return run({"/bin/cp", "-a", kept, folder_ / "data"});
-    run({programs() / "initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-D",
+    const char* template_dir = std::getenv("ONCEGATE_EMPTY_CLUSTER");
+    if (template_dir != nullptr && fs::exists(template_dir))
+        return run({"/bin/cp", "-a", template_dir, folder_ / "data"});
+    run({postgres_bin_dir() / "initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-D",
          folder_ / "data"});
 }
 
@@ -191,10 +193,10 @@ std::string PostgresServer::url() const {
 }
 
 void PostgresServer::start() {
-    // A killed server's processes may hold its shared memory for another moment: the new one then refuses to start.
+    // Retry, because startup fails while processes of a killed server are still attached to its shared memory.
     const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
     while (std::chrono::steady_clock::now() < deadline) {
-        if (server_ < 0) server_ = spawn({programs() / "postgres", "-D", folder_ / "data"}, folder_ / "log");
+        if (server_ < 0) server_ = spawn({postgres_bin_dir() / "postgres", "-D", folder_ / "data"}, folder_ / "log");
         int status = 0;
         if (::waitpid(server_, &status, WNOHANG) == server_) server_ = -1;
         if (server_ > 0 && PQping(url().c_str()) == PQPING_OK) return;
@@ -204,15 +206,15 @@ void PostgresServer::start() {
 }
 
 void PostgresServer::stop() {
-    ::kill(server_, SIGINT);  // "fast": open transactions are undone, connections closed
+    ::kill(server_, SIGINT);  // a fast shutdown rolls back open transactions and closes connections
     wait_for(server_);
     server_ = -1;
 }
 
 void PostgresServer::kill() {
-    // The children first: once the server is gone they are nobody's children.
+    // Kill the children first, because they are reparented and cannot be found after the server exits.
     ::kill(server_, SIGSTOP);
-    const auto children = children_of(server_);
+    const auto children = child_processes(server_);
     for (const auto child : children) ::kill(child, SIGKILL);
     ::kill(server_, SIGKILL);
     wait_for(server_);
@@ -221,10 +223,10 @@ void PostgresServer::kill() {
 
 void PostgresServer::pause() {
     ::kill(server_, SIGSTOP);
-    // Stopped for good before its children are counted: it may just be making one more.
+    // Wait until the server has stopped, so that it cannot fork after its children are listed.
     int status = 0;
     ::waitpid(server_, &status, WUNTRACED);
-    paused_ = children_of(server_);
+    paused_ = child_processes(server_);
     for (const auto child : paused_) ::kill(child, SIGSTOP);
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// A real PostgreSQL in a temporary directory on a free loopback port, to be started, killed, paused and restarted by
-// tests. Everything is removed at the end.
+// Runs a PostgreSQL server in a temporary directory on a free loopback port. Tests can stop, kill, pause and restart
+// it. The destructor removes the directory.
 
 #include <sys/types.h>
 
@@ -12,29 +12,30 @@ namespace oncegate::test {
 
 class PostgresServer {
  public:
-    /// Creates and starts one. `settings` are lines for postgresql.conf. Throws when that is not possible.
+    /// Creates a cluster and starts the server. `settings` are lines for postgresql.conf. Throws on failure.
     explicit PostgresServer(const std::vector<std::string>& settings = {});
     ~PostgresServer();
     PostgresServer(const PostgresServer&) = delete;
     PostgresServer& operator=(const PostgresServer&) = delete;
 
-    /// One server for all tests of this process, started at the first call.
+    /// Returns the server that all tests in this process share. The first call starts it.
     static PostgresServer& shared();
 
     void start();
-    /// Ends it in good order; connections are closed by the server.
+    /// Shuts down the server cleanly, which closes its connections.
     void stop();
-    /// kill -9 of the server and every process of it, as the kernel does when memory runs out.
+    /// Sends SIGKILL to the server and all its child processes, to simulate an out-of-memory kill.
     void kill();
-    /// SIGSTOP and SIGCONT for the server and every process of it: connections stand, nothing answers.
+    /// Sends SIGSTOP to the server and all its child processes. Connections stay open but hang until resume().
     void pause();
     void resume();
 
     int port() const { return port_; }
-    /// postgresql://postgres@127.0.0.1:PORT/postgres
+    /// Returns postgresql://postgres@127.0.0.1:PORT/postgres.
     std::string url() const;
 
-    /// Runs SQL as the superuser; the first column of the first row, or nothing. Throws on an error.
+    /// Runs SQL as the superuser and returns the first value, or an empty string if there are no rows. Throws on
+    /// failure.
     std::string query(const std::string& sql) const;
 
  private:

@@ -1,5 +1,5 @@
 #pragma once
-// A Postgres schema of its own on a server that all tests of this process share.
+// Creates a store in a new schema on the shared PostgreSQL test server.
 
 #include <memory>
 
@@ -7,12 +7,12 @@
 
 namespace oncegate::test {
 
-enum class PostgresShape {
+enum class PostgresLayout {
     partitions,
-    turning_generations,  ///< with a TurningThread
-    one_slot,             ///< the tables of deploy/distributed
+    rotating_partitions,  ///< partitions that a RotationThread rotates continuously
+    single_partition,     ///< the tables from deploy/distributed
 };
 
-std::unique_ptr<StoreUnderTest> make_postgres_store(PostgresShape shape);
+std::unique_ptr<StoreUnderTest> make_postgres_store(PostgresLayout layout);
 
 }  // namespace oncegate::test

@@ -19,8 +19,10 @@ namespace {
 class MemoryStoreUnderTest final : public StoreUnderTest {
  public:
     store::Database& database() override { return database_; }
-    std::unique_ptr<store::Database> open() override { throw std::logic_error("memory is seen by one process alone"); }
-    void advance(store::milliseconds by) override { database_.advance(by); }
+    std::unique_ptr<store::Database> open() override {
+        throw std::logic_error("an in-memory store cannot be reopened");
+    }
+    void advance(store::milliseconds duration) override { database_.advance(duration); }
     std::string url() const override { return {}; }
     std::size_t chunks() override { return database_.chunks(); }
 
@@ -35,8 +37,8 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
         if (::mkdtemp(pattern.data()) == nullptr) throw std::runtime_error("mkdtemp");
         folder_ = pattern;
         database_ = open();
-        if (const auto complaint = test::message_of(database_->migrate()); !complaint.empty())
-            throw std::runtime_error(complaint);
+        if (const auto error = test::error_message(database_->migrate()); !error.empty())
+            throw std::runtime_error(error);
     }
     ~SqliteStoreUnderTest() override {
         database_.reset();
@@ -49,7 +51,7 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
         return store::open_sqlite_database(path(), store::milliseconds(2000),
                                            [this] { return store::host_clock_ms() + shift_ms_.load(); });
     }
-    void advance(store::milliseconds by) override { shift_ms_ += by.count(); }
+    void advance(store::milliseconds duration) override { shift_ms_ += duration.count(); }
     std::string url() const override { return "sqlite:" + path(); }
     std::size_t chunks() override;
 
@@ -74,14 +76,14 @@ std::unique_ptr<StoreUnderTest> make_store(Kind kind) {
     switch (kind) {
         case Kind::memory: return std::make_unique<MemoryStoreUnderTest>();
         case Kind::sqlite: return std::make_unique<SqliteStoreUnderTest>();
-        case Kind::postgres: return make_postgres_store(PostgresShape::partitions);
-        case Kind::turning: return make_postgres_store(PostgresShape::turning_generations);
-        case Kind::distributed: return make_postgres_store(PostgresShape::one_slot);
+        case Kind::postgres: return make_postgres_store(PostgresLayout::partitions);
+        case Kind::rotating: return make_postgres_store(PostgresLayout::rotating_partitions);
+        case Kind::distributed: return make_postgres_store(PostgresLayout::single_partition);
     }
-    throw std::logic_error("no such store");
+    throw std::logic_error("unknown store kind");
 }
 
-store::BatcherLimits Client::patient() {
+store::BatcherLimits Client::relaxed_limits() {
     store::BatcherLimits limits;
     limits.operation_timeout = store::milliseconds(20'000);
     return limits;
@@ -96,22 +98,22 @@ Client::Client(store::Database& database, store::BatcherLimits limits) {
 
 Client::~Client() { store.reset(); }
 
-store::RecordId id_of(std::uint32_t number) {
+store::RecordId make_id(std::uint32_t number) {
     base::Sha256 hash;
     hash.update("record " + std::to_string(number));
     return hash.finish();
 }
 
 store::OwnerToken new_owner() {
-    static std::atomic<std::uint64_t> made = 0;
+    static std::atomic<std::uint64_t> counter = 0;
     thread_local std::random_device random;
     store::OwnerToken owner{};
-    std::uint64_t words[2] = {(std::uint64_t{random()} << 32) | random(), ++made};
+    std::uint64_t words[2] = {(std::uint64_t{random()} << 32) | random(), ++counter};
     std::memcpy(owner.data(), words, sizeof words);
     return owner;
 }
 
-core::Fingerprint fingerprint_of(std::string_view request) {
+core::Fingerprint make_fingerprint(std::string_view request) {
     base::Sha256 hash;
     hash.update(request);
     core::Fingerprint fingerprint;
@@ -121,16 +123,16 @@ core::Fingerprint fingerprint_of(std::string_view request) {
     return fingerprint;
 }
 
-store::Claim claim_of(const store::RecordId& id, std::string_view request) {
+store::Claim make_claim(const store::RecordId& id, std::string_view request) {
     store::Claim claim;
     claim.id = id;
     claim.owner = new_owner();
     claim.route = "create-payment";
-    claim.fingerprint = fingerprint_of(request);
+    claim.fingerprint = make_fingerprint(request);
     return claim;
 }
 
-store::Claim keeping(store::Claim claim, std::string body) {
+store::Claim with_request(store::Claim claim, std::string body) {
     http::RequestHead head;
     head.method = "POST";
     head.target = "/v1/payments";
@@ -143,7 +145,7 @@ store::Claim keeping(store::Claim claim, std::string body) {
     return claim;
 }
 
-store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt) {
+store::FencingToken make_token(const store::Claim& claim, std::uint32_t attempt) {
     store::FencingToken token;
     token.id = claim.id;
     token.owner = claim.owner;
@@ -152,7 +154,7 @@ store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt) {
     return token;
 }
 
-std::shared_ptr<const core::StoredResponse> response_of(std::string body) {
+std::shared_ptr<const core::StoredResponse> make_response(std::string body) {
     auto response = std::make_shared<core::StoredResponse>();
     response->status = 201;
     response->reason = "Created";
@@ -164,56 +166,56 @@ std::shared_ptr<const core::StoredResponse> response_of(std::string body) {
     return response;
 }
 
-store::Complete completion_of(const store::FencingToken& token, std::string body) {
+store::Complete make_completion(const store::FencingToken& token, std::string body) {
     store::Complete complete;
     complete.token = token;
-    complete.response = response_of(std::move(body));
+    complete.response = make_response(std::move(body));
     return complete;
 }
 
-store::Claimed claimed(const store::StoreResult<store::ClaimOutcome>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+store::Claimed require_claimed(const store::StoreResult<store::ClaimOutcome>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     REQUIRE(std::holds_alternative<store::Claimed>(*outcome));
     return std::get<store::Claimed>(*outcome);
 }
 
-store::Record standing(const store::StoreResult<store::ClaimOutcome>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+store::Record require_existing(const store::StoreResult<store::ClaimOutcome>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     REQUIRE(std::holds_alternative<store::Record>(*outcome));
     return std::get<store::Record>(*outcome);
 }
 
-store::WriteResult changed(const store::StoreResult<store::WriteResult>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+store::WriteResult write_status(const store::StoreResult<store::WriteResult>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     return *outcome;
 }
 
-store::Record found(const store::StoreResult<std::optional<store::Record>>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+store::Record require_record(const store::StoreResult<std::optional<store::Record>>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     REQUIRE(outcome->has_value());
     return **outcome;
 }
 
 bool is_absent(const store::StoreResult<std::optional<store::Record>>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     return !outcome->has_value();
 }
 
-std::optional<std::string> piece(const store::StoreResult<std::optional<std::string>>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+std::optional<std::string> chunk_data(const store::StoreResult<std::optional<std::string>>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     return *outcome;
 }
 
-std::size_t gone(const store::StoreResult<store::Reaped>& outcome) {
-    if (!outcome) FAIL("fault: " << outcome.error().detail);
+std::size_t reaped_count(const store::StoreResult<store::Reaped>& outcome) {
+    if (!outcome) FAIL("store error: " << outcome.error().detail);
     return outcome->records;
 }
 
-std::size_t gone_in_the_end(Client& client) {
+std::size_t reap_all(Client& client) {
     std::size_t records = 0;
     for (bool more = true; more;) {
         const auto step = client.reap(100);
-        records += gone(step);
+        records += reaped_count(step);
         more = step->more;
     }
     return records;

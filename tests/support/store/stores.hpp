@@ -1,5 +1,5 @@
 #pragma once
-// The stores that the conformance suite holds to one meaning, each with a clock that the test can move.
+// Fixtures and helpers that run the same test against every store backend. Each store has an adjustable clock.
 
 #include <array>
 #include <boost/asio/io_context.hpp>
@@ -13,22 +13,22 @@
 
 namespace oncegate::test {
 
-/// One empty store of some kind.
+/// A store that is initially empty.
 class StoreUnderTest {
  public:
     virtual ~StoreUnderTest() = default;
-    /// The database; further calls of open() give the same store as another process would see it.
     virtual store::Database& database() = 0;
+    /// Opens the same store again, as another process would.
     virtual std::unique_ptr<store::Database> open() = 0;
-    /// Moves the store's clock.
-    virtual void advance(store::milliseconds by) = 0;
+    /// Advances the store's clock.
+    virtual void advance(store::milliseconds duration) = 0;
     /// Suspends background partition rotation, if the store has any, while the caller holds the lock. Rotation deletes
     /// expired records, so a test that needs an expired record to remain must suspend it.
     [[nodiscard]] virtual std::unique_lock<std::mutex> pause_rotation() { return {}; }
-    /// What another process opens with open_database(); empty when there is no such way.
+    /// Returns the URL for open_database(), or an empty string if the store cannot be opened by URL.
     virtual std::string url() const = 0;
     virtual std::string schema() const { return "oncegate"; }
-    /// How many pieces of bodies lie in the store, whoever wrote them.
+    /// Returns the number of body chunks from all attempts.
     virtual std::size_t chunks() = 0;
 };
 
@@ -36,40 +36,40 @@ enum class Kind {
     memory,
     sqlite,
     postgres,
-    turning,      ///< Postgres whose generations turn, and are carried and emptied, all the time
-    distributed,  ///< Postgres with the tables of deploy/distributed: one slot
+    rotating,     ///< PostgreSQL with partitions that are continuously rotated and truncated
+    distributed,  ///< PostgreSQL with the single partition of deploy/distributed
 };
 
-/// One meaning for all of them.
-inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres, Kind::turning, Kind::distributed};
+inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres, Kind::rotating, Kind::distributed};
 
-/// Those that remove expired records one by one; the others do it by generations (tests/store/partitions_*).
-inline const auto removing_singly = {Kind::memory, Kind::sqlite, Kind::distributed};
+/// The stores that delete expired records individually. The others truncate whole partitions, which
+/// tests/store/postgres/partitions_pgtest.cpp covers.
+inline const auto row_deleting_stores = {Kind::memory, Kind::sqlite, Kind::distributed};
 
 std::unique_ptr<StoreUnderTest> make_store(Kind kind);
 
-class IgnoringObserver final : public store::StoreObserver {
+class CountingObserver final : public store::StoreObserver {
  public:
     void operation_done(std::string_view, std::chrono::nanoseconds) override {}
     void operation_waited(std::chrono::nanoseconds) override {}
-    void batch_done(std::size_t operations, const store::BackendWork& done) override {
+    void batch_done(std::size_t operations, const store::BackendWork& batch_work) override {
         largest_batch = std::max(largest_batch, operations);
-        work.statements += done.statements;
-        work.round_trips += done.round_trips;
+        work.statements += batch_work.statements;
+        work.round_trips += batch_work.round_trips;
     }
-    void on_error(const store::StoreError&) override { ++faults; }
+    void on_error(const store::StoreError&) override { ++errors; }
 
     std::size_t largest_batch = 0;
     store::BackendWork work;
-    std::size_t faults = 0;
+    std::size_t errors = 0;
 };
 
-/// A store as one io_context of the program has it, with every operation as a plain call.
+/// A Store with its own io_context and a blocking wrapper for each operation.
 class Client {
  public:
-    explicit Client(store::Database& database, store::BatcherLimits limits = patient());
-    /// What a test about something else than time allows a busy machine.
-    static store::BatcherLimits patient();
+    explicit Client(store::Database& database, store::BatcherLimits limits = relaxed_limits());
+    /// Returns limits with a long timeout, so that tests do not fail on a busy machine.
+    static store::BatcherLimits relaxed_limits();
     ~Client();
 
     store::StoreResult<store::ClaimOutcome> claim(store::Claim operation) {
@@ -94,60 +94,61 @@ class Client {
     store::StoreResult<std::optional<store::Record>> lookup(const store::RecordId& id) {
         return run(io, store->lookup(store::Lookup{id}));
     }
-    /// A piece of the body that `record` says it has.
+    /// Reads one chunk of the record's response body.
     store::StoreResult<std::optional<std::string>> get_chunk(const store::Record& record, std::uint32_t index) {
         return run(io, store->get_chunk(store::GetChunk{record.id, record.attempt, index, record.created_ms}));
     }
     store::StoreResult<store::WriteResult> delete_record(const store::RecordId& id) {
-        return run(io, store->delete_record(store::Delete{id, "the operator says so"}));
+        return run(io, store->delete_record(store::Delete{id, "deleted by the operator"}));
     }
     store::StoreResult<store::Invalidations> invalidations() { return run(io, store->invalidations()); }
     store::StoreResult<store::Reaped> reap(std::size_t limit) { return run(io, store->reap(limit)); }
-    /// What the command answers; a fault is thrown.
+    /// Runs a command and returns its output. Throws on a store error.
     template <class CommandType>
-    typename CommandType::Output ask(CommandType command) {
-        auto answer = run(io, store->execute(std::move(command)));
-        if (!answer) throw std::runtime_error("fault: " + answer.error().detail);
-        return std::move(*answer);
+    typename CommandType::Output execute(CommandType command) {
+        auto result = run(io, store->execute(std::move(command)));
+        if (!result) throw std::runtime_error("store error: " + result.error().detail);
+        return std::move(*result);
     }
 
     boost::asio::io_context io;
-    IgnoringObserver observer;
+    CountingObserver observer;
     std::unique_ptr<store::Store> store;
 };
 
-/// An id whose bytes all depend on `number`.
-store::RecordId id_of(std::uint32_t number);
-/// A token that no other call returns.
+/// Returns a record ID that is a hash of `number`.
+store::RecordId make_id(std::uint32_t number);
+/// Returns a unique owner token.
 store::OwnerToken new_owner();
-core::Fingerprint fingerprint_of(std::string_view request);
-/// A claim of `id` with a fresh owner, a lease of a minute and a ttl of a day.
-store::Claim claim_of(const store::RecordId& id, std::string_view request = "POST /v1/payments");
-/// The claim with a request that is kept beside it, and is due after an hour.
-store::Claim keeping(store::Claim claim, std::string body = "{\"amount\":5}");
-/// What the claimant holds when it was granted `attempt`.
-store::FencingToken hold_of(const store::Claim& claim, std::uint32_t attempt = 1);
-std::shared_ptr<const core::StoredResponse> response_of(std::string body);
-store::Complete completion_of(const store::FencingToken& token, std::string body);
+core::Fingerprint make_fingerprint(std::string_view request);
+/// Returns a claim with a new owner, a lease of one minute and a TTL of one day.
+store::Claim make_claim(const store::RecordId& id, std::string_view request = "POST /v1/payments");
+/// Returns `claim` with a stored request that becomes due after one hour.
+store::Claim with_request(store::Claim claim, std::string body = "{\"amount\":5}");
+/// Returns the fencing token for a claim that succeeded as attempt number `attempt`.
+store::FencingToken make_token(const store::Claim& claim, std::uint32_t attempt = 1);
+std::shared_ptr<const core::StoredResponse> make_response(std::string body);
+store::Complete make_completion(const store::FencingToken& token, std::string body);
 
-/// The claim, or a failed test.
-store::Claimed claimed(const store::StoreResult<store::ClaimOutcome>& outcome);
-/// The record that stood in the way, or a failed test.
-store::Record standing(const store::StoreResult<store::ClaimOutcome>& outcome);
-/// The change, or a failed test.
-store::WriteResult changed(const store::StoreResult<store::WriteResult>& outcome);
-/// The record, or a failed test.
-store::Record found(const store::StoreResult<std::optional<store::Record>>& outcome);
-/// Whether the look-up found nothing; a fault is a failed test.
+// The following functions unwrap a result and fail the test on a store error.
+
+/// Requires that the claim succeeded.
+store::Claimed require_claimed(const store::StoreResult<store::ClaimOutcome>& outcome);
+/// Requires that the claim found an existing record, and returns that record.
+store::Record require_existing(const store::StoreResult<store::ClaimOutcome>& outcome);
+store::WriteResult write_status(const store::StoreResult<store::WriteResult>& outcome);
+/// Requires that the lookup found a record, and returns that record.
+store::Record require_record(const store::StoreResult<std::optional<store::Record>>& outcome);
+/// Returns whether the lookup found no record.
 bool is_absent(const store::StoreResult<std::optional<store::Record>>& outcome);
-/// The piece of a body, if it is there; a fault is a failed test.
-std::optional<std::string> piece(const store::StoreResult<std::optional<std::string>>& outcome);
-/// How many records a step of removal took; a fault is a failed test.
-std::size_t gone(const store::StoreResult<store::Reaped>& outcome);
-/// Steps of removal until nothing is left to remove; how many records went.
-std::size_t gone_in_the_end(Client& client);
+/// Returns the chunk, or nullopt if it does not exist.
+std::optional<std::string> chunk_data(const store::StoreResult<std::optional<std::string>>& outcome);
+/// Returns the number of records that one reap step removed.
+std::size_t reaped_count(const store::StoreResult<store::Reaped>& outcome);
+/// Reaps until no work remains and returns the total number of records removed.
+std::size_t reap_all(Client& client);
 
 /// Returns the error message, or an empty string on success.
-inline std::string message_of(const Result<void, Error>& result) { return result ? "" : result.error().message; }
+inline std::string error_message(const Result<void, Error>& result) { return result ? "" : result.error().message; }
 
 }  // namespace oncegate::test

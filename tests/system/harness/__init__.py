@@ -1,1 +1,1 @@
-"""What the system tests are made of: the program as a process, its peers, and a client that sees every byte."""
+"""System test harness: runs the proxy and its dependencies, and provides a raw HTTP client and upstream."""

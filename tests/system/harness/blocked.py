@@ -1,4 +1,4 @@
-"""Stores that take no write for a while, though nobody has closed anything."""
+"""Context managers that block writes to a store without closing its connections."""
 
 import contextlib
 import sqlite3
@@ -6,7 +6,7 @@ import sqlite3
 
 @contextlib.contextmanager
 def locked_sqlite(path):
-    """Holds the database's write lock as another process would."""
+    """Holds the write lock of the SQLite database at `path`."""
     database = sqlite3.connect(path, isolation_level=None, timeout=20)
     try:
         database.execute("BEGIN IMMEDIATE")
@@ -18,7 +18,7 @@ def locked_sqlite(path):
 
 @contextlib.contextmanager
 def paused_postgres(postgres):
-    """Every process of the server is stopped: connections stay open, nothing answers."""
+    """Suspends all server processes. Connections stay open, but queries hang."""
     postgres.pause()
     try:
         yield
@@ -27,7 +27,7 @@ def paused_postgres(postgres):
 
 
 def blocked_store(case):
-    """One or the other, whichever store the case runs on."""
+    """Returns the context manager that blocks the test case's current store."""
     url = case.store_url()
     if url.startswith("sqlite:"):
         return locked_sqlite(url.removeprefix("sqlite:"))

@@ -1,18 +1,17 @@
-"""The test case the others build on: owns what it starts, ends it whatever happens, shows the logs of what failed."""
+"""Base class for system tests. It stops the proxies and upstreams after each test and prints their logs on failure."""
 
-import json
 import shutil
 import sys
 import tempfile
 import unittest
 
-from .client import MARKER
+from .client import REPLAY_HEADER
 from .postgres import shared_postgres
 from .proxy import Oncegate
-from .upstream import DeafListener, RecordingUpstream
+from .upstream import BlackholeListener, RecordingUpstream
 from .waiting import wait_until
 
-SANITIZER_WORDS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
+SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
 
 PROBLEM_STATUS = {
     "key-missing": 400, "key-invalid": 400, "principal-missing": 400, "key-reused": 422, "in-flight": 409,
@@ -26,36 +25,36 @@ class SystemCase(unittest.TestCase):
     maxDiff = 4000
 
     def run(self, result=None):
-        trouble_before = len(result.failures) + len(result.errors) if result else 0
+        failures_before = len(result.failures) + len(result.errors) if result else 0
         self.directory = tempfile.mkdtemp(prefix="oncegate-test-")
         self._proxies, self._upstreams, self._stores = [], [], 0
         try:
             return super().run(result)
         finally:
-            if result and len(result.failures) + len(result.errors) > trouble_before:
+            if result and len(result.failures) + len(result.errors) > failures_before:
                 for proxy in self._proxies:
-                    print(f"--- {self.id()}: {proxy.name} said\n{proxy.stderr_text()[-6000:]}", file=sys.stderr)
+                    print(f"--- {self.id()}: {proxy.name} stderr\n{proxy.stderr_text()[-6000:]}", file=sys.stderr)
             shutil.rmtree(self.directory, ignore_errors=True)
 
     def tearDown(self):
-        for upstream in self._upstreams:  # first, so that a held-back answer does not hold up the drain
+        for upstream in self._upstreams:  # Stop these first, because a pending response would delay the drain.
             upstream.stop()
-        faults = [fault for proxy in self._proxies if (fault := self._end(proxy))]
-        self.assertEqual(faults, [])
+        errors = [error for proxy in self._proxies if (error := self._stop_proxy(proxy))]
+        self.assertEqual(errors, [])
 
-    def _end(self, proxy):
-        fault = proxy.stop()
-        said = proxy.stderr_text()
-        return fault or next((f"{proxy.name}: {word}" for word in SANITIZER_WORDS if word in said), None)
+    def _stop_proxy(self, proxy):
+        error = proxy.stop()
+        log = proxy.stderr_text()
+        return error or next((f"{proxy.name}: {marker}" for marker in SANITIZER_MARKERS if marker in log), None)
 
-    # --- parts
+    # --- Fixtures
 
     def upstream(self, *steps, port=0):
         self._upstreams.append(RecordingUpstream(*steps, port=port))
         return self._upstreams[-1]
 
-    def deaf_listener(self):
-        self._upstreams.append(DeafListener())
+    def blackhole_listener(self):
+        self._upstreams.append(BlackholeListener())
         return self._upstreams[-1]
 
     def proxy(self, config, name=None, until="ready", environment=None):
@@ -63,15 +62,15 @@ class SystemCase(unittest.TestCase):
         return self._proxies[-1].start(until)
 
     def store_url(self):
-        """Of the test's present store; overridden for other stores, see on_both_stores."""
+        """Returns the URL of the current store. OnPostgres overrides this method."""
         return f"sqlite:{self.directory}/records{self._stores}.db"
 
     def use_new_store(self):
         self._stores += 1
 
     def config(self, upstream, policy=None, **sections):
-        """One enforced route `/pay/**` for POST and PATCH, everything else passed through. `policy` and `sections` are
-        laid over the defaults, one level deep; None takes a key out."""
+        """Returns a configuration with a keyed route for POST and PATCH on `/pay/**` and a pass-through route for
+        all other requests. `policy` and `sections` override the defaults as described in merge_config()."""
         idempotency = {"key": {"syntax": "any"}, "scope": ["route"], "lease": "60s", "ttl": "1h"}
         server = {"threads": 2, "timeouts": {"drain": "2s"}}
         # The timeout must not expire on a busy machine. Tests that wait for it set a shorter one.
@@ -80,23 +79,23 @@ class SystemCase(unittest.TestCase):
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
                 "routes": [
                     {"name": "pay", "match": {"methods": ["POST", "PATCH"], "path": "/pay/**"}, "upstream": "app",
-                     "idempotency": laid_over(idempotency, policy or {})},
+                     "idempotency": merge_config(idempotency, policy or {})},
                     {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}]}
         for name, section in sections.items():
-            base[name] = laid_over(base.get(name, {}), section)
+            base[name] = merge_config(base.get(name, {}), section)
         return base
 
     def setup_pair(self, *steps, policy=None, **sections):
-        """An upstream and a proxy in front of it, on a store of their own."""
+        """Starts an upstream and a proxy with an empty store, and returns (upstream, proxy)."""
         self.use_new_store()
         upstream = self.upstream(*steps)
         return upstream, self.proxy(self.config(upstream, policy, **sections))
 
-    # --- expectations
+    # --- Assertions
 
     def assert_problem(self, response, fragment, status=None):
-        """R95-R99: a complete problem document of this kind."""
-        self.assertIsNotNone(response, f"connection closed instead of #{fragment}")
+        """Asserts that `response` is a complete problem document whose type ends in #`fragment`."""
+        self.assertIsNotNone(response, f"expected problem #{fragment}, but the connection was closed")
         self.assertEqual(response.summary(), (status or PROBLEM_STATUS[fragment], fragment), response)
         self.assertEqual(response.get("Cache-Control"), "no-store")
         self.assertIn('rel="describedby"', response.get("Link") or "")
@@ -111,30 +110,31 @@ class SystemCase(unittest.TestCase):
             self.assertRegex(response.get("Retry-After") or "", r"^[1-9][0-9]*$")
 
     def assert_metric(self, proxy, value, name, **labels):
-        """A request is counted when its answer is out, so the count may come a moment after the answer."""
+        """Waits for a metric to equal `value`. The proxy updates metrics only after it has sent the response."""
         wait_until(lambda: proxy.metric(name, **labels) >= value, f"{name} {labels} is {value}")
         self.assertEqual(proxy.metric(name, **labels), value)
 
     def assert_replay_of(self, first, replay):
-        """R74, R81: the same response but for the marker and the connection's own fields."""
+        """Asserts that `replay` equals `first`, except for Idempotent-Replayed, framing and connection headers."""
         self.assertEqual(replay.start_line, first.start_line)
         self.assertEqual(replay.end_to_end(), first.end_to_end())
         self.assertEqual(replay.body, first.body)
-        markers = [line for line in replay.lines if line.partition(b":")[0].lower() == MARKER]
+        markers = [line for line in replay.lines if line.partition(b":")[0].lower() == REPLAY_HEADER]
         self.assertEqual(markers, [b"Idempotent-Replayed: true"])
 
-    def settle(self, ask, seconds=None):
-        """Repeats `ask()` while the answer is 'in flight'; returns the first other answer."""
-        def other():
-            response = ask()
+    def retry_while_in_flight(self, send_request, seconds=None):
+        """Calls `send_request()` until it returns a response other than 409 in-flight, and returns that response."""
+        def try_request():
+            response = send_request()
             return response if response.summary() != (409, "in-flight") else None
 
-        return wait_until(other, "an answer other than in-flight", *([seconds] if seconds else []))
+        return wait_until(try_request, "a response other than in-flight", *([seconds] if seconds else []))
 
 
-def laid_over(base, extra):
+def merge_config(base, overrides):
+    """Returns `base` updated with `overrides`. Nested dicts are merged one level deep, and None removes a key."""
     merged = dict(base)
-    for key, value in extra.items():
+    for key, value in overrides.items():
         if value is None:
             merged.pop(key, None)
         elif isinstance(value, dict) and isinstance(merged.get(key), dict):
@@ -145,7 +145,7 @@ def laid_over(base, extra):
 
 
 class OnPostgres:
-    """Mixed into a case: a database of its own on a real server."""
+    """Mixin that gives each test a new database on a shared PostgreSQL server."""
 
     def setUp(self):
         super().setUp()
@@ -161,8 +161,8 @@ class OnPostgres:
 
 
 def on_both_stores(case):
-    """Class decorator: the case runs as NameOnSqlite and as NameOnPostgres."""
+    """Class decorator that replaces the test class Name with NameOnSqlite and NameOnPostgres."""
     module = sys.modules[case.__module__]
     for suffix, bases in (("OnSqlite", (case,)), ("OnPostgres", (OnPostgres, case))):
-        made = type(case.__name__ + suffix, bases, {"__module__": case.__module__, "__doc__": case.__doc__})
-        setattr(module, made.__name__, made)
+        subclass = type(case.__name__ + suffix, bases, {"__module__": case.__module__, "__doc__": case.__doc__})
+        setattr(module, subclass.__name__, subclass)

@@ -1,18 +1,18 @@
-"""Certificates made by the openssl program when a test runs; no key is ever kept."""
+"""Generates certificates with openssl at run time, so that the repository contains no private keys."""
 
 import os
 import subprocess
 
-from .waiting import PATIENCE
+from .waiting import DEFAULT_TIMEOUT
 
 
 def openssl(*arguments):
-    subprocess.run(["openssl", *arguments], check=True, timeout=PATIENCE, stdin=subprocess.DEVNULL,
+    subprocess.run(["openssl", *arguments], check=True, timeout=DEFAULT_TIMEOUT, stdin=subprocess.DEVNULL,
                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-class Authority:
-    """Signs certificates; `certificate` is the path of its own."""
+class CertificateAuthority:
+    """A self-signed CA. `certificate` is the path of the CA certificate."""
 
     def __init__(self, directory, name="authority"):
         self._directory = directory
@@ -27,13 +27,13 @@ class Authority:
         return os.path.join(self._directory, f"{name}.{kind}")
 
     def issue(self, name, alternative_names=None):
-        """(certificate, key) as paths. `alternative_names`: "DNS:localhost,IP:127.0.0.1"."""
+        """Returns the paths (certificate, key). `alternative_names` has the form "DNS:localhost,IP:127.0.0.1"."""
         key, request, certificate = (self._path(name, kind) for kind in ("key", "csr", "crt"))
         openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
                 "-keyout", key, "-out", request)
         extensions = self._path(name, "ext")
         with open(extensions, "w", encoding="ascii") as file:
             file.write(f"subjectAltName={alternative_names}\n" if alternative_names else "basicConstraints=CA:FALSE\n")
-        openssl("x509", "-req", "-in", request, "-CA", self.certificate, "-CAkey", self._key, "-CAcreateserial", "-days", "2",
-                "-extfile", extensions, "-out", certificate)
+        openssl("x509", "-req", "-in", request, "-CA", self.certificate, "-CAkey", self._key, "-CAcreateserial",
+                "-days", "2", "-extfile", extensions, "-out", certificate)
         return certificate, key

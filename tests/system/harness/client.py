@@ -1,18 +1,18 @@
-"""A client of one connection that shows exactly what came back."""
+"""A raw HTTP/1.1 client that exposes responses exactly as received."""
 
 import json
 import socket
 
-from .http import Broken, Buffered, Head, close_quietly, request_bytes, reset
-from .waiting import PATIENCE
+from .http import Head, ProtocolError, SocketReader, close_quietly, request_bytes, reset
+from .waiting import DEFAULT_TIMEOUT
 
-# Fields that belong to the connection or to the message's framing, not to the response.
-FRAMING = {b"content-length", b"transfer-encoding", b"connection", b"keep-alive"}
-MARKER = b"idempotent-replayed"
+# Framing and connection headers, which a proxy may change.
+FRAMING_HEADERS = {b"content-length", b"transfer-encoding", b"connection", b"keep-alive"}
+REPLAY_HEADER = b"idempotent-replayed"
 
 
 class Response(Head):
-    """A final response: exact head, decoded body, the 1xx heads that came before it."""
+    """A response with its raw head and decoded body. `interim` lists the 1xx responses that preceded it."""
 
     def __init__(self, raw, interim=()):
         super().__init__(raw)
@@ -31,30 +31,31 @@ class Response(Head):
         return json.loads(self.body)
 
     def problem(self):
-        """The fragment of a problem's type: 'in-flight'; None for what is no problem document."""
+        """Returns the fragment of the problem type, such as 'in-flight', or None if this is not a problem document."""
         if self.get("Content-Type") != "application/problem+json":
             return None
         return self.json()["type"].partition("#")[2]
 
     def summary(self):
+        """Returns (status, problem type fragment)."""
         return (self.status, self.problem())
 
     def end_to_end(self):
-        """Field lines without framing and without the marker, byte for byte and in order."""
+        """Returns the raw header lines in order, excluding FRAMING_HEADERS and Idempotent-Replayed."""
         names = ((line.partition(b":")[0].lower(), line) for line in self.lines)
-        return [line for name, line in names if name not in FRAMING and name != MARKER]
+        return [line for name, line in names if name not in FRAMING_HEADERS and name != REPLAY_HEADER]
 
     def __repr__(self):
         return f"<{self.start_line!r} {self.body[:200]!r}>"
 
 
 class Connection:
-    """One TCP connection to the proxy. Every operation has a deadline."""
+    """A TCP connection to the proxy. Each socket operation times out after `seconds`."""
 
-    def __init__(self, port, seconds=PATIENCE):
+    def __init__(self, port, seconds=DEFAULT_TIMEOUT):
         self.sock = socket.create_connection(("127.0.0.1", port), timeout=seconds)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.input = Buffered(self.sock)
+        self.input = SocketReader(self.sock)
 
     def __enter__(self):
         return self
@@ -65,20 +66,21 @@ class Connection:
     def send(self, data):
         self.sock.sendall(data)
 
-    def send_anyway(self, data):
-        """Sends to a peer that may have closed already."""
+    def send_ignoring_errors(self, data):
+        """Sends `data` to a peer that may already have closed the connection."""
         try:
             self.sock.sendall(data)
         except OSError:
             pass
 
     def receive_head(self):
-        """The next head, 1xx or final; None when the peer closed instead."""
-        raw = self.input.until(b"\r\n\r\n")
+        """Returns the next interim or final response without its body, or None if the peer closed the connection."""
+        raw = self.input.read_until(b"\r\n\r\n")
         return None if raw is None else Response(raw)
 
     def receive(self, method="POST"):
-        """The next final response with its body; Broken when it is cut off, None when the peer closed before it."""
+        """Returns the next final response with its body, or None if the peer closed the connection without one.
+        Raises ProtocolError if the response is truncated."""
         interim = []
         while (response := self.receive_head()) is not None and 100 <= response.status < 200:
             interim.append(response)
@@ -87,11 +89,11 @@ class Connection:
         response.interim = interim
         try:
             self._read_body(response, method)
-        except Broken as broken:
-            broken.message = response
+        except ProtocolError as error:
+            error.message = response
             raise
         except ConnectionResetError:
-            raise Broken("reset in the middle of a body", bytes(self.input.data), response) from None
+            raise ProtocolError("connection reset while reading the body", bytes(self.input.data), response) from None
         return response
 
     def _read_body(self, response, method):
@@ -99,25 +101,25 @@ class Connection:
             return
         if response.all("Transfer-Encoding"):
             assert response.get("Transfer-Encoding") == "chunked", response.raw
-            assert not response.all("Content-Length"), "both framings"
-            response.body, response.trailers = self.input.chunked()
+            assert not response.all("Content-Length"), "response has both Content-Length and Transfer-Encoding"
+            response.body, response.trailers = self.input.read_chunked()
         elif (length := response.get("Content-Length")) is not None:
-            response.body = self.input.exactly(int(length))
+            response.body = self.input.read_exactly(int(length))
         else:
-            response.body = self.input.rest()
+            response.body = self.input.read_to_end()
 
-    def ask(self, method, target, fields=(), body=None):
+    def request(self, method, target, fields=(), body=None):
         self.send(request_bytes(method, target, fields, body))
         return self.receive(method)
 
     def closed_by_peer(self):
-        """Waits for the peer's close or reset; False when it sends something instead."""
+        """Waits for the peer to close or reset the connection. Returns False if data arrives instead."""
         try:
             return not self.input.data and self.sock.recv(1) == b""
         except ConnectionResetError:
             return True
 
-    def finish_sending(self):
+    def shutdown_send(self):
         self.sock.shutdown(socket.SHUT_WR)
 
     def reset(self):
@@ -128,24 +130,24 @@ class Connection:
 
 
 def keyed(key, fields=()):
-    """Fields of a JSON POST with this key, given as it goes on the wire."""
+    """Returns the headers of a JSON request with an Idempotency-Key. `key` is sent verbatim."""
     return [("Idempotency-Key", key), ("Content-Type", "application/json"), *fields]
 
 
-class Front:
-    """Whatever listens on `port` of loopback, as clients use it."""
+class HttpEndpoint:
+    """Client methods for an HTTP server that listens on the loopback port `port`."""
 
     port = None
-    patience = PATIENCE
+    timeout = DEFAULT_TIMEOUT
 
     def connect(self):
-        return Connection(self.port, self.patience)
+        return Connection(self.port, self.timeout)
 
-    def ask(self, method, target, fields=(), body=None):
-        """One request on a connection of its own."""
+    def request(self, method, target, fields=(), body=None):
+        """Sends a request on a new connection and returns the response."""
         with self.connect() as connection:
-            return connection.ask(method, target, fields, body)
+            return connection.request(method, target, fields, body)
 
     def post(self, key, body=b'{"amount":100}', target="/pay", fields=()):
-        """A keyed JSON POST to the enforced route; `key` as it goes on the wire."""
-        return self.ask("POST", target, keyed(key, fields), body)
+        """Sends a JSON POST, by default to the keyed route, and returns the response. `key` is sent verbatim."""
+        return self.request("POST", target, keyed(key, fields), body)

@@ -1,4 +1,4 @@
-"""A collector of spans: takes OTLP over HTTP in JSON and keeps what it accepted."""
+"""An OTLP/HTTP trace collector that accepts JSON and stores the spans in memory."""
 
 import collections
 import http.server
@@ -15,24 +15,25 @@ class Span:
     def __init__(self, raw):
         self.trace, self.id, self.parent = raw["traceId"], raw["spanId"], raw.get("parentSpanId")
         self.name, self.kind = raw["name"], raw["kind"]
-        self.began, self.ended = int(raw["startTimeUnixNano"]), int(raw["endTimeUnixNano"])
+        self.start_ns, self.end_ns = int(raw["startTimeUnixNano"]), int(raw["endTimeUnixNano"])
         self.links = [(link["traceId"], link["spanId"]) for link in raw.get("links", [])]
         self.failed = raw.get("status", {}).get("code") == 2
-        self.attributes = {one["key"]: next(iter(one["value"].values())) for one in raw["attributes"]}
+        self.attributes = {item["key"]: next(iter(item["value"].values())) for item in raw["attributes"]}
 
     def outcome(self):
         return self.attributes.get("oncegate.outcome")
 
     def __repr__(self):
-        return f"<{self.name} {self.id} below {self.parent}: {self.attributes}>"
+        return f"<{self.name} {self.id} parent={self.parent}: {self.attributes}>"
 
 
 class Collector:
-    """`answer_next`: statuses of the next requests, whose spans are not accepted; afterwards all are."""
+    """Accepts every export unless `queued_statuses` is non-empty. In that case, the collector responds with the next
+    queued status and discards the spans."""
 
     def __init__(self, port=0, certificate=None):
         self.bodies = []
-        self.answer_next = collections.deque()
+        self.queued_statuses = collections.deque()
         self._spans = []
         self._server = http.server.ThreadingHTTPServer(("127.0.0.1", port), self._handler())
         self._server.daemon_threads = True
@@ -51,8 +52,8 @@ class Collector:
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                sound = self.path == "/v1/traces" and self.headers["Content-Type"] == "application/json"
-                status = collector.take(body) if sound else 404
+                is_valid = self.path == "/v1/traces" and self.headers["Content-Type"] == "application/json"
+                status = collector.handle_export(body) if is_valid else 404
                 self.send_response(status)
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", "2")
@@ -64,10 +65,10 @@ class Collector:
 
         return Handler
 
-    def take(self, body):
+    def handle_export(self, body):
         self.bodies.append(body)
-        if self.answer_next:
-            return self.answer_next.popleft()
+        if self.queued_statuses:
+            return self.queued_statuses.popleft()
         for resource in json.loads(body)["resourceSpans"]:
             for scope in resource["scopeSpans"]:
                 self._spans += [Span(raw) for raw in scope["spans"]]
@@ -77,15 +78,15 @@ class Collector:
         return list(self._spans)
 
     def requests(self, count):
-        """The spans of the first `count` requests that were told of, once they are there."""
-        def there():
+        """Waits for at least `count` server spans, one per request, and returns all server spans."""
+        def server_spans():
             found = [span for span in self.spans() if span.kind == SERVER]
             return found if len(found) >= count else None
 
-        return wait_until(there, f"spans of {count} requests")
+        return wait_until(server_spans, f"spans of {count} requests")
 
-    def below(self, parent):
-        return sorted((span for span in self.spans() if span.parent == parent.id), key=lambda span: span.began)
+    def children(self, parent):
+        return sorted((span for span in self.spans() if span.parent == parent.id), key=lambda span: span.start_ns)
 
     def stop(self):
         self._server.shutdown()

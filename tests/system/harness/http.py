@@ -1,110 +1,110 @@
-"""HTTP/1.1 on bytes: heads kept exactly as received, bodies decoded strictly. Nothing is repaired."""
+"""Strict HTTP/1.1 parsing and formatting. Message heads are preserved byte for byte."""
 
 import socket
 
 
-class Broken(Exception):
-    """The peer's message ended early or makes no sense; `received` is what there was of the body."""
+class ProtocolError(Exception):
+    """A truncated or malformed message. `received` holds the partial data, and `message` the parsed head, if any."""
 
-    def __init__(self, why, received=b"", message=None):
-        super().__init__(why)
+    def __init__(self, reason, received=b"", message=None):
+        super().__init__(reason)
         self.received = received
         self.message = message
 
 
 class Head:
-    """A start line and field lines, byte for byte."""
+    """The raw start line and header lines of a message."""
 
     def __init__(self, raw):
         self.raw = raw
         self.start_line, *self.lines = raw[:-4].split(b"\r\n")
 
     def pairs(self):
-        """(name, value) in order, as spelt, white space around values removed."""
+        """Returns (name, value) pairs as bytes, in their original order and case. Values are trimmed."""
         split = (line.partition(b":") for line in self.lines)
         return [(name, value.strip(b" \t")) for name, _, value in split]
 
     def all(self, name):
-        wanted = name.lower().encode()
-        return [value.decode("latin-1") for field, value in self.pairs() if field.lower() == wanted]
+        lower_name = name.lower().encode()
+        return [value.decode("latin-1") for field, value in self.pairs() if field.lower() == lower_name]
 
     def get(self, name):
-        """The one value, None when absent; several lines are a fault of the caller's expectation."""
+        """Returns the header's value, or None if it is absent. Raises AssertionError if the header is repeated."""
         values = self.all(name)
         if len(values) > 1:
             raise AssertionError(f"{name} occurs {len(values)} times")
         return values[0] if values else None
 
 
-class Buffered:
-    """A socket with the bytes read ahead of need."""
+class SocketReader:
+    """A buffered socket reader. `data` holds the bytes that have been received but not consumed."""
 
     def __init__(self, sock):
         self.sock = sock
         self.data = bytearray()
 
     def fill(self):
-        """False at the end of input."""
-        piece = self.sock.recv(1 << 18)
-        self.data += piece
-        return bool(piece)
+        """Reads once from the socket into the buffer. Returns False at EOF."""
+        chunk = self.sock.recv(1 << 18)
+        self.data += chunk
+        return bool(chunk)
 
-    def take(self, count):
-        taken = bytes(self.data[:count])
+    def consume(self, count):
+        data = bytes(self.data[:count])
         del self.data[:count]
-        return taken
+        return data
 
-    def until(self, mark):
-        """Everything up to and with `mark`; None when the input ends cleanly before its first byte."""
+    def read_until(self, delimiter):
+        """Returns the data up to and including `delimiter`, or None if EOF occurs before any data."""
         start = 0
-        while (at := self.data.find(mark, start)) < 0:
-            start = max(0, len(self.data) - len(mark) + 1)
+        while (index := self.data.find(delimiter, start)) < 0:
+            start = max(0, len(self.data) - len(delimiter) + 1)
             if not self.fill():
                 if not self.data:
                     return None
-                raise Broken("input ended in the middle of a head", bytes(self.data))
-        return self.take(at + len(mark))
+                raise ProtocolError("unexpected EOF in a head or chunk line", bytes(self.data))
+        return self.consume(index + len(delimiter))
 
-    def exactly(self, count, before=b""):
+    def read_exactly(self, count, received=b""):
         while len(self.data) < count:
             if not self.fill():
-                raise Broken("input ended in the middle of a body", before + bytes(self.data))
-        return self.take(count)
+                raise ProtocolError("unexpected EOF in the body", received + bytes(self.data))
+        return self.consume(count)
 
-    def rest(self):
+    def read_to_end(self):
         while self.fill():
             pass
-        return self.take(len(self.data))
+        return self.consume(len(self.data))
 
-    def chunked(self):
-        """(content, trailer lines) of a chunked body."""
-        content = bytearray()
+    def read_chunked(self):
+        """Reads a chunked body and returns (decoded body, trailer lines)."""
+        body = bytearray()
         try:
-            return self._chunked(content)
+            return self._read_chunks(body)
         except ConnectionResetError:
-            raise Broken("reset in the middle of a body", bytes(content)) from None
+            raise ProtocolError("connection reset while reading the body", bytes(body)) from None
 
-    def _chunked(self, content):
+    def _read_chunks(self, body):
         while True:
-            line = self.until(b"\r\n")
+            line = self.read_until(b"\r\n")
             if line is None:
-                raise Broken("input ended between chunks", bytes(content))
+                raise ProtocolError("unexpected EOF between chunks", bytes(body))
             size = int(line[:-2].split(b";")[0], 16)
             if size == 0:
                 break
-            content += self.exactly(size, bytes(content))
-            if self.exactly(2, bytes(content)) != b"\r\n":
-                raise Broken("no CRLF after a chunk", bytes(content))
+            body += self.read_exactly(size, bytes(body))
+            if self.read_exactly(2, bytes(body)) != b"\r\n":
+                raise ProtocolError("no CRLF after a chunk", bytes(body))
         trailers = []
-        while (line := self.until(b"\r\n")) != b"\r\n":
+        while (line := self.read_until(b"\r\n")) != b"\r\n":
             if line is None:
-                raise Broken("input ended in the trailers", bytes(content))
+                raise ProtocolError("unexpected EOF in the trailers", bytes(body))
             trailers.append(line[:-2])
-        return bytes(content), trailers
+        return bytes(body), trailers
 
 
 def request_bytes(method, target, fields=(), body=None, host="api.example.com"):
-    """One HTTP/1.1 request; `fields` are (name, value) as they go on the wire. A body gets its Content-Length."""
+    """Formats an HTTP/1.1 request. `fields` holds (name, value) pairs. Adds Content-Length unless `body` is None."""
     lines = [f"{method} {target} HTTP/1.1".encode("latin-1"), f"Host: {host}".encode()]
     lines += [name.encode("latin-1") + b": " + as_bytes(value) for name, value in fields]
     if body is not None:
@@ -113,7 +113,7 @@ def request_bytes(method, target, fields=(), body=None, host="api.example.com"):
 
 
 def response_bytes(status=201, body=b"", fields=(), reason="Whatever"):
-    """One HTTP/1.1 response with Content-Length."""
+    """Formats an HTTP/1.1 response. Adds Content-Length unless the status is 204 or 304."""
     lines = [f"HTTP/1.1 {status} {reason}".encode()]
     lines += [name.encode("latin-1") + b": " + as_bytes(value) for name, value in fields]
     if status not in (204, 304):
@@ -134,7 +134,7 @@ def close_quietly(sock):
 
 
 def reset(sock):
-    """Closes with RST: what was not read is lost, and the peer knows."""
+    """Closes the socket with a TCP reset, discarding any buffered data."""
     import struct
 
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -1,5 +1,5 @@
-"""A small steady load of keyed requests with retries, and the account of it: no key runs twice, no key has two answers, and what
-was acknowledged is replayed."""
+"""Generates a light load of keyed requests with retries. Verifies that each key is executed at most once, that its
+responses are identical, and that every acknowledged response is replayed."""
 
 import collections
 import itertools
@@ -8,27 +8,27 @@ import time
 
 from .client import Connection, keyed
 from .http import response_bytes
-from .waiting import PATIENCE, wait_until
+from .waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
 PAUSE_SECONDS = 0.02
 
-# What a request may get while the store is in trouble.
-TROUBLED = {(201, None), (503, "store-unavailable"), (409, "in-flight"), (409, "outcome-unknown")}
+# The (status, problem) pairs that a client may receive while the store is failing.
+ALLOWED_DURING_OUTAGE = {(201, None), (503, "store-unavailable"), (409, "in-flight"), (409, "outcome-unknown")}
 
 
-def unique_answer():
-    """A step whose every execution shows: no two bodies are equal."""
+def unique_response():
+    """Returns an upstream step that responds with a different body for each execution."""
     numbers = itertools.count(1)
     return lambda request: response_bytes(201, b'{"execution":%d}' % next(numbers))
 
 
-class Ask:
-    """One request and its answer."""
+class RequestResult:
+    """The response to one request, with its latency (`seconds`) and monotonic completion time."""
 
-    def __init__(self, response, begun):
-        self.at = time.monotonic()
-        self.seconds = self.at - begun
+    def __init__(self, response, started_at):
+        self.finished_at = time.monotonic()
+        self.seconds = self.finished_at - started_at
         self.summary = response.summary()
         self.body = response.body
         self.replayed = response.replayed
@@ -36,26 +36,27 @@ class Ask:
         self.retry_after = response.get("Retry-After")
 
     @property
-    def answered(self):
+    def succeeded(self):
         return self.summary[0] == 201
 
 
 class Load:
-    """`workers` threads, each asks for a new key, asks again a few times whatever comes, and goes on to the next. Keys without
-    an answer are taken up again by settle()."""
+    """Runs `workers` threads. Each thread sends `attempts` requests with the same key, regardless of the responses,
+    and then continues with a new key. Call verify() after the `with` block."""
 
-    def __init__(self, upstream, proxies, workers=4, tries=3):
+    def __init__(self, upstream, proxies, workers=4, attempts=3):
         self._upstream = upstream
         self._proxies = proxies
-        self._workers, self._tries = workers, tries
+        self._workers, self._attempts = workers, attempts
         self._threads = []
         self._stopping = threading.Event()
         self._lock = threading.Lock()
-        self.asks = collections.defaultdict(list)
-        self.faults = []
+        self.results = collections.defaultdict(list)
+        self.errors = []
 
     def __enter__(self):
-        self._threads = [threading.Thread(target=self._work, args=(number,), daemon=True) for number in range(self._workers)]
+        self._threads = [threading.Thread(target=self._work, args=(number,), daemon=True)
+                         for number in range(self._workers)]
         for thread in self._threads:
             thread.start()
         return self
@@ -63,74 +64,81 @@ class Load:
     def __exit__(self, *_):
         self._stopping.set()
         for thread in self._threads:
-            thread.join(2 * PATIENCE)
+            thread.join(2 * DEFAULT_TIMEOUT)
 
     def _work(self, number):
-        turns = itertools.cycle(self._proxies[number % len(self._proxies):] + self._proxies[:number % len(self._proxies)])
+        proxies = itertools.cycle(self._proxies[number % len(self._proxies):]
+                                  + self._proxies[:number % len(self._proxies)])
         for count in itertools.count():
-            for _ in range(self._tries):
+            for _ in range(self._attempts):
                 if self._stopping.wait(PAUSE_SECONDS):
                     return
                 try:
-                    self.ask(next(turns), f'"{number}-{count}"')
+                    self.request(next(proxies), f'"{number}-{count}"')
                 except Exception as error:  # pylint: disable=broad-except
                     with self._lock:
-                        self.faults.append(repr(error))
+                        self.errors.append(repr(error))
 
-    def ask(self, proxy, key):
-        begun = time.monotonic()
+    def request(self, proxy, key):
+        started_at = time.monotonic()
         with Connection(proxy.port) as connection:
-            response = connection.ask("POST", "/pay", keyed(key), BODY)
-        ask = Ask(response, begun)
+            response = connection.request("POST", "/pay", keyed(key), BODY)
+        result = RequestResult(response, started_at)
         with self._lock:
-            self.asks[key].append(ask)
-        return ask
+            self.results[key].append(result)
+        return result
 
-    # --- what came of it so far
+    # --- Progress
 
-    def every(self):
+    def all_results(self):
         with self._lock:
-            return [ask for asks in self.asks.values() for ask in asks]
+            return [result for results in self.results.values() for result in results]
 
-    def first_after(self, moment, summary=(201, None)):
-        """Waits for an answer of that kind after `moment`, and gives the time from there to it."""
-        def found():
-            later = [ask.at for ask in self.every() if ask.at > moment and ask.summary == summary and not ask.replayed]
-            return min(later) if later else None
+    def seconds_until_first(self, since, summary=(201, None)):
+        """Returns the seconds from the monotonic time `since` to the first later response that matches `summary`
+        and is not a replay. Waits for that response if necessary."""
+        def earliest():
+            times = [result.finished_at
+                     for result in self.all_results() if result.finished_at > since and result.summary == summary
+                     and not result.replayed]
+            return min(times) if times else None
 
-        return wait_until(found, f"an answer {summary}", 3 * PATIENCE) - moment
+        return wait_until(earliest, f"a response matching {summary}", 3 * DEFAULT_TIMEOUT) - since
 
     def wait_for(self, count, summary=(201, None)):
-        """Until so many more of these answers have come."""
-        def number():
-            return sum(1 for ask in self.every() if ask.summary == summary)
+        """Waits for `count` more responses that match `summary`."""
+        def matches():
+            return sum(1 for result in self.all_results() if result.summary == summary)
 
-        before = number()
-        wait_until(lambda: number() >= before + count, f"{count} answers {summary}", 3 * PATIENCE)
+        before = matches()
+        wait_until(lambda: matches() >= before + count, f"{count} responses matching {summary}", 3 * DEFAULT_TIMEOUT)
 
-    # --- the account, once the trouble is over and the load has stopped
+    # --- Verification, after the store has recovered and the load has stopped
 
-    def settle(self, case, allowed=frozenset()):
-        """Asks once more for every key until the answer is definite, then holds all answers against each other."""
-        case.assertEqual(self.faults, [])
+    def verify(self, case, allowed=frozenset()):
+        """Retries each key until it gets 201 or outcome-unknown, and then checks all responses for consistency.
+        `allowed` extends ALLOWED_DURING_OUTAGE. Returns the keys whose outcome is unknown."""
+        case.assertEqual(self.errors, [])
         hits = self._hits()
-        only_refused = [key for key, asks in self.asks.items() if {ask.summary for ask in asks} == {(503, "store-unavailable")}]
-        case.assertEqual([key for key in only_refused if hits[key]], [], "refused, and yet forwarded")
-        turns = itertools.cycle(self._proxies)
+        always_rejected = [key
+                           for key, results in self.results.items()
+                           if {result.summary for result in results} == {(503, "store-unavailable")}]
+        case.assertEqual([key for key in always_rejected if hits[key]], [], "rejected requests reached the upstream")
+        proxies = itertools.cycle(self._proxies)
         unknown = []
-        for key in list(self.asks):
-            proxy = next(turns)
-            last = wait_until(lambda proxy=proxy, key=key: self._definite(proxy, key), f"a definite answer for {key}")
+        for key in list(self.results):
+            proxy = next(proxies)
+            last = wait_until(lambda proxy=proxy, key=key: self._final_result(proxy, key), f"a final result for {key}")
             if last.summary[0] != 201:
                 unknown.append(key)
-            elif any(ask.answered for ask in self.asks[key][:-1]):
+            elif any(result.succeeded for result in self.results[key][:-1]):
                 case.assertTrue(last.replayed, key)
         self._check(case, unknown, allowed)
         return unknown
 
-    def _definite(self, proxy, key):
-        ask = self.ask(proxy, key)
-        return ask if ask.summary in {(201, None), (409, "outcome-unknown")} else None
+    def _final_result(self, proxy, key):
+        result = self.request(proxy, key)
+        return result if result.summary in {(201, None), (409, "outcome-unknown")} else None
 
     def _hits(self):
         return collections.Counter(request.key for request in list(self._upstream.requests))
@@ -138,24 +146,24 @@ class Load:
     def _check(self, case, unknown, allowed):
         hits = self._hits()
         case.assertEqual({key: count for key, count in hits.items() if count > 1}, {}, "executed twice")
-        for key, asks in self.asks.items():
-            bodies = {ask.body for ask in asks if ask.answered}
+        for key, results in self.results.items():
+            bodies = {result.body for result in results if result.succeeded}
             case.assertLessEqual(len(bodies), 1, key)
-            acknowledged = any(ask.answered and ask.recorded for ask in asks)
-            case.assertFalse(acknowledged and key in unknown, f"{key} was acknowledged and is lost")
-            for ask in asks:
-                case.assertIn(ask.summary, TROUBLED | allowed, key)
-                if ask.summary[0] in (503, 409):
-                    case.assertRegex(ask.retry_after or "", r"^[1-9][0-9]*$", key)
+            acknowledged = any(result.succeeded and result.recorded for result in results)
+            case.assertFalse(acknowledged and key in unknown, f"the acknowledged response for {key} was lost")
+            for result in results:
+                case.assertIn(result.summary, ALLOWED_DURING_OUTAGE | allowed, key)
+                if result.summary[0] in (503, 409):
+                    case.assertRegex(result.retry_after or "", r"^[1-9][0-9]*$", key)
 
 
-class Watch:
-    """The largest memory and number of descriptors of a program while it is watched."""
+class ResourceMonitor:
+    """Tracks a proxy's peak resident memory, in bytes, and peak file descriptor count during a `with` block."""
 
     def __init__(self, proxy):
         self._proxy = proxy
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._look, daemon=True)
+        self._thread = threading.Thread(target=self._sample, daemon=True)
         self.memory_before = proxy.memory_bytes()
         self.descriptors_before = self._proxy.descriptors()
         self.memory, self.descriptors = self.memory_before, self.descriptors_before
@@ -166,9 +174,9 @@ class Watch:
 
     def __exit__(self, *_):
         self._stopping.set()
-        self._thread.join(PATIENCE)
+        self._thread.join(DEFAULT_TIMEOUT)
 
-    def _look(self):
+    def _sample(self):
         while not self._stopping.wait(0.05):
             self.memory = max(self.memory, self._proxy.memory_bytes())
             self.descriptors = max(self.descriptors, self._proxy.descriptors())
@@ -178,6 +186,7 @@ class Watch:
         return self.memory - self.memory_before
 
 
-def report(case, **measured):
-    """Figures for whoever reads the output; no verdict."""
-    print(f"{case.id().rpartition('.')[2]}: " + ", ".join(f"{name} {value}" for name, value in measured.items()), flush=True)
+def report(case, **measurements):
+    """Prints measurements for information only."""
+    print(f"{case.id().rpartition('.')[2]}: " + ", ".join(f"{name} {value}" for name, value in measurements.items()),
+          flush=True)

@@ -1,4 +1,4 @@
-"""A real PgBouncer in front of a PostgreSQL server, pooling by transaction."""
+"""Runs PgBouncer in transaction pooling mode in front of a PostgreSQL server."""
 
 import os
 import shutil
@@ -9,7 +9,7 @@ import tempfile
 
 from .ports import free_port
 from .postgres import as_server_user
-from .waiting import dies_with_test, wait_until
+from .waiting import parent_death_signal, wait_until
 
 PGBOUNCER = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
 
@@ -44,18 +44,18 @@ class PgBouncer:
         os.chmod(self._directory, 0o755)
 
     def start(self):
-        def up():
+        def try_start():
             if self._process is None or self._process.poll() is not None:
                 self._spawn()
             return self._listening()
 
-        wait_until(up, "PgBouncer answers", 60)
+        wait_until(try_start, "PgBouncer accepts connections", 60)
         return self
 
     def _spawn(self):
         with open(os.path.join(self._directory, "log"), "ab") as log:
-            self._process = subprocess.Popen([PGBOUNCER, self._config], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                             preexec_fn=dies_with_test(), **self._identity)
+            self._process = subprocess.Popen([PGBOUNCER, self._config], stdin=subprocess.DEVNULL, stdout=log,
+                                             stderr=log, preexec_fn=parent_death_signal(), **self._identity)
 
     def _listening(self):
         try:
@@ -65,7 +65,7 @@ class PgBouncer:
             return False
 
     def url(self, store_url):
-        """The same database of the same server, by way of this one."""
+        """Returns `store_url` with the address of this PgBouncer in place of the server's."""
         scheme, _, rest = store_url.partition("@")
         return f"{scheme}@127.0.0.1:{self.port}/{rest.partition('/')[2]}"
 
@@ -73,14 +73,14 @@ class PgBouncer:
         """Requests an immediate shutdown. Since PgBouncer 1.23, SIGTERM waits for the clients to disconnect."""
         version = subprocess.check_output([PGBOUNCER, "--version"], text=True).split()[1]
         major, minor = map(int, version.split(".")[:2])
-        self._end(signal.SIGQUIT if (major, minor) >= (1, 23) else signal.SIGTERM)
+        self._shut_down(signal.SIGQUIT if (major, minor) >= (1, 23) else signal.SIGTERM)
 
     def kill(self):
-        self._end(signal.SIGKILL)
+        self._shut_down(signal.SIGKILL)
 
-    def _end(self, with_signal):
+    def _shut_down(self, signum):
         if self._process is not None and self._process.poll() is None:
-            self._process.send_signal(with_signal)
+            self._process.send_signal(signum)
             self._process.wait(60)
 
     def remove(self):

@@ -1,4 +1,4 @@
-"""Loopback ports for programs and for listeners of the tests: free now, and given to one test process only."""
+"""Allocates loopback ports without conflicts between concurrent test processes."""
 
 import fcntl
 import os
@@ -9,19 +9,18 @@ import tempfile
 # The path is fixed at import, because the user ID changes when a test enters a user namespace.
 RESERVATIONS_PATH = os.path.join(tempfile.gettempdir(), f"oncegate-test-ports-{os.getuid()}")
 
-_taken = set()
+_allocated = set()
 _reservations = None
 
 
 def free_port():
-    """A port that nobody listens on, and that no other test process will be given while this one lives.
+    """Returns an unused port and reserves it until this process exits.
 
-    The second half matters: the program shares ports between its threads, so two programs of two tests that were given
-    the same port would both come up, and would get each other's connections. The port is below those that the system
-    gives to outgoing connections and to listeners that leave the choice to it, any of which could have it before the
-    program is there, or between two starts."""
-    with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as text:
-        end = min(32768, int(text.read().split()[0]))
+    The reservation is necessary because the proxy uses SO_REUSEPORT: two proxies could bind the same port and would
+    receive each other's connections. The port is below the ephemeral range, so the kernel cannot assign it to another
+    socket before the proxy starts or during a restart."""
+    with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as file:
+        end = min(32768, int(file.read().split()[0]))
     while True:
         port = random.randrange(10000, end) if end > 12000 else 0
         with socket.socket() as probe:
@@ -31,7 +30,7 @@ def free_port():
             except OSError:
                 continue
             port = probe.getsockname()[1]
-        if _take(port):
+        if _allocate(port):
             return port
 
 
@@ -40,15 +39,15 @@ def listen(port=0, backlog=512):
     return socket.create_server(("127.0.0.1", port or free_port()), backlog=backlog)
 
 
-def _take(port):
-    if port in _taken or not _reserve(port):
+def _allocate(port):
+    if port in _allocated or not _reserve(port):
         return False
-    _taken.add(port)
+    _allocated.add(port)
     return True
 
 
 def _reserve(port):
-    """Locks the byte at the port's number in a file of all test processes of this user; the lock ends with the process."""
+    """Locks the byte at offset `port` in a file shared by the user's test processes. The lock is released on exit."""
     global _reservations
     if _reservations is None:
         _reservations = os.open(RESERVATIONS_PATH, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

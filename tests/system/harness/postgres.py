@@ -1,4 +1,4 @@
-"""A real PostgreSQL server in a temporary directory: started, killed, paused, promoted at will."""
+"""Runs a PostgreSQL server in a temporary directory. Tests can stop, kill, pause and promote it."""
 
 import atexit
 import glob
@@ -12,14 +12,14 @@ import tempfile
 
 from .ports import free_port
 from .small_disk import SmallDisk
-from .waiting import dies_with_test, wait_until
+from .waiting import parent_death_signal, wait_until
 
 
-# A server that is killed loses nothing that it gave to the system, and no test here cuts the power.
-UNSYNCED = ["fsync=off"]
+# Killing the server does not discard the page cache, and no test simulates a power failure, so fsync is unnecessary.
+NO_FSYNC = ["fsync=off"]
 
 
-def _programs():
+def _bin_directory():
     found = sorted(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda path: int(path.split("/")[-2]))
     if not found:
         raise AssertionError("PostgreSQL is not installed: no /usr/lib/postgresql/*/bin")
@@ -27,7 +27,7 @@ def _programs():
 
 
 def as_server_user():
-    """Popen arguments: PostgreSQL refuses to run as root."""
+    """Returns the Popen arguments that switch from root to the postgres user. PostgreSQL does not run as root."""
     if os.geteuid() != 0:
         return {}
     user = pwd.getpwnam("postgres")
@@ -35,11 +35,11 @@ def as_server_user():
 
 
 class Postgres:
-    """`settings`: name=value, as the server's -c takes them. `standby_of`: a copy of that running server, which follows it.
-    `disk_size`: its data lies on a disk of its own of that size, see SmallDisk."""
+    """A PostgreSQL server. `settings` lists name=value strings for `postgres -c`. `standby_of` makes it a streaming
+    replica of a running server. `disk_size` puts the data directory on a SmallDisk of that size."""
 
     def __init__(self, settings=(), standby_of=None, disk_size=None):
-        self._bin = _programs()
+        self._bin = _bin_directory()
         self._directory = tempfile.mkdtemp(prefix="oncegate-pg-")
         self.disk = SmallDisk(self._directory, disk_size) if disk_size else None
         self._data = os.path.join(self._directory, "data")
@@ -51,34 +51,35 @@ class Postgres:
         self.port = free_port()
         if self._identity:
             os.chown(self._directory, self._identity["user"], self._identity["group"])
-        kept = None if disk_size else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
-        if standby_of is None and kept and os.path.exists(kept):
-            subprocess.run(["cp", "-a", kept, self._data], check=True, **self._identity)
+        template = None if disk_size else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
+        if standby_of is None and template and os.path.exists(template):
+            subprocess.run(["cp", "-a", template, self._data], check=True, **self._identity)
         elif standby_of is None:
-            self._run("initdb", "-D", self._data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync",
-                      *(["--wal-segsize=1"] if disk_size else []))
+            self._run("initdb", "-D", self._data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C",
+                      "--no-sync", *(["--wal-segsize=1"] if disk_size else []))
         else:
             self._run("pg_basebackup", "-D", self._data, "-R", "-X", "stream", "-c", "fast", "--no-sync", "-d",
                       f"host=127.0.0.1 port={standby_of.port} user=postgres application_name=standby")
 
     def _run(self, program, *arguments):
         command, identity = self._command(program, *arguments)
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=self._directory, **identity)
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=self._directory,
+                       **identity)
 
     def _command(self, program, *arguments):
-        """The command line, and what Popen must know besides."""
+        """Returns (command line, additional Popen arguments)."""
         command = [f"{self._bin}/{program}", *arguments]
         if self.disk is None:
             return command, self._identity
-        if self._identity:  # the disk is entered as root
-            command = ["setpriv", f"--reuid={self._identity['user']}", f"--regid={self._identity['group']}", "--clear-groups",
-                       "--pdeathsig=QUIT", *command]
-        return [*self.disk.inside, *command], {}
+        if self._identity:  # nsenter needs root, so privileges are dropped after it.
+            command = ["setpriv", f"--reuid={self._identity['user']}", f"--regid={self._identity['group']}",
+                       "--clear-groups", "--pdeathsig=QUIT", *command]
+        return [*self.disk.command_prefix, *command], {}
 
-    # --- files of the server's, written as its user
+    # --- Configuration files
 
     def write(self, name, text):
-        """A file in the data directory that only the server's user can read."""
+        """Writes a file in the data directory, readable only by the server's user, and returns its path."""
         path = os.path.join(self._data, name)
         with open(path, "w", encoding="ascii", opener=lambda file, flags: os.open(file, flags, 0o600)) as file:
             file.write(text)
@@ -87,21 +88,21 @@ class Postgres:
         return path
 
     def allow(self, *lines):
-        """Replaces pg_hba.conf; the superuser comes in over loopback in any case."""
+        """Replaces pg_hba.conf with `lines`. The superuser can always connect over loopback."""
         self.write("pg_hba.conf", "\n".join(["hostnossl all postgres 127.0.0.1/32 trust", *lines]) + "\n")
         if self._process is not None and self._process.poll() is None:
             self.sql("postgres", "SELECT pg_reload_conf()")
 
-    # --- life
+    # --- Lifecycle
 
     def start(self):
-        """Until it answers; on the same port after a stop, since clients know it by that."""
-        def up():
+        """Starts the server and waits until it is ready. A restart uses the same port, so clients can reconnect."""
+        def try_start():
             if self._process is None or self._process.poll() is not None:
                 self._spawn()
             return self.is_ready()
 
-        wait_until(up, "PostgreSQL answers", 60)
+        wait_until(try_start, "PostgreSQL accepts connections", 60)
         return self
 
     def ensure_running(self):
@@ -110,7 +111,7 @@ class Postgres:
 
     @property
     def pid(self):
-        """Of the postmaster."""
+        """The postmaster's process ID."""
         return self._process.pid
 
     def _spawn(self):
@@ -118,42 +119,43 @@ class Postgres:
             settings = (argument for setting in self._settings for argument in ("-c", setting))
             command, identity = self._command("postgres", "-D", self._data, "-p", str(self.port), "-c",
                                               "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=", *settings)
-            self._process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self._directory,
-                                             preexec_fn=dies_with_test(signal.SIGQUIT), **identity)
+            self._process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                                             cwd=self._directory, preexec_fn=parent_death_signal(signal.SIGQUIT),
+                                             **identity)
 
     def is_ready(self):
-        answer = subprocess.run([f"{self._bin}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port), "-q"], check=False)
-        return answer.returncode == 0
+        result = subprocess.run([f"{self._bin}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port), "-q"], check=False)
+        return result.returncode == 0
 
     def stop(self):
-        """An orderly end that does not wait for clients."""
-        self._end(signal.SIGINT)
+        """Performs a fast shutdown, which does not wait for clients."""
+        self._shut_down(signal.SIGINT)
 
     def crash(self):
-        """Ends at once, without a checkpoint: recovery follows at the next start."""
-        self._end(signal.SIGQUIT)
+        """Performs an immediate shutdown without a checkpoint. The next start runs crash recovery."""
+        self._shut_down(signal.SIGQUIT)
 
     def kill(self):
-        """kill -9 of the postmaster; its children find out by themselves."""
-        self._end(signal.SIGKILL)
+        """Sends SIGKILL to the postmaster. Its children exit when they detect that it has died."""
+        self._shut_down(signal.SIGKILL)
 
     def promote(self):
-        """The standby takes over; returns when it takes writes."""
+        """Promotes this standby and waits until it accepts writes."""
         self._run("pg_ctl", "promote", "-D", self._data, "-w", "-t", "60")
 
     def log_text(self):
         with open(os.path.join(self._directory, "log"), encoding="utf-8", errors="replace") as log:
             return log.read()
 
-    def _end(self, with_signal):
+    def _shut_down(self, signum):
         self.resume()
         if self._process is not None and self._process.poll() is None:
-            self._process.send_signal(with_signal)
+            self._process.send_signal(signum)
             self._process.wait(60)
 
     def pause(self):
-        """Stops every process of the server: connections stay open, and nothing answers."""
-        # The postmaster first, and stopped for good before its children are counted: it may just be making one more.
+        """Suspends all server processes. Connections stay open, but queries hang."""
+        # Wait for the postmaster to stop before listing its children, because it may be forking a new one.
         self._stop_process(self._process.pid)
         children = self._children()
         for pid in children:
@@ -183,7 +185,7 @@ class Postgres:
         self._paused = []
 
     def _children(self):
-        """Server processes: the postmaster's own children."""
+        """Returns the PIDs of the postmaster's children."""
         found = []
         for path in glob.glob("/proc/[0-9]*/stat"):
             try:
@@ -196,23 +198,23 @@ class Postgres:
         return found
 
     def new_database(self, owner="postgres"):
-        """The URL of an empty database of its own."""
+        """Creates an empty database and returns its URL."""
         name = f"oncegate_{next(self._databases)}"
         self.sql("postgres", f"CREATE DATABASE {name} OWNER {owner}")
         return f"postgresql://{owner}@127.0.0.1:{self.port}/{name}"
 
     def sessions(self, database):
-        """Pids of the server processes that serve clients of this database."""
+        """Returns the PIDs of the client backends that are connected to `database`."""
         rows = self.sql("postgres", f"SELECT pid FROM pg_stat_activity WHERE datname = '{database}' "
                                     "AND backend_type = 'client backend'")
         return [int(row) for row in rows.split()]
 
     def sql(self, database, text, port=None):
-        """Runs a statement and returns its output, unaligned; `port` of a pooler in between."""
-        done = subprocess.run([f"{self._bin}/psql", "-h", "127.0.0.1", "-p", str(port or self.port), "-U", "postgres", "-d",
-                               database, "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", text], check=True,
-                              capture_output=True, text=True)
-        return done.stdout.strip()
+        """Runs a statement with psql and returns the unaligned output. Pass `port` to connect through a pooler."""
+        result = subprocess.run([f"{self._bin}/psql", "-h", "127.0.0.1", "-p", str(port or self.port), "-U", "postgres",
+                                 "-d", database, "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", text], check=True,
+                                capture_output=True, text=True)
+        return result.stdout.strip()
 
     def remove(self):
         self.crash()
@@ -225,7 +227,7 @@ _shared = None
 
 
 def shared_postgres():
-    """One server for all tests of this process, running."""
+    """Returns the server that all tests in this process share, starting or resuming it if necessary."""
     global _shared
     if _shared is None:
         _shared = Postgres()

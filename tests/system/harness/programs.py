@@ -1,4 +1,4 @@
-"""Other people's programs as peers: started, waited for, ended by their own process."""
+"""Runs third-party clients and servers, such as Node.js and nginx."""
 
 import os
 import shutil
@@ -7,7 +7,7 @@ import socket
 import subprocess
 
 from .ports import free_port
-from .waiting import PATIENCE, dies_with_test, wait_until
+from .waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
 
 NODE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "node")
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
@@ -32,13 +32,13 @@ http {{
 
 
 def run(*command, env=None, stdin=None):
-    """Runs a program to its end and gives what it printed; fails when it does."""
-    given = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
-    done = subprocess.run(command, capture_output=True, timeout=3 * PATIENCE, check=False,
-                          env={**os.environ, "no_proxy": "127.0.0.1", **(env or {})}, **given)
-    if done.returncode != 0:
-        raise AssertionError(f"{command}: {done.returncode}\n{done.stderr.decode(errors='replace')}")
-    return done.stdout
+    """Runs a command and returns its stdout as bytes. Raises AssertionError if the exit code is not zero."""
+    input_options = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
+    result = subprocess.run(command, capture_output=True, timeout=3 * DEFAULT_TIMEOUT, check=False,
+                          env={**os.environ, "no_proxy": "127.0.0.1", **(env or {})}, **input_options)
+    if result.returncode != 0:
+        raise AssertionError(f"{command}: {result.returncode}\n{result.stderr.decode(errors='replace')}")
+    return result.stdout
 
 
 def node(script, *arguments, env=None):
@@ -46,11 +46,11 @@ def node(script, *arguments, env=None):
 
 
 class NodeServer:
-    """A script that prints its port and serves until it is ended."""
+    """Runs a Node.js server script, which must print its port as the first line of output."""
 
     def __init__(self, script):
         self._process = subprocess.Popen(["node", os.path.join(NODE, script)], stdin=subprocess.DEVNULL,
-                                         stdout=subprocess.PIPE, preexec_fn=dies_with_test())
+                                         stdout=subprocess.PIPE, preexec_fn=parent_death_signal())
         self.port = int(self._process.stdout.readline())
 
     def stop(self):
@@ -60,7 +60,7 @@ class NodeServer:
 
 
 class Nginx:
-    """`content` goes into its http block and says where to listen with {port}."""
+    """Runs nginx with `content` in its http block. `{port}` in `content` is replaced with a free port."""
 
     def __init__(self, directory, content):
         self.port = free_port()
@@ -68,8 +68,8 @@ class Nginx:
         with open(path, "w", encoding="ascii") as file:
             file.write(NGINX_CONFIG.format(directory=directory, content=content.replace("{port}", str(self.port))))
         self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
-                                         stderr=subprocess.DEVNULL, preexec_fn=dies_with_test(signal.SIGTERM))
-        wait_until(self._listening, "nginx listens")
+                                         stderr=subprocess.DEVNULL, preexec_fn=parent_death_signal(signal.SIGTERM))
+        wait_until(self._listening, "nginx accepts connections")
 
     def _listening(self):
         try:

@@ -1,4 +1,4 @@
-"""The program under test as a process: configuration file in, loopback ports, captured output, signals."""
+"""Runs Oncegate as a subprocess on loopback ports and captures its output."""
 
 import contextlib
 import copy
@@ -9,14 +9,14 @@ import os
 import signal
 import subprocess
 
-from .client import Connection, Front
+from .client import Connection, HttpEndpoint
 from .http import request_bytes
 from .ports import free_port
-from .waiting import PATIENCE, dies_with_test, wait_until
+from .waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
 
-PORT_TAKEN = 2  # exit code of a program that could not run
+EXIT_STARTUP_FAILED = 2  # For example, because the port is in use.
 
-# Only read by a sanitized build: freed memory is given back soon, so that the memory of a stream can still be judged.
+# A small ASan quarantine releases freed memory early, so that memory usage checks also work in sanitized builds.
 SANITIZER_OPTIONS = {"ASAN_OPTIONS": "quarantine_size_mb=4:" + os.environ.get("ASAN_OPTIONS", "")}
 
 # The proxy disables core dumps, so only root can list its /proc/PID/fd. Since Linux 6.2, the size of that directory is
@@ -28,24 +28,24 @@ LAUNCHER = [] if KERNEL_COUNTS_DESCRIPTORS or os.geteuid() == 0 else ["unshare",
 def binary():
     path = os.environ.get("ONCEGATE_BIN")
     if not path or not os.access(path, os.X_OK):
-        raise AssertionError("ONCEGATE_BIN must name the built program")
+        raise AssertionError("set ONCEGATE_BIN to the path of the oncegate binary")
     return os.path.abspath(path)
 
 
-def sanitized():
-    """A build with sanitizers is several times slower, and needs memory of its own."""
+def is_sanitized_build():
+    """Returns whether the binary was built with ASan or TSan. Such builds are slower and use more memory."""
     with open(binary(), "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
         return content.find(b"__asan_init") >= 0 or content.find(b"__tsan_init") >= 0
 
 
-def run_command(*arguments, env=None, seconds=PATIENCE):
-    """Runs the program to its end: .returncode, .stdout and .stderr as text."""
+def run_command(*arguments, env=None, seconds=DEFAULT_TIMEOUT):
+    """Runs oncegate with `arguments` and returns the CompletedProcess, with stdout and stderr as text."""
     return subprocess.run([binary(), *map(str, arguments)], capture_output=True, text=True, timeout=seconds,
                           env={**os.environ, **(env or {})}, stdin=subprocess.DEVNULL, check=False)
 
 
-class Oncegate(Front):
-    """`oncegate serve` with a configuration given as plain values; JSON is YAML, so it is written as JSON."""
+class Oncegate(HttpEndpoint):
+    """An `oncegate serve` process. `config` is a dict, which is written as JSON because JSON is valid YAML."""
 
     def __init__(self, directory, config, name="proxy", environment=None):
         self.name = name
@@ -56,13 +56,14 @@ class Oncegate(Front):
         self._config = config
         self._directory = directory
         self.process = None
-        self._ended_by_test = False
+        self._exit_expected = False
         self.port = self.admin_port = None
 
-    # --- life
+    # --- Lifecycle
 
     def start(self, until="ready"):
-        """`until`: 'ready' (store reachable), 'alive' (listening, whatever the store does), 'spawned' (not waited for)."""
+        """Starts the proxy. Waits for /readyz if `until` is 'ready', for /healthz if it is 'alive', and not at all
+        if it is 'spawned'."""
         if self.port is None:
             self._new_ports()
         self._spawn()
@@ -70,49 +71,51 @@ class Oncegate(Front):
 
     def wait_for_start(self, until):
         for _ in range(5):
-            wait_until(lambda: self.process.poll() is not None or self._answers(until), f"{self.name} is {until}")
+            wait_until(lambda: self.process.poll() is not None or self._health_check_passes(until),
+                       f"{self.name} is {until}")
             if self.process.poll() is None:
                 return self
-            if self.process.returncode != PORT_TAKEN:
+            if self.process.returncode != EXIT_STARTUP_FAILED:
                 break
-            self._new_ports()  # another test's outgoing connection may have got the port in between
+            self._new_ports()  # Another process may have bound the port in the meantime.
             self._spawn()
-        self.process.wait(PATIENCE)
+        self.process.wait(DEFAULT_TIMEOUT)
         raise AssertionError(f"{self.name} exited with {self.process.returncode}\n{self.stderr_text()}")
 
     def _new_ports(self):
         self.port, self.admin_port = free_port(), free_port()
 
     def _spawn(self):
-        self._ended_by_test = False
+        self._exit_expected = False
         self._write_config()
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
-            self.process = subprocess.Popen([*LAUNCHER, binary(), "serve", "-c", self.config_path],
-                                            stdout=out, stderr=err,
-                                            stdin=subprocess.DEVNULL, cwd=self._directory,
-                                            env={**os.environ, **SANITIZER_OPTIONS, **self._environment}, preexec_fn=dies_with_test())
+            self.process = subprocess.Popen([*LAUNCHER, binary(), "serve", "-c", self.config_path], stdout=out,
+                                            stderr=err, stdin=subprocess.DEVNULL, cwd=self._directory,
+                                            env={**os.environ, **SANITIZER_OPTIONS, **self._environment},
+                                            preexec_fn=parent_death_signal())
 
     def _write_config(self):
         config = copy.deepcopy(self._config)
-        own = {"bind": f"127.0.0.1:{self.port}"}
-        config["server"]["listeners"] = [own, *config["server"].get("listeners", [])]
+        listener = {"bind": f"127.0.0.1:{self.port}"}
+        config["server"]["listeners"] = [listener, *config["server"].get("listeners", [])]
         config.setdefault("admin", {})["bind"] = f"127.0.0.1:{self.admin_port}"
         with open(self.config_path, "w", encoding="utf-8") as file:
             json.dump(config, file, indent=2)
 
     def reload(self, config=None, expect="success"):
-        """SIGHUP, with `config` in the file when it is given; returns when the program counts a `success` or `failure`."""
+        """Writes `config`, if given, and sends SIGHUP. Waits until the reload counter for `expect` ('success' or
+        'failure') increases."""
         if config is not None:
             self._config = config
             self._write_config()
         before = self.reloads(expect)
         self.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: self.reloads(expect) > before, f"{self.name} counts a reload {expect}")
+        wait_until(lambda: self.reloads(expect) > before, f"{self.name} reports the reload result {expect}")
 
     def reloads(self, result):
         return self.metric("oncegate_config_reloads_total", result=result)
 
-    def _answers(self, until):
+    def _health_check_passes(self, until):
         path = "/readyz" if until == "ready" else "/healthz"
         try:
             return self.admin(path).status == 200
@@ -120,24 +123,24 @@ class Oncegate(Front):
             return False
 
     def terminate(self):
-        """SIGTERM without waiting."""
+        """Sends SIGTERM without waiting for the process to exit."""
         self.process.send_signal(signal.SIGTERM)
 
-    def wait(self, seconds=PATIENCE):
-        """The exit code."""
+    def wait(self, seconds=DEFAULT_TIMEOUT):
+        """Waits for the process to exit and returns its exit code."""
         code = self.process.wait(seconds)
-        self._ended_by_test = True
+        self._exit_expected = True
         return code
 
     def kill(self):
-        """kill -9."""
+        """Sends SIGKILL and waits for the process to exit."""
         self.process.kill()
         self.process.wait()
-        self._ended_by_test = True
+        self._exit_expected = True
 
     @contextlib.contextmanager
     def suspended(self):
-        """SIGSTOP, as for a machine that sleeps; goes on afterwards, whatever happened."""
+        """Suspends the process with SIGSTOP during the `with` block, to simulate a paused machine."""
         self.process.send_signal(signal.SIGSTOP)
         try:
             yield
@@ -151,39 +154,43 @@ class Oncegate(Front):
         return self.process is not None and self.process.poll() is None
 
     def stop(self):
-        """SIGTERM and wait; None, or what was wrong about the end: a crash in mid-test included."""
+        """Stops the proxy with SIGTERM. Returns an error message if it had crashed or fails to exit cleanly, and
+        None otherwise."""
         if not self.running():
-            return None if self.process is None or self._ended_by_test else f"{self.name} ended by itself with {self.process.returncode}"
+            if self.process is None or self._exit_expected:
+                return None
+            return f"{self.name} exited unexpectedly with code {self.process.returncode}"
         self.terminate()
         try:
             code = self.wait()
         except subprocess.TimeoutExpired:
             self.kill()
-            return f"{self.name} did not end after SIGTERM"
-        return None if code == 0 else f"{self.name} ended with {code} after SIGTERM"
+            return f"{self.name} did not exit after SIGTERM"
+        return None if code == 0 else f"{self.name} exited with code {code} after SIGTERM"
 
-    # --- talking to it, besides what a client says
+    # --- Admin API
 
     def admin(self, path, fields=()):
+        """Sends a GET request to the admin listener and returns the response."""
         with Connection(self.admin_port) as connection:
-            return connection.ask("GET", path, fields)
+            return connection.request("GET", path, fields)
 
-    def operate(self, method, path, body=None, fields=(), host=None):
-        """What an operator's or an upstream's program asks of the admin API; `body` as JSON."""
-        sent = None if body is None else json.dumps(body).encode()
-        typed = [("Content-Type", "application/json"), *fields]
+    def admin_request(self, method, path, body=None, fields=(), host=None):
+        """Sends an admin API request with `body` encoded as JSON, and returns the response."""
+        payload = None if body is None else json.dumps(body).encode()
+        headers = [("Content-Type", "application/json"), *fields]
         with Connection(self.admin_port) as connection:
-            connection.send(request_bytes(method, path, typed, sent, host or f"127.0.0.1:{self.admin_port}"))
+            connection.send(request_bytes(method, path, headers, payload, host or f"127.0.0.1:{self.admin_port}"))
             return connection.receive(method)
 
     def keys(self, *arguments):
-        """`oncegate keys`, asked of this process."""
+        """Runs `oncegate keys` against this proxy's admin API."""
         return run_command("keys", *arguments, "--admin", f"http://127.0.0.1:{self.admin_port}")
 
-    # --- what it said
+    # --- Logs, metrics and resource usage
 
     def _is_writing_logs(self):
-        """Whether a log thread is runnable or in disk I/O. Queueing an error log line makes its thread runnable."""
+        """Returns whether a log thread is runnable or in disk I/O. A queued error log line makes it runnable."""
         for path in glob.glob(f"/proc/{self.process.pid}/task/*/stat"):
             with contextlib.suppress(OSError), open(path, encoding="utf-8") as file:
                 if file.read().partition("(oncegate-log) ")[2][:1] in ("R", "D"):
@@ -200,20 +207,20 @@ class Oncegate(Front):
             return file.read()
 
     def access_log(self, count):
-        """The first `count` access-log entries, once they are written."""
+        """Waits for the first `count` access log entries and returns them as dicts."""
         def entries():
-            whole_lines = self.stdout_text().split("\n")[:-1]
-            return whole_lines if len(whole_lines) >= count else None
+            complete_lines = self.stdout_text().split("\n")[:-1]
+            return complete_lines if len(complete_lines) >= count else None
 
         lines = wait_until(entries, f"{count} access-log lines")
         return [json.loads(line) for line in lines[:count]]
 
     def metric(self, name, **labels):
-        """A sample's value, 0 when it is not there."""
+        """Returns the value of the first sample with this name and these labels, or 0 if none matches."""
         for line in self.admin("/metrics").body.decode().splitlines():
             series, _, value = line.rpartition(" ")
             family, _, rest = series.partition("{")
-            if family == name and all(f'{key}="{wanted}"' in rest for key, wanted in labels.items()):
+            if family == name and all(f'{key}="{expected}"' in rest for key, expected in labels.items()):
                 return float(value)
         return 0.0
 
@@ -223,11 +230,11 @@ class Oncegate(Front):
         return os.stat(path).st_size if KERNEL_COUNTS_DESCRIPTORS else len(os.listdir(path))
 
     def memory_bytes(self):
-        """Resident set size."""
+        """Returns the resident set size."""
         return self._memory("VmRSS:")
 
     def memory_peak_bytes(self):
-        """The largest that the resident set has been."""
+        """Returns the peak resident set size."""
         return self._memory("VmHWM:")
 
     def _memory(self, name):

@@ -1,35 +1,36 @@
-"""A small file system in memory for one server, in a mount namespace of its own: nothing is left when the test ends."""
+"""A small tmpfs for disk-full tests. It is mounted in a private namespace, so it disappears when the test exits."""
 
 import os
 import subprocess
 
-from .waiting import dies_with_test
+from .waiting import parent_death_signal
 
 
 class SmallDisk:
-    """Works for root and, where the kernel lets users have namespaces, for everybody else. Raises OSError where neither does.
+    """Mounts a tmpfs on `directory`. Requires root or unprivileged user namespaces, and raises OSError otherwise.
 
-    Programs run on it by `inside`, a prefix of their command line."""
+    Prepend `command_prefix` to a command to run it inside the namespace."""
 
     def __init__(self, directory, size):
         self._directory = directory
-        mine = ["--mount"] if os.geteuid() == 0 else ["--mount", "--user", "--map-current-user", "--keep-caps"]
+        flags = ["--mount"] if os.geteuid() == 0 else ["--mount", "--user", "--map-current-user", "--keep-caps"]
         mount = f"mount -t tmpfs -o size={size},mode=0777 none '{directory}' && echo mounted && exec cat"
-        self._holder = subprocess.Popen(["unshare", *mine, "--propagation", "private", "sh", "-c", mount], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=dies_with_test())
+        self._holder = subprocess.Popen(["unshare", *flags, "--propagation", "private", "sh", "-c", mount],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                        text=True, preexec_fn=parent_death_signal())
         if self._holder.stdout.readline() != "mounted\n":
             reason = self._holder.stderr.read().strip()
             self.close()
             raise OSError(reason)
         user = [] if os.geteuid() == 0 else ["--user", "--preserve-credentials"]
-        self.inside = ["nsenter", f"--target={self._holder.pid}", "--mount", *user]
+        self.command_prefix = ["nsenter", f"--target={self._holder.pid}", "--mount", *user]
 
     def path(self, *names):
-        """As seen from outside."""
+        """Returns a path through which a process outside the namespace can access a file on the disk."""
         return os.path.join(f"/proc/{self._holder.pid}/root", self._directory.lstrip("/"), *names)
 
     def fill(self):
-        """Leaves no byte free."""
+        """Uses up all free space until free() is called."""
         with open(self.path("ballast"), "wb", buffering=0) as file:
             for size in (1 << 16, 1 << 12):
                 try:

@@ -1,4 +1,4 @@
-"""Signed tokens (JWT), made with the openssl program and the standard library when a test runs; no key is ever kept."""
+"""Creates signed JWTs. The keys are generated at run time, so that the repository contains none."""
 
 import base64
 import hashlib
@@ -19,7 +19,7 @@ def bearer(token):
 
 
 class RsaSigner:
-    """Signs with RS256; `public_key` is the path of the key that verifies."""
+    """Signs with RS256. `public_key` is the path of the verification key."""
 
     def __init__(self, directory, name="issuer"):
         self._directory = directory
@@ -29,19 +29,19 @@ class RsaSigner:
         openssl("pkey", "-in", self._key, "-pubout", "-out", self.public_key)
 
     def token(self, **claims):
-        """Valid for an hour unless the claims say otherwise."""
-        return signed({"alg": "RS256", "typ": "JWT"}, claims, self._sign)
+        """Returns a token that expires in one hour, unless `claims` overrides `exp`."""
+        return make_token({"alg": "RS256", "typ": "JWT"}, claims, self._sign)
 
     def _sign(self, message):
-        text, signature = (os.path.join(self._directory, name) for name in ("to-sign", "signature"))
-        with open(text, "wb") as file:
+        input_path, signature = (os.path.join(self._directory, name) for name in ("to-sign", "signature"))
+        with open(input_path, "wb") as file:
             file.write(message)
-        openssl("dgst", "-sha256", "-sign", self._key, "-out", signature, text)
+        openssl("dgst", "-sha256", "-sign", self._key, "-out", signature, input_path)
         with open(signature, "rb") as file:
             return file.read()
 
 
-class SecretSigner:
+class HmacSigner:
     """Signs with HS256; `jwks` is the path of a JWK Set that holds the secret."""
 
     def __init__(self, directory, name="secret", kid="one"):
@@ -51,11 +51,11 @@ class SecretSigner:
             json.dump({"keys": [{"kty": "oct", "kid": kid, "k": base64url(self._secret)}]}, file)
 
     def token(self, **claims):
-        return signed({"alg": "HS256", "kid": self._kid}, claims,
+        return make_token({"alg": "HS256", "kid": self._kid}, claims,
                       lambda message: hmac.new(self._secret, message, hashlib.sha256).digest())
 
 
-def signed(header, claims, sign):
+def make_token(header, claims, sign):
     now = int(time.time())
     claims = {"iat": now, "exp": now + 3600, **claims}
     message = ".".join(base64url(json.dumps(part).encode()) for part in (header, claims)).encode()

@@ -1,4 +1,4 @@
-"""An upstream that records every request's bytes and answers with exactly the bytes it is told to."""
+"""A test upstream that records raw requests and sends scripted responses."""
 
 import collections
 import fcntl
@@ -7,20 +7,20 @@ import struct
 import termios
 import threading
 
-from .http import Broken, Buffered, Head, as_bytes, close_quietly, reset, response_bytes
+from .http import Head, ProtocolError, SocketReader, as_bytes, close_quietly, reset, response_bytes
 from .ports import listen
-from .waiting import PATIENCE
+from .waiting import DEFAULT_TIMEOUT
 
-CLOSE = object()  # a step: an orderly end of the connection
-RESET = object()  # a step: the connection is reset
+CLOSE = object()  # A step that closes the connection normally.
+RESET = object()  # A step that resets the connection.
 
 
 class Gate(threading.Event):
-    """A step that holds the answer back until `set()`."""
+    """A step that blocks the response until the test calls `set()`."""
 
 
 class Request(Head):
-    """A request as it arrived. It counts as executed from its head on; `complete` is set when its body is there."""
+    """A received request. It counts as executed once its head arrives. `complete` is set after the body is read."""
 
     def __init__(self, raw):
         super().__init__(raw)
@@ -32,68 +32,69 @@ class Request(Head):
 
 
 class RecordingUpstream:
-    """Answers are sequences of steps: bytes to send, a Gate to wait for, a function of the request giving bytes, CLOSE, RESET."""
+    """Responds to each request by running a sequence of steps. A step is bytes to send, a Gate to wait for,
+    a function that maps the request to bytes, CLOSE or RESET."""
 
     def __init__(self, *steps, port=0):
         self._listener = listen(port)
         self.port = self._listener.getsockname()[1]
         self.requests = []
         self.bytes_received = 0
-        self.before_body = None  # a Gate: the body of a request is not read before it opens
+        self.before_body = None  # An optional Gate to wait for before reading a request body.
         self._default = steps or (response_bytes(201, b'{"id":"pay_1"}', [("Content-Type", "application/json")]),)
-        self._next = collections.deque()
+        self._queued = collections.deque()
         self._changed = threading.Condition()
         self._connections = set()
-        self._answered = 0
+        self._responses_sent = 0
         self._stopping = threading.Event()
         threading.Thread(target=self._accept, daemon=True).start()
 
-    # --- what to answer
+    # --- Response scripts
 
-    def answer(self, *steps):
-        """From now on, every request gets these steps."""
+    def respond_with(self, *steps):
+        """Sets the default steps for all subsequent requests."""
         self._default = steps
 
-    def answer_next(self, *steps):
-        """The next request that has no answer yet gets these steps, once."""
-        self._next.append(steps)
+    def respond_once(self, *steps):
+        """Queues steps for a single request. Queued responses are used in order, before the default steps."""
+        self._queued.append(steps)
 
-    def forget_next(self):
-        """Answers for one request that nobody came for are not given to the next one who asks."""
-        self._next.clear()
+    def clear_queued_responses(self):
+        """Discards the unused responses that respond_once() queued."""
+        self._queued.clear()
 
-    # --- what happened
+    # --- Recorded requests
 
     def hits(self, key=None):
-        """How many requests came, of all or with this raw key value."""
+        """Returns the number of requests received, optionally only those whose raw Idempotency-Key is `key`."""
         with self._changed:
             return sum(1 for request in self.requests if key is None or request.key == key)
 
     def wait_for(self, count):
-        """The request number `count` (from 1), once it is there with its body."""
+        """Waits for request number `count` (starting at 1), including its body, and returns it."""
         with self._changed:
-            if not self._changed.wait_for(lambda: len(self.requests) >= count, PATIENCE):
-                raise AssertionError(f"upstream got {len(self.requests)} requests, not {count}")
+            if not self._changed.wait_for(lambda: len(self.requests) >= count, DEFAULT_TIMEOUT):
+                raise AssertionError(f"upstream received {len(self.requests)} requests, expected {count}")
             request = self.requests[count - 1]
-        if not request.complete.wait(PATIENCE):
+        if not request.complete.wait(DEFAULT_TIMEOUT):
             raise AssertionError("the request's body did not arrive at the upstream")
         return request
 
     def wait_for_head(self, count):
-        """The same without waiting for its body."""
+        """Like wait_for(), but does not wait for the body."""
         with self._changed:
-            if not self._changed.wait_for(lambda: len(self.requests) >= count, PATIENCE):
-                raise AssertionError(f"upstream got {len(self.requests)} requests, not {count}")
+            if not self._changed.wait_for(lambda: len(self.requests) >= count, DEFAULT_TIMEOUT):
+                raise AssertionError(f"upstream received {len(self.requests)} requests, expected {count}")
             return self.requests[count - 1]
 
     def delivered(self, count):
-        """True when `count` answers were sent and the peer's system has every byte of them."""
+        """Returns whether at least `count` responses have been sent and fully acknowledged at the TCP level."""
         unsent = struct.Struct("i")
         with self._changed:
             queues = [fcntl.ioctl(connection, termios.TIOCOUTQ, unsent.pack(0)) for connection in self._connections]
-            return self._answered >= count and not any(unsent.unpack(queue)[0] for queue in queues)
+            return self._responses_sent >= count and not any(unsent.unpack(queue)[0] for queue in queues)
 
-    # --- life
+    # --- Lifecycle
 
     def stop(self):
         self._stopping.set()
@@ -116,25 +117,25 @@ class RecordingUpstream:
 
     def _serve(self, connection):
         try:
-            source = Buffered(connection)
-            while (request := self._read(source)) is not None:
-                steps = self._next.popleft() if self._next else self._default
+            reader = SocketReader(connection)
+            while (request := self._read(reader)) is not None:
+                steps = self._queued.popleft() if self._queued else self._default
                 # The steps are chosen first because a test may change them as soon as wait_for() returns.
                 request.complete.set()
                 if not self._perform(connection, request, steps):
                     return
-        except (OSError, Broken, ValueError):
-            pass  # the proxy went away or broke off: what came is recorded, and the test looks at that
+        except (OSError, ProtocolError, ValueError):
+            pass  # The proxy disconnected. The test can still inspect the recorded requests.
         finally:
             with self._changed:
                 self._connections.discard(connection)
             close_quietly(connection)
 
-    def _read(self, source):
+    def _read(self, reader):
         try:
-            raw = source.until(b"\r\n\r\n")
-        except Broken as broken:
-            self.bytes_received += len(broken.received)
+            raw = reader.read_until(b"\r\n\r\n")
+        except ProtocolError as error:
+            self.bytes_received += len(error.received)
             raise
         if raw is None:
             return None
@@ -144,15 +145,15 @@ class RecordingUpstream:
             self.requests.append(request)
             self._changed.notify_all()
         if self.before_body is not None:
-            self._pass(self.before_body)
+            self._wait_for_gate(self.before_body)
         if request.all("Transfer-Encoding"):
-            request.body, request.trailers = source.chunked()
+            request.body, request.trailers = reader.read_chunked()
         else:
-            request.body = source.exactly(int(request.get("Content-Length") or 0))
+            request.body = reader.read_exactly(int(request.get("Content-Length") or 0))
         return request
 
     def _perform(self, connection, request, steps):
-        """False when the connection has been ended."""
+        """Runs the steps of one response. Returns False if the connection must be closed."""
         for step in steps:
             if step is CLOSE:
                 return False
@@ -160,21 +161,21 @@ class RecordingUpstream:
                 reset(connection)
                 return False
             if isinstance(step, threading.Event):
-                self._pass(step)
+                self._wait_for_gate(step)
             else:
                 connection.sendall(as_bytes(step(request)) if callable(step) else step)
         with self._changed:
-            self._answered += 1
+            self._responses_sent += 1
         return True
 
-    def _pass(self, gate):
+    def _wait_for_gate(self, gate):
         while not gate.wait(0.05):
             if self._stopping.is_set():
-                raise Broken("upstream stopped")
+                raise ProtocolError("upstream stopped")
 
 
-class DeafListener:
-    """A port whose queue is full: a connect to it neither succeeds nor fails."""
+class BlackholeListener:
+    """A listener with a full accept queue, so that connection attempts hang."""
 
     def __init__(self):
         self._listener = listen(backlog=0)
@@ -189,14 +190,16 @@ class DeafListener:
             except TimeoutError:
                 break
 
-    def connects_under_way(self):
-        """How many sockets are in SYN-SENT towards this port, its own fillers apart."""
+    def pending_connects(self):
+        """Returns the number of sockets in SYN-SENT state to this port, excluding those used to fill the queue."""
         remote = "0100007F:%04X" % self.port
         with open("/proc/net/tcp", encoding="ascii") as table:
             rows = [line.split() for line in table]
         waiting = [row for row in rows[1:] if row[2] == remote and row[3] == "02"]
-        own = sum(1 for filler in self._fillers if f"{filler.getsockname()[1]:04X}" in {row[1][-4:] for row in waiting})
-        return len(waiting) - own
+        filler_count = sum(1
+                           for filler in self._fillers
+                           if f"{filler.getsockname()[1]:04X}" in {row[1][-4:] for row in waiting})
+        return len(waiting) - filler_count
 
     def stop(self):
         for sock in [*self._fillers, self._listener]:

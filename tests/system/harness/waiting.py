@@ -1,16 +1,16 @@
-"""Waiting for conditions with a deadline; the only place that lets time pass."""
+"""Polling with a deadline, which tests use instead of fixed sleeps, and child process cleanup."""
 
 import ctypes
 import os
 import signal
 import threading
 
-# Seconds that any single event may take. Generous: it is only reached when something is broken.
-PATIENCE = 20.0 * float(os.environ.get("ONCEGATE_TEST_PATIENCE", "1"))
+# Seconds to wait for any single event. The value is generous because only a failing test should reach it.
+DEFAULT_TIMEOUT = 20.0 * float(os.environ.get("ONCEGATE_TEST_TIMEOUT_SCALE", "1"))
 
 
-def wait_until(condition, what, seconds=PATIENCE, pause_seconds=0.01):
-    """Asks again and again until `condition()` is true, and returns its value; AssertionError at the deadline."""
+def wait_until(condition, description, seconds=DEFAULT_TIMEOUT, pause_seconds=0.01):
+    """Polls `condition()` and returns its first true value. Raises AssertionError after `seconds`."""
     from time import monotonic
 
     deadline = monotonic() + seconds
@@ -20,12 +20,12 @@ def wait_until(condition, what, seconds=PATIENCE, pause_seconds=0.01):
         if value:
             return value
         if monotonic() > deadline:
-            raise AssertionError(f"not within {seconds:.0f} s: {what}")
+            raise AssertionError(f"timed out after {seconds:.0f} s waiting for: {description}")
         pause.wait(pause_seconds)
 
 
-def dies_with_test(with_signal=signal.SIGKILL):
-    """For Popen(preexec_fn=...): the child gets `with_signal` when the test process ends in whatever way."""
+def parent_death_signal(signum=signal.SIGKILL):
+    """Returns a Popen preexec_fn that makes the kernel send `signum` to the child when the test process dies."""
     pr_set_pdeathsig = 1
     libc = ctypes.CDLL(None)
-    return lambda: libc.prctl(pr_set_pdeathsig, with_signal)
+    return lambda: libc.prctl(pr_set_pdeathsig, signum)

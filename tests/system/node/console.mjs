@@ -1,56 +1,66 @@
-// An operator on call at the console, in a real browser: signs in, finds the unknown outcome, records an answer, while a colleague is about
-// to release the same record. Prints what the pages said, as JSON. usage: node console.mjs CHROMIUM URL TOKEN [SCREENSHOT]
+// Drives the admin console in a browser. One operator signs in and records a response for an unknown outcome, while a
+// second operator tries to release the same record. Prints the observed page text as JSON.
+// Usage: node console.mjs CHROMIUM URL TOKEN [SCREENSHOT]
 import { chromium } from 'playwright-core';
 
 const [, , executablePath, url, token, screenshot] = process.argv;
-const browser = await chromium.launch({ executablePath, args: ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'] });
-const told = { faults: [], said: {} };
+const args = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
+const browser = await chromium.launch({ executablePath, args });
+const report = { errors: [], observed: {} };
 
-async function new_page() {
+async function openConsole() {
   const page = await browser.newPage();
-  page.on('pageerror', (fault) => told.faults.push(String(fault)));
-  page.on('console', (message) => { if (/Content Security Policy/.test(message.text())) told.faults.push(message.text()); });
-  page.on('request', (request) => { if (!request.url().startsWith(url)) told.faults.push(`asked for ${request.url()}`); });
+  page.on('pageerror', (error) => report.errors.push(String(error)));
+  page.on('console', (message) => {
+    if (/Content Security Policy/.test(message.text())) report.errors.push(message.text());
+  });
+  page.on('request', (request) => {
+    if (!request.url().startsWith(url)) report.errors.push(`unexpected external request: ${request.url()}`);
+  });
   await page.goto(url);
   return page;
 }
 
-const page = await new_page();
+const page = await openConsole();
 await page.getByLabel('Token').fill('wrong');
 await page.getByRole('button', { name: 'Sign in' }).click();
-told.said.wrong_token = await page.getByText('That token is not the right one.').textContent();
+report.observed.wrong_token = await page.getByText('The token is invalid.').textContent();
 await page.getByLabel('Token').fill(token);
 await page.keyboard.press('Enter');
 
 const records = page.locator('#records tbody tr');
 await records.first().waitFor();
-told.said.row = await records.first().innerText();
+report.observed.row = await records.first().innerText();
 await records.first().getByRole('button').focus();
 await page.keyboard.press('Enter');
 await page.locator('#timeline li').first().waitFor();
-told.said.timeline = await page.locator('#timeline').innerText();
-told.said.facts = await page.locator('#record dl').innerText();
+report.observed.timeline = await page.locator('#timeline').innerText();
+report.observed.details = await page.locator('#record dl').innerText();
 if (screenshot) await page.screenshot({ path: screenshot, fullPage: true });
 
-const colleague = await new_page();
+const colleague = await openConsole();
 await colleague.getByLabel('Token').fill(token);
 await colleague.keyboard.press('Enter');
-await colleague.getByLabel('By its id').fill(await page.locator('#record dt:text-is("Key hash") + dd').innerText());
+await colleague.getByLabel('Record ID').fill('0'.repeat(64));
 await colleague.keyboard.press('Enter');
-await colleague.getByRole('button', { name: 'Release the key …' }).click();
+await colleague.locator('#by-id ~ .error:not(:empty)').waitFor();
+await colleague.getByLabel('Record ID')
+  .fill(await page.locator('#record dt:text-is("Key hash") + dd').innerText());
+await colleague.keyboard.press('Enter');
+await colleague.getByRole('button', { name: 'Release key…' }).click();
 await colleague.locator('#change').getByLabel('Reason').fill('not in the ledger');
 
-await page.getByRole('button', { name: 'Record an answer …' }).click();
+await page.getByRole('button', { name: 'Resolve…' }).click();
 const change = page.locator('#change');
 await change.getByLabel('Body').fill('{"id":"pay_1"}');
-await change.getByRole('button', { name: 'Record an answer' }).click();
-told.said.without_reason = await change.isVisible();
+await change.getByRole('button', { name: 'Resolve record' }).click();
+report.observed.reason_required = await change.isVisible();
 await change.getByLabel('Reason').fill('found in the ledger');
-await change.getByRole('button', { name: 'Record an answer' }).click();
+await change.getByRole('button', { name: 'Resolve record' }).click();
 await change.waitFor({ state: 'hidden' });
-await page.locator('#records + .none').waitFor();
-told.said.left = await records.count();
-await colleague.locator('#change').getByRole('button', { name: 'Release the key' }).click();
-told.said.too_late = await colleague.getByText('nothing was done').textContent();
+await page.locator('#records + .empty').waitFor();
+report.observed.remaining_records = await records.count();
+await colleague.locator('#change').getByRole('button', { name: 'Release key' }).click();
+report.observed.conflict = await colleague.getByText('The record was not released').textContent();
 await browser.close();
-console.log(JSON.stringify(told));
+console.log(JSON.stringify(report));

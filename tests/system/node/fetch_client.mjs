@@ -1,12 +1,13 @@
-// Sends one request with node's fetch: arguments URL, key as it goes on the wire, body. Prints the answer as JSON.
+// Sends one POST with fetch() and prints the response as JSON. KEY is sent verbatim.
+// Usage: node fetch_client.mjs URL KEY BODY
 const [url, key, body] = process.argv.slice(2);
-const answer = await fetch(url, {
+const response = await fetch(url, {
   method: 'POST',
   headers: { 'Idempotency-Key': key, 'Content-Type': 'application/json' },
   body,
 });
 console.log(JSON.stringify({
-  status: answer.status,
-  headers: [...answer.headers],
-  body: await answer.text(),
+  status: response.status,
+  headers: [...response.headers],
+  body: await response.text(),
 }));

@@ -1,10 +1,10 @@
-// An upstream as node programs are written, on a free port, which it prints: answers of every framing, streams, early
-// hints, trailers. The path says which.
+// A typical Node.js upstream. It listens on a free port and prints the port number. The request path selects the kind
+// of response: fixed length, chunked, streamed, with early hints, with trailers, and so on.
 import { createServer } from 'node:http';
 import { gzipSync } from 'node:zlib';
 
 const zipped = gzipSync('zipped '.repeat(1000));
-const pages = {
+const handlers = {
   '/length': (request, response) => response.setHeader('Content-Length', 5).end('hello'),
   '/chunked': (request, response) => { response.write('hel'); response.end('lo'); },
   '/empty': (request, response) => response.writeHead(204).end(),
@@ -14,7 +14,8 @@ const pages = {
     if (request.headers['if-none-match'] === '"one"') response.writeHead(304).end();
     else response.end('tagged');
   },
-  '/hints': (request, response) => response.writeEarlyHints({ link: '</style.css>; rel=preload' }, () => response.end('ok')),
+  '/hints': (request, response) =>
+    response.writeEarlyHints({ link: '</style.css>; rel=preload' }, () => response.end('ok')),
   '/trailers': (request, response) => {
     response.setHeader('Trailer', 'X-Sum');
     response.write('content');
@@ -27,6 +28,7 @@ const pages = {
 };
 
 let connections = 0;
-const server = createServer((request, response) => (pages[request.url.replace('/pay', '')] ?? pages['/length'])(request, response));
+const server = createServer((request, response) =>
+  (handlers[request.url.replace('/pay', '')] ?? handlers['/length'])(request, response));
 server.on('connection', () => { connections += 1; });
 server.listen(0, '127.0.0.1', () => console.log(server.address().port));

@@ -1,5 +1,6 @@
-// Creates payment intents with the stripe library: arguments PORT and a JSON list of { amount, key }, one call after the
-// other in one process. Prints what each call resolved or rejected with. Without a key the library makes its own.
+// Creates payment intents sequentially with the Stripe library and prints each result or error as JSON.
+// Usage: node stripe_client.mjs PORT CALLS
+// CALLS is a JSON array of { amount, key }. If key is missing, the library generates one.
 import Stripe from 'stripe';
 
 const [port, calls] = process.argv.slice(2);
@@ -31,5 +32,5 @@ for (const { amount, key } of JSON.parse(calls)) {
   }
 }
 console.log(JSON.stringify(results));
-// The library leaves the bodies of answers that it retries unread; their connections would keep the process alive.
+// The library does not read a response body before it retries, and the open connections would keep the process alive.
 process.exit();

@@ -1,9 +1,9 @@
-// Talks to a WebSocket echo server: arguments URL and bytes of the large message; NODE_EXTRA_CA_CERTS for https. Prints
-// what came back as JSON.
+// Sends a text message and a binary message of BYTES bytes to a WebSocket echo server, and prints the result as JSON.
+// Usage: node websocket_client.mjs URL BYTES (set NODE_EXTRA_CA_CERTS for an https URL)
 import { createHash, randomBytes } from 'node:crypto';
 import http from 'node:http';
 import https from 'node:https';
-import { BINARY, CLOSE, TEXT, acceptOf, frame, onFrames } from './websocket_frames.mjs';
+import { BINARY, CLOSE, TEXT, acceptKey, frame, onFrames } from './websocket_frames.mjs';
 
 const [url, bytes] = process.argv.slice(2);
 const key = randomBytes(16).toString('base64');
@@ -17,17 +17,17 @@ request.on('response', (response) => {
   response.resume();
   console.log(JSON.stringify({ status: response.statusCode, upgrade: response.headers.upgrade ?? null }));
 });
-request.on('upgrade', (response, socket, early) => {
+request.on('upgrade', (response, socket, head) => {
   const echoes = [];
   const send = (opcode, payload) => socket.write(frame(opcode, payload, { masked: true }));
-  onFrames(socket, early, (opcode, payload) => {
+  onFrames(socket, head, (opcode, payload) => {
     echoes.push([opcode, payload.length, digest(payload)]);
     if (echoes.length === 2) send(CLOSE, Buffer.from([3, 232]));
   });
   socket.on('end', () => {
     console.log(JSON.stringify({
       status: response.statusCode,
-      accepted: response.headers['sec-websocket-accept'] === acceptOf(key),
+      accepted: response.headers['sec-websocket-accept'] === acceptKey(key),
       echoes,
       sent: [[TEXT, 6, digest('hällo')], [BINARY, large.length, digest(large)]],
     }));

@@ -1,7 +1,7 @@
-// The least of RFC 6455 that an echo needs: whole frames in and out, no fragments, no extensions.
+// Minimal WebSocket framing (RFC 6455) for the echo tests. Fragmentation and extensions are not supported.
 import { createHash, randomBytes } from 'node:crypto';
 
-export const acceptOf = (key) =>
+export const acceptKey = (key) =>
   createHash('sha1').update(`${key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`).digest('base64');
 
 export const TEXT = 1;
@@ -27,36 +27,36 @@ export function frame(opcode, payload, { masked = false } = {}) {
   return Buffer.concat([head, mask, payload.map((byte, index) => byte ^ mask[index % 4])]);
 }
 
-/** Calls `visit(opcode, payload)` with each whole frame that comes on `socket`; `early` came before. */
-export function onFrames(socket, early, visit) {
-  let held = Buffer.alloc(0);
-  const take = (piece) => {
-    held = Buffer.concat([held, piece]);
+/** Calls `visit(opcode, payload)` for each complete frame. `head` holds the bytes that arrived with the handshake. */
+export function onFrames(socket, head, visit) {
+  let buffer = Buffer.alloc(0);
+  const onData = (chunk) => {
+    buffer = Buffer.concat([buffer, chunk]);
     for (;;) {
-      if (held.length < 2) return;
-      let length = held[1] & 0x7f;
-      let at = 2;
+      if (buffer.length < 2) return;
+      let length = buffer[1] & 0x7f;
+      let offset = 2;
       if (length === 126) {
-        if (held.length < 4) return;
-        length = held.readUInt16BE(2);
-        at = 4;
+        if (buffer.length < 4) return;
+        length = buffer.readUInt16BE(2);
+        offset = 4;
       } else if (length === 127) {
-        if (held.length < 10) return;
-        length = Number(held.readBigUInt64BE(2));
-        at = 10;
+        if (buffer.length < 10) return;
+        length = Number(buffer.readBigUInt64BE(2));
+        offset = 10;
       }
-      const masked = (held[1] & 0x80) !== 0;
-      const start = at + (masked ? 4 : 0);
-      if (held.length < start + length) return;
-      let payload = held.subarray(start, start + length);
+      const masked = (buffer[1] & 0x80) !== 0;
+      const start = offset + (masked ? 4 : 0);
+      if (buffer.length < start + length) return;
+      let payload = buffer.subarray(start, start + length);
       if (masked) {
-        const mask = held.subarray(at, start);
+        const mask = buffer.subarray(offset, start);
         payload = payload.map((byte, index) => byte ^ mask[index % 4]);
       }
-      visit(held[0] & 0x0f, Buffer.from(payload));
-      held = held.subarray(start + length);
+      visit(buffer[0] & 0x0f, Buffer.from(payload));
+      buffer = buffer.subarray(start + length);
     }
   };
-  socket.on('data', take);
-  if (early.length > 0) take(early);
+  socket.on('data', onData);
+  if (head.length > 0) onData(head);
 }

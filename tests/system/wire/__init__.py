@@ -1,1 +1,1 @@
-"""Raw HTTP/1.1 cases in both directions, and what plays them against the program or against any other proxy."""
+"""HTTP/1.1 conformance cases for requests and responses, and a runner that works with Oncegate or any other proxy."""

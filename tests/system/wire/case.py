@@ -1,11 +1,11 @@
-"""The vocabulary of the cases: what goes in, how the upstream answers, what must come out. No I/O.
+"""Types and helpers for defining test cases. This module does no I/O.
 
-A case is plain data: an id, the place that demands it, the bytes a client sends, the bytes the upstream answers with, and one or more
-expectations. The first expectation is what Oncegate does; the others are what the standard allows as well, and count for other proxies
-only. Level: MUST and SHOULD as the standard has it, STRICT where it leaves the choice and the stricter reading was taken.
+A case contains the bytes that the client and the upstream send, and one or more expectations. Oncegate must meet the
+first expectation. The others describe behaviour that the standard also allows, and apply only to other proxies.
+README.md explains the levels MUST, SHOULD and STRICT.
 
-Requests name the target /wire and the key "K". A request that carries the key is played on two routes: as it is, on a plain one, and
-with /keyed in place of /wire on one that enforces the key. Every playing gets a key of its own.
+Requests use the target /wire and the placeholder key "K", which is replaced with a unique key in each run. A request
+with a key runs twice: on a pass-through route, and on a keyed route with /keyed in place of /wire.
 """
 
 import dataclasses
@@ -17,106 +17,107 @@ TARGET, KEYED_TARGET = b"/wire", b"/keyed"
 KEY = b'Idempotency-Key: "K"'
 HOST = b"Host: a.example"
 
-# Steps of a client beside bytes.
-RECEIVE = "receive"        # waits for a final response before it sends on
-INTERIM = "interim"        # waits for a 1xx head
-SETTLE = "settle"          # waits until the upstream has done all that its script says
-HALF_CLOSE = "half close"  # ends its sending side
+# Client steps other than sending bytes.
+RECEIVE = "receive"                  # Wait for a final response.
+INTERIM = "interim"                  # Wait for a 1xx response.
+WAIT_UPSTREAM = "wait for upstream"  # Wait until the upstream has finished its script.
+HALF_CLOSE = "half close"            # Shut down the sending side of the connection.
 
 
 class Trickle(NamedTuple):
-    """A client's or upstream's step: the bytes one by one, each only when the peer has read those before it."""
+    """A client or upstream step that sends one byte at a time and waits for the peer to read each byte."""
     data: bytes
 
 
 class Split(NamedTuple):
-    """The bytes in two parts, the second when the peer has read the first."""
+    """A step that sends `data[:offset]`, waits for the peer to read it, and then sends the rest."""
     data: bytes
-    at: int
+    offset: int
 
 
-# Steps of an upstream beside bytes.
+# Upstream steps other than sending bytes.
 CLOSE = "close"
 RESET = "reset"
-EARLY = "early"            # first step: the answer begins before the request's body is read
-READ_BODY = "read body"    # after an early answer began: now read the body
+EARLY = "early"            # Respond before reading the request body. Must be the first step.
+READ_BODY = "read body"    # Read the request body that EARLY skipped.
 
 
 def as_bytes(text):
     return text if isinstance(text, bytes) else text.encode("latin-1")
 
 
-def lines_of(lines):
+def join_lines(lines):
     return b"".join(as_bytes(line) + b"\r\n" for line in lines)
 
 
 def post(*fields, body=b"", line=b"POST /wire HTTP/1.1", host=HOST, key=KEY):
-    """A keyed POST; `fields` are whole lines, framing included. Nothing is added but Host and the key."""
-    return lines_of((line, *([host] if host else []), *([key] if key else []), *fields)) + b"\r\n" + body
+    """Returns a POST with Host, Idempotency-Key and the header lines in `fields`. No framing header is added."""
+    return join_lines((line, *([host] if host else []), *([key] if key else []), *fields)) + b"\r\n" + body
 
 
 def get(*fields, line=b"GET /wire HTTP/1.1", host=HOST, body=b""):
-    """A GET: no key, so for the plain route alone."""
+    """Returns a GET without a key, which runs only on the pass-through route."""
     return post(*fields, line=line, host=host, key=None, body=body)
 
 
-def sized(body, *fields, **more):
-    """A keyed POST with a Content-Length."""
-    return post(*fields, b"Content-Length: %d" % len(body), body=body, **more)
+def sized(body, *fields, **kwargs):
+    """Returns a keyed POST with a Content-Length."""
+    return post(*fields, b"Content-Length: %d" % len(body), body=body, **kwargs)
 
 
-def chunked(body, *fields, **more):
-    """A keyed POST whose chunked body is given raw."""
-    return post(*fields, b"Transfer-Encoding: chunked", body=body, **more)
+def chunked(body, *fields, **kwargs):
+    """Returns a keyed POST with chunked encoding. `body` must already be encoded."""
+    return post(*fields, b"Transfer-Encoding: chunked", body=body, **kwargs)
 
 
-def reply(*fields, status=b"HTTP/1.1 200 OK", body=b""):
-    """A raw response, framing included in `fields`."""
-    return lines_of((status, *fields)) + b"\r\n" + body
+def raw_response(*fields, status=b"HTTP/1.1 200 OK", body=b""):
+    """Returns a response with the header lines in `fields`. No framing header is added."""
+    return join_lines((status, *fields)) + b"\r\n" + body
 
 
-def sized_reply(body, *fields, **more):
-    return reply(*fields, b"Content-Length: %d" % len(body), body=body, **more)
+def sized_response(body, *fields, **kwargs):
+    return raw_response(*fields, b"Content-Length: %d" % len(body), body=body, **kwargs)
 
 
 @dataclasses.dataclass(frozen=True)
 class Expect:
-    """None: not looked at. Statuses are one entry a final response, each a number or a set of allowed ones."""
-    status: tuple = (200,)
-    closes: bool | None = None      # of the client's connection, after the last response
-    hits: int | None = None         # whole requests at the upstream
-    touched: bool = True            # False: not a byte came to the upstream
-    line: bytes | None = None       # request line there
-    has: tuple = ()                 # whole field lines there
-    lacks: tuple = ()               # names that must not be there
-    via: bytes | None = None        # how Via begins there, all its lines joined; a name without spaces ends it
-    content: bytes | None = None    # body there, transfer coding removed
-    carries: tuple | None = None    # trailer lines there
-    starts: bytes | None = None     # how the status line begins at the client
-    has_date: bool = False          # one valid Date there
-    gives: tuple = ()               # whole field lines at the client
-    ordered: bool = False           # the lines of `gives` must arrive in that order
-    withholds: tuple = ()           # names that must not be at the client
-    body: bytes | tuple | None = None
-    trailers: tuple | None = None   # trailer lines at the client
-    interim: tuple | None = None    # 1xx statuses before the response
-    cut: bool = False               # the response must end visibly unfinished
-    broken: bool = False            # a 502 or a visible end before the end: either will do
-    silent: bool = False            # a close without any response is fine too
-    reuses: bool | None = None      # whether the next request travels on the same upstream connection
-    key: str | None = None          # of the key afterwards: free, recorded, unknown
+    """The expected result of a case. Fields that are None are not checked."""
+    status: tuple = (200,)                   # One status, or a set of allowed statuses, per final response.
+    closes: bool | None = None               # Whether the client connection is closed after the last response.
+    hits: int | None = None                  # The number of complete requests that the upstream receives.
+    may_reach_upstream: bool = True          # If False, the upstream must not receive any bytes.
+    line: bytes | None = None                # The request line that the upstream receives.
+    upstream_has: tuple = ()                 # Header lines that the upstream must receive.
+    upstream_lacks: tuple = ()               # Header names that the upstream must not receive.
+    via: bytes | None = None                 # The combined Via value at the upstream, up to the proxy's name.
+    upstream_body: bytes | None = None       # The decoded request body that the upstream receives.
+    upstream_trailers: tuple | None = None   # The trailer lines that the upstream receives.
+    status_line_prefix: bytes | None = None  # The start of the status line that the client receives.
+    has_date: bool = False                   # The response must have exactly one valid Date.
+    client_has: tuple = ()                   # Header lines that the client must receive.
+    ordered: bool = False                    # The lines in `client_has` must arrive in that order.
+    client_lacks: tuple = ()                 # Header names that the client must not receive.
+    body: bytes | tuple | None = None        # The last response body, or one body per response.
+    trailers: tuple | None = None            # The trailer lines that the client receives.
+    interim: tuple | None = None             # The 1xx statuses that precede the response.
+    truncated: bool = False                  # The client must be able to detect that the response is incomplete.
+    fails: bool = False                      # The client must get a 502, a truncated response or no response.
+    response_optional: bool = False          # The proxy may close the connection without responding.
+    reuses_upstream: bool | None = None      # Whether the next request uses the same upstream connection.
+    key: str | None = None                   # The final state of the key: "free", "recorded" or "unknown".
 
 
 @dataclasses.dataclass(frozen=True)
 class Case:
     id: str
-    source: str
-    send: object                    # bytes, or a tuple of bytes and steps
-    expect: tuple                   # the first is Oncegate's
-    answers: tuple = ()             # of the upstream, in turn: bytes or tuples of bytes and steps; OK when used up
+    source: str                     # The RFC section or requirement that the case tests.
+    send: object                    # The client's script: bytes, or a tuple of bytes and steps.
+    expect: tuple                   # The allowed results. Oncegate must produce the first.
+    responses: tuple = ()           # One upstream script per request. Further requests get 200 OK.
     level: str = MUST
-    keyed: dict | None = dataclasses.field(default_factory=dict)  # what differs on the keyed route; None: not played there
-    methods: tuple = ()             # of the requests in turn, where a response depends on it (HEAD)
+    # Expect fields to override on the keyed route. None skips that route.
+    keyed: dict | None = dataclasses.field(default_factory=dict)
+    methods: tuple = ()             # The request methods in order, needed to parse responses to HEAD.
 
     def steps(self):
         return self.send if isinstance(self.send, tuple) else (self.send,)
@@ -126,55 +127,61 @@ class Case:
 
 
 def step_bytes(step):
-    """The bytes of a step, none for one that has none."""
+    """Returns the bytes that a step sends, which are empty for a control step."""
     if isinstance(step, (Trickle, Split)):
         return step.data
     return step if isinstance(step, bytes) else b""
 
 
-def refused(id, source, send, status=400, *, or_repaired=False, keyed=None, **more):
-    """Refused with this status, closed, nothing reaches the upstream, nothing is claimed. `or_repaired`: another proxy may pass it
-    on, provided that what it passes on is well-formed; the player looks at that."""
-    expect = [Expect(status=(status,), closes=True, hits=0, touched=False, key="free")]
-    if or_repaired:
+def rejected(id, source, send, status=400, *, allow_repair=False, keyed=None, **kwargs):
+    """Returns a case in which the proxy responds with `status` and closes the connection without forwarding the
+    request or claiming the key. With `allow_repair`, other proxies may forward a well-formed version instead."""
+    expect = [Expect(status=(status,), closes=True, hits=0, may_reach_upstream=False, key="free")]
+    if allow_repair:
         expect.append(Expect(status=({200, 201},)))
-    return Case(id, source, send, tuple(expect), keyed=keyed if keyed is not None else {}, **more)
+    return Case(id, source, send, tuple(expect), keyed=keyed if keyed is not None else {}, **kwargs)
 
 
-def refused_body(id, source, send, status=400, *, or_repaired=False, **more):
-    """A body that turns out malformed. A plain route streams, so that its beginning may be on the way already: what the upstream got
-    must stay unfinished. Where the whole body is read first, nothing goes."""
-    plain = Expect(status=(status,), closes=True, hits=0, key="free", silent=True)
-    expect = [plain, Expect(status=({200, 201},))] if or_repaired else [plain]
-    return Case(id, source, send, tuple(expect), keyed={"touched": False, "silent": False}, **more)
+def rejected_body(id, source, send, status=400, *, allow_repair=False, **kwargs):
+    """Returns a case with a malformed request body. A pass-through route streams the body, so the upstream may receive
+    an incomplete request. A keyed route buffers the body and must not forward anything."""
+    passthrough = Expect(status=(status,), closes=True, hits=0, key="free", response_optional=True)
+    expect = [passthrough, Expect(status=({200, 201},))] if allow_repair else [passthrough]
+    return Case(id, source, send, tuple(expect), keyed={"may_reach_upstream": False, "response_optional": False},
+                **kwargs)
 
 
-def passed(id, source, send, *, also=(), level=MUST, keyed=None, methods=(), answers=(), no_key=False, **wanted):
-    """Forwarded once, answered, and the connection stays of use."""
-    wanted = {"closes": False, "hits": 1, "key": "recorded", **wanted}
-    return Case(id, source, send, (Expect(**wanted), *also), answers=answers, level=level, methods=methods,
-                keyed=None if no_key else keyed or {})
+def forwarded(id, source, send, *, alternatives=(), level=MUST, keyed=None, methods=(), responses=(),
+              passthrough_only=False, **expected):
+    """Returns a case in which the request is forwarded once and the client connection remains usable."""
+    expected = {"closes": False, "hits": 1, "key": "recorded", **expected}
+    return Case(id, source, send, (Expect(**expected), *alternatives), responses=responses, level=level,
+                methods=methods, keyed=None if passthrough_only else keyed or {})
 
 
-def answered(id, source, answer, *, also=(), level=MUST, send=None, keyed=None, methods=(), plain_only=False, **wanted):
-    """A sound request, and an upstream that answers with exactly these bytes."""
-    wanted = {"hits": 1, "key": "recorded", **wanted}
-    return Case(id, source, send or sized(b"hello"), (Expect(**wanted), *also), answers=(answer,), level=level, methods=methods,
-                keyed=None if plain_only else keyed or {})
+def relayed(id, source, response, *, alternatives=(), level=MUST, send=None, keyed=None, methods=(),
+            passthrough_only=False, **expected):
+    """Returns a case in which the upstream responds to a valid request with the script `response`."""
+    expected = {"hits": 1, "key": "recorded", **expected}
+    return Case(id, source, send or sized(b"hello"), (Expect(**expected), *alternatives), responses=(response,),
+                level=level, methods=methods, keyed=None if passthrough_only else keyed or {})
 
 
-def bad_answer(id, source, answer, *, or_repaired=False, level=MUST, send=None, hits=1, **more):
-    """An answer that no reading may accept: 502, its connection is not used again, a key is unknown afterwards."""
-    expect = [Expect(status=(502,), hits=hits, reuses=False, key="unknown")]
-    if or_repaired:
+def bad_response(id, source, response, *, allow_repair=False, level=MUST, send=None, hits=1, **kwargs):
+    """Returns a case with an invalid upstream response. The client gets 502, the upstream connection is not reused,
+    and the outcome is unknown."""
+    expect = [Expect(status=(502,), hits=hits, reuses_upstream=False, key="unknown")]
+    if allow_repair:
         expect.append(Expect(status=(frozenset(range(200, 600)),)))
-    return Case(id, source, send or sized(b"hello"), tuple(expect), answers=(answer,), level=level, **more)
+    return Case(id, source, send or sized(b"hello"), tuple(expect), responses=(response,), level=level, **kwargs)
 
 
-def cut_answer(id, source, answer, *, level=MUST, body=None, send=None, or_whole=False, keyed=None, **more):
-    """A body that breaks off: the client must be able to see it, and a key is unknown afterwards. A route that reads the whole
-    response before it sends any of it may answer 502 instead."""
-    plain = Expect(cut=True, hits=1, reuses=False, key="unknown", body=body)
-    whole = (Expect(),) if or_whole else ()
-    return Case(id, source, send or sized(b"hello"), (plain, Expect(broken=True), *whole), answers=(answer,), level=level,
-                keyed=keyed or {"cut": False, "status": (502,), "body": None}, **more)
+def truncated_response(id, source, response, *, level=MUST, body=None, send=None, allow_repair=False, keyed=None,
+                       **kwargs):
+    """Returns a case with an incomplete response body. The client must be able to detect the truncation, and the
+    outcome is unknown. A route that buffers the response may return 502 instead."""
+    passthrough = Expect(truncated=True, hits=1, reuses_upstream=False, key="unknown", body=body)
+    complete = (Expect(),) if allow_repair else ()
+    return Case(id, source, send or sized(b"hello"), (passthrough, Expect(fails=True), *complete),
+                responses=(response,), level=level, keyed=keyed or {"truncated": False, "status": (502,), "body": None},
+                **kwargs)

@@ -1,78 +1,78 @@
-"""An upstream that records raw requests, request by request and connection by connection, and answers with scripted bytes."""
+"""An upstream that records each raw request with its connection number and sends scripted responses."""
 
 import collections
 import socket
 import threading
 
-from harness.http import Buffered, Broken, close_quietly, reset
+from harness.http import ProtocolError, SocketReader, close_quietly, reset
 from harness.ports import listen
 from wire.case import CLOSE, EARLY, READ_BODY, RESET, Split, Trickle
-from wire.sockets import send_split, send_trickling
+from wire.sockets import send_bytewise, send_split
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
 class Exchange:
-    """One request as it came. `whole` is set when its body is there to the end."""
+    """A received request. `complete` is set once the entire body has been read."""
 
     def __init__(self, connection, raw):
         self.connection = connection
         self.raw = raw
         self.start_line, *self.lines = raw[:-4].split(b"\r\n")
-        self.content = b""
+        self.body = b""
         self.trailers = []
-        self.whole = False
+        self.complete = False
 
     def values(self, name):
-        wanted = name.lower().encode()
+        lower_name = name.lower().encode()
         split = (line.partition(b":") for line in self.lines)
-        return [value.strip(b" \t") for field, _, value in split if field.lower() == wanted]
+        return [value.strip(b" \t") for field, _, value in split if field.lower() == lower_name]
 
 
 class Recorder:
-    """Serves one case at a time: `begin`, then whatever the proxy does, then `settle` and `finish`."""
+    """Serves one case at a time. Call begin() before the case, and wait_idle() and finish() after it."""
 
-    def __init__(self, patience, port=0):
-        self._patience = patience
+    def __init__(self, timeout, port=0):
+        self._timeout = timeout
         self._listener = listen(port)
         self.port = self._listener.getsockname()[1]
         self._changed = threading.Condition()
-        self._answers = collections.deque()
+        self._responses = collections.deque()
         self._open = {}      # connection number -> socket
-        self._busy = set()   # numbers of connections in the middle of a request or its answer
+        self._busy = set()   # Numbers of the connections with a request or response in progress.
         self._accepted = 0
         self._barrier = None
         self.exchanges = []
-        self.touched = False
+        self.received_data = False
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def begin(self, answers):
+    def begin(self, responses):
         with self._changed:
-            self._answers = collections.deque(answers)
+            self._responses = collections.deque(responses)
             self.exchanges = []
-            self.touched = False
+            self.received_data = False
 
-    def settle(self):
-        """Waits until no request is half received and no answer half sent; False when that does not come."""
+    def wait_idle(self):
+        """Waits until no request or response is in progress. Returns False on timeout."""
         with self._changed:
-            return self._changed.wait_for(lambda: not self._busy, self._patience)
+            return self._changed.wait_for(lambda: not self._busy, self._timeout)
 
     def finish(self):
-        """Takes in everything that was sent up to now, and ends all connections. False when one does not end."""
-        # Connections are accepted in the order in which they came: once this one is, those before it are known.
+        """Reads all pending data and closes all connections. Returns False on timeout."""
+        # Open a marker connection. Connections are accepted in order, so all earlier ones are registered before it.
         with socket.socket() as marker:
             marker.bind(("127.0.0.1", 0))
             self._barrier = marker.getsockname()
             marker.connect(("127.0.0.1", self.port))
             with self._changed:
-                if not self._changed.wait_for(lambda: self._barrier is None, self._patience):
+                if not self._changed.wait_for(lambda: self._barrier is None, self._timeout):
                     return False
                 for connection in self._open.values():
                     try:
-                        connection.shutdown(socket.SHUT_RD)  # what has arrived can still be read
+                        connection.shutdown(socket.SHUT_RD)  # Buffered data remains readable.
                     except OSError:
                         pass
-                return self._changed.wait_for(lambda: not self._open, self._patience)
+                return self._changed.wait_for(lambda: not self._open, self._timeout)
 
     def stop(self):
         close_quietly(self._listener)
@@ -83,7 +83,7 @@ class Recorder:
                 connection, peer = self._listener.accept()
             except OSError:
                 return
-            connection.settimeout(self._patience)
+            connection.settimeout(self._timeout)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with self._changed:
                 if peer == self._barrier:
@@ -97,12 +97,12 @@ class Recorder:
             threading.Thread(target=self._serve, args=(number, connection), daemon=True).start()
 
     def _serve(self, number, connection):
-        source = Buffered(connection)
+        reader = SocketReader(connection)
         try:
-            while self._exchange(number, connection, source):
+            while self._exchange(number, connection, reader):
                 pass
-        except (OSError, Broken, ValueError):
-            pass  # the proxy broke off: what came is recorded
+        except (OSError, ProtocolError, ValueError):
+            pass  # The proxy disconnected. The requests received so far remain recorded.
         finally:
             close_quietly(connection)
             with self._changed:
@@ -110,41 +110,41 @@ class Recorder:
                 self._open.pop(number, None)
                 self._changed.notify_all()
 
-    def _exchange(self, number, connection, source):
-        """One request and its answer; False when the connection is over."""
-        if not source.data:
+    def _exchange(self, number, connection, reader):
+        """Serves one request. Returns False if the connection must be closed."""
+        if not reader.data:
             connection.settimeout(None)
-            if not source.fill():
+            if not reader.fill():
                 return False
-            connection.settimeout(self._patience)
+            connection.settimeout(self._timeout)
         with self._changed:
             self._busy.add(number)
-            self.touched = True
-        raw = source.until(b"\r\n\r\n")
+            self.received_data = True
+        raw = reader.read_until(b"\r\n\r\n")
         exchange = Exchange(number, raw)
         with self._changed:
             self.exchanges.append(exchange)
-            answer = self._answers.popleft() if self._answers else OK
-        steps = answer if isinstance(answer, tuple) else (answer,)
+            response = self._responses.popleft() if self._responses else OK
+        steps = response if isinstance(response, tuple) else (response,)
         if not steps or steps[0] != EARLY:
-            self._read_body(connection, source, exchange)
-        goes_on = self._perform(connection, source, exchange, steps)
-        if goes_on and not source.data:  # one that is to end is busy until it has
+            self._read_body(connection, reader, exchange)
+        keep_open = self._perform(connection, reader, exchange, steps)
+        if keep_open and not reader.data:  # A closing connection stays busy until _serve() has closed it.
             with self._changed:
                 self._busy.discard(number)
                 self._changed.notify_all()
-        return goes_on
+        return keep_open
 
-    def _read_body(self, connection, source, exchange):
+    def _read_body(self, connection, reader, exchange):
         if b"100-continue" in b"".join(exchange.values("Expect")).lower():
             connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
         if exchange.values("Transfer-Encoding"):
-            exchange.content, exchange.trailers = source.chunked()
+            exchange.body, exchange.trailers = reader.read_chunked()
         else:
-            exchange.content = source.exactly(int((exchange.values("Content-Length") or [b"0"])[0]))
-        exchange.whole = True
+            exchange.body = reader.read_exactly(int((exchange.values("Content-Length") or [b"0"])[0]))
+        exchange.complete = True
 
-    def _perform(self, connection, source, exchange, steps):
+    def _perform(self, connection, reader, exchange, steps):
         for step in steps:
             if step == CLOSE:
                 return False
@@ -152,11 +152,11 @@ class Recorder:
                 reset(connection)
                 return False
             if step == READ_BODY:
-                self._read_body(connection, source, exchange)
+                self._read_body(connection, reader, exchange)
             elif isinstance(step, Trickle):
-                send_trickling(connection, step.data, self._patience)
+                send_bytewise(connection, step.data, self._timeout)
             elif isinstance(step, Split):
-                send_split(connection, step.data, step.at, self._patience)
+                send_split(connection, step.data, step.offset, self._timeout)
             elif step != EARLY:
                 connection.sendall(step)
         return True

@@ -1,12 +1,12 @@
-"""Plays the raw cases.
+"""Runs the HTTP/1.1 conformance cases.
 
-    python3 -B tests/system/wire/run.py GROUP...
-        Oncegate as built (ONCEGATE_BIN): every case, on a plain route and on a keyed one; exits 1 on a fault
+    python3 -B tests/system/wire/run.py [GROUP...]
+        Tests the binary in ONCEGATE_BIN on a pass-through route and a keyed route. Exits with 1 if a case fails.
 
     python3 -B tests/system/wire/run.py --proxy HOST:PORT --upstream-port N [GROUP...]
-        any other proxy of this machine that forwards everything to 127.0.0.1:N: a table, and the counts by level
+        Tests a local proxy that forwards all requests to 127.0.0.1:N. Prints each result and the totals per level.
 
-Without GROUP all groups are played. `--only ID` plays single cases, `--list` shows them."""
+All groups run by default. `--only ID` selects a single case, and `--list` lists the cases without running them."""
 
 import argparse
 import collections
@@ -20,81 +20,85 @@ import tempfile
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from harness.proxy import Oncegate
-from harness.waiting import PATIENCE
-from wire.player import Player
+from harness.waiting import DEFAULT_TIMEOUT
+from wire.runner import Runner
 from wire.recorder import Recorder
 
 GROUPS = ("request_framing", "chunked_requests", "request_lines", "request_fields", "hosts_and_targets", "hop_by_hop",
-          "expectations", "trailers", "interim_responses", "response_heads", "response_framing", "connections", "segments", "damaged",
-          "damaged_answers")
-SANITIZER_WORDS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
-OTHERS_PATIENCE = 1.0
+          "expectations", "trailers", "interim_responses", "response_heads", "response_framing", "connections",
+          "segments", "mutated_requests", "mutated_responses")
+SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
+EXTERNAL_TIMEOUT = 1.0
 
 
-def cases_of(groups, only):
-    """(group, case) in order."""
-    found = [(group, case) for group in groups for case in importlib.import_module(f"wire.cases_{group}").CASES]
-    repeated = [name for name, count in collections.Counter(case.id for _, case in found).items() if count > 1]
-    assert not repeated, f"two cases of one id: {repeated}"
-    return [(group, case) for group, case in found if not only or case.id in only]
+def load_cases(groups, only):
+    """Returns the (group, case) pairs of `groups`, restricted to the IDs in `only` if it is not empty."""
+    cases = [(group, case) for group in groups for case in importlib.import_module(f"wire.cases_{group}").CASES]
+    duplicates = [name for name, count in collections.Counter(case.id for _, case in cases).items() if count > 1]
+    assert not duplicates, f"duplicate case IDs: {duplicates}"
+    return [(group, case) for group, case in cases if not only or case.id in only]
 
 
 def configuration(directory, upstream_port):
     upstream = f"http://127.0.0.1:{upstream_port}"
     policy = {"key": {"required": True}, "scope": ["route"], "ttl": "1h"}
     return {
-        # One thread: which upstream connection is used again is then the pool's choice alone.
-        "server": {"threads": 1, "limits": {"request_head": "64KiB", "request_body": "1MiB"}, "timeouts": {"drain": "2s"}},
+        # Each thread has its own upstream pool, so connection reuse is predictable only with a single thread.
+        "server": {"threads": 1, "limits": {"request_head": "64KiB", "request_body": "1MiB"},
+                   "timeouts": {"drain": "2s"}},
         "store": {"url": f"sqlite:{directory}/records.db"},
         "upstreams": {"app": {"servers": [upstream]}},
-        "routes": [{"name": "keyed", "match": {"methods": ["POST"], "path": "/keyed/**"}, "upstream": "app", "idempotency": policy},
+        "routes": [{"name": "keyed", "match": {"methods": ["POST"], "path": "/keyed/**"}, "upstream": "app",
+                    "idempotency": policy},
                    {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}],
     }
 
 
-def play_own(cases):
-    """Faults by case, against a proxy started here."""
+def run_oncegate(cases):
+    """Starts Oncegate, runs the cases and returns the number of failures."""
     directory = tempfile.mkdtemp(prefix="oncegate-wire-")
-    recorder = Recorder(PATIENCE)
+    recorder = Recorder(DEFAULT_TIMEOUT)
     proxy = Oncegate(directory, configuration(directory, recorder.port))
     failed = 0
     try:
         proxy.start()
-        player = Player(proxy.port, recorder, PATIENCE, own=True)
+        runner = Runner(proxy.port, recorder, DEFAULT_TIMEOUT, is_oncegate=True)
         for group, case in cases:
             for keyed in (False, True) if case.has_key() and case.keyed is not None else (False,):
-                faults = player.play(case, keyed)
-                failed += bool(faults)
-                if faults:
-                    print(f"FAILED {group} {case.id} ({'keyed' if keyed else 'plain'} route; {case.source}; {case.level})")
-                    print("\n".join(f"  {fault}" for fault in faults), flush=True)
+                errors = runner.run(case, keyed)
+                failed += bool(errors)
+                if errors:
+                    route = "keyed" if keyed else "pass-through"
+                    print(f"FAILED {group} {case.id} ({route} route; {case.source}; {case.level})")
+                    print("\n".join(f"  {error}" for error in errors), flush=True)
             if not proxy.running():
-                print(f"FAILED the program ended during {case.id}\n{proxy.stderr_text()[-6000:]}")
+                print(f"FAILED the proxy exited during {case.id}\n{proxy.stderr_text()[-6000:]}")
                 return failed + 1
-        end = proxy.stop()
-        said = proxy.stderr_text()
-        end = end or next((word for word in SANITIZER_WORDS if word in said), None)
-        if end:
-            print(f"FAILED {end}\n{said[-6000:]}")
-        return failed + bool(end)
+        exit_error = proxy.stop()
+        log = proxy.stderr_text()
+        exit_error = exit_error or next((marker for marker in SANITIZER_MARKERS if marker in log), None)
+        if exit_error:
+            print(f"FAILED {exit_error}\n{log[-6000:]}")
+        return failed + bool(exit_error)
     finally:
         proxy.stop()
         recorder.stop()
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def play_others(cases, address, upstream_port, verbose):
+def run_external(cases, address, upstream_port, verbose):
     host, _, port = address.rpartition(":")
-    assert host in ("127.0.0.1", "localhost"), "cases are played against loopback only"
-    recorder = Recorder(OTHERS_PATIENCE, upstream_port)
-    player = Player(int(port), recorder, OTHERS_PATIENCE, own=False)
+    assert host in ("127.0.0.1", "localhost"), "--proxy must be a loopback address"
+    recorder = Recorder(EXTERNAL_TIMEOUT, upstream_port)
+    runner = Runner(int(port), recorder, EXTERNAL_TIMEOUT, is_oncegate=False)
     counts = collections.Counter()
     for group, case in cases:
-        faults = player.play(case, keyed=False)
-        counts[case.level, bool(faults)] += 1
-        print(f"{'failed' if faults else 'passed'}  {case.level:6}  {group:18} {case.id:45} {case.source:40} {faults[0] if faults else ''}")
-        if faults and verbose:
-            print("\n".join(f"    {fault}" for fault in faults[1:]))
+        errors = runner.run(case, keyed=False)
+        counts[case.level, bool(errors)] += 1
+        print(f"{'failed' if errors else 'passed'}  {case.level:6}  {group:18} {case.id:45} {case.source:40} "
+              f"{errors[0] if errors else ''}")
+        if errors and verbose:
+            print("\n".join(f"    {error}" for error in errors[1:]))
     recorder.stop()
     for level in ("MUST", "SHOULD", "STRICT"):
         print(f"{level:6} {counts[level, False]} passed, {counts[level, True]} failed")
@@ -107,18 +111,18 @@ def main():
     parser.add_argument("--upstream-port", type=int, metavar="N")
     parser.add_argument("--only", action="append", metavar="ID")
     parser.add_argument("--list", action="store_true")
-    parser.add_argument("--verbose", action="store_true", help="with --proxy: show the bytes of what failed")
-    chosen = parser.parse_args()
-    cases = cases_of(chosen.groups or GROUPS, chosen.only)
-    if chosen.list:
+    parser.add_argument("--verbose", action="store_true", help="with --proxy: show the bytes of failed cases")
+    args = parser.parse_args()
+    cases = load_cases(args.groups or GROUPS, args.only)
+    if args.list:
         for group, case in cases:
             print(json.dumps({"group": group, "id": case.id, "source": case.source, "level": case.level}))
         return 0
-    if chosen.proxy:
-        play_others(cases, chosen.proxy, chosen.upstream_port, chosen.verbose)
+    if args.proxy:
+        run_external(cases, args.proxy, args.upstream_port, args.verbose)
         return 0
-    failed = play_own(cases)
-    print(f"{len(cases)} cases, {failed} faults")
+    failed = run_oncegate(cases)
+    print(f"{len(cases)} cases, {failed} failures")
     return 1 if failed or not cases else 0
 
 

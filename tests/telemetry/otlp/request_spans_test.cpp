@@ -1,5 +1,5 @@
-// What a collector is told of a request, checked on the document as OTLP's JSON mapping has it: ids in hex, enumerators
-// as numbers, 64-bit integers as decimal strings, keys in lowerCamelCase.
+// Tests the exported spans of a request. OTLP JSON uses hexadecimal IDs, numeric enum values, decimal strings for
+// 64-bit integers, and lowerCamelCase keys.
 
 #include "telemetry/otlp/request_spans.hpp"
 
@@ -22,8 +22,8 @@ const auto start = std::chrono::steady_clock::time_point(5s);
 constexpr std::int64_t start_ns = 1'700'000'000'000'000'000;
 
 /// A keyed POST that was claimed, forwarded and recorded.
-struct Scene {
-    Scene() {
+struct SpanFixture {
+    SpanFixture() {
         server.host = "10.0.0.5";
         server.port = 9000;
         server.authority = "10.0.0.5:9000";
@@ -38,37 +38,37 @@ struct Scene {
         route.name = "create-payment";
         route.match.path = http::PathPattern::parse("/v1/{what}").value();
         config.routes.push_back(route);
-        report.route = config.routes.front().name;
-        report.method = head.method;
-        report.path = "/v1/payments";
-        report.outcome = Outcome::forwarded;
-        report.status = 201;
-        report.key_hash = "0123abcd";
-        report.key = "a-secret-key";  // with log.keys: plain
-        report.attempt = 1;
-        report.client = "192.0.2.7";
-        report.total = 30ms;
-        report.tracing.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "aaaaaaaaaaaaaa00");
-        report.tracing.parent = "00f067aa0ba902b7";
-        add(report.store, "claim", 1ms, 2ms);
-        add(report.upstream, "", 3ms, 20ms).status = 201;
-        report.upstream.last().server = &server;
-        add(report.store, "complete", 21ms, 29ms);
+        info.route = config.routes.front().name;
+        info.method = head.method;
+        info.path = "/v1/payments";
+        info.outcome = Outcome::forwarded;
+        info.status = 201;
+        info.key_hash = "0123abcd";
+        info.key = "a-secret-key";  // with log.keys: plain
+        info.attempt = 1;
+        info.client = "192.0.2.7";
+        info.total = 30ms;
+        info.tracing.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "aaaaaaaaaaaaaa00");
+        info.tracing.parent = "00f067aa0ba902b7";
+        add(info.store, "claim", 1ms, 2ms);
+        add(info.upstream, "", 3ms, 20ms).status = 201;
+        info.upstream.last().server = &server;
+        add(info.store, "complete", 21ms, 29ms);
     }
 
-    static telemetry::Timing& add(telemetry::Timings& waits, std::string_view what, std::chrono::milliseconds from,
-                                  std::chrono::milliseconds to) {
-        waits.start(what);
-        waits.stop();
-        waits.last().start = start + from;
-        waits.last().end = start + to;
-        return waits.last();
+    static telemetry::Timing& add(telemetry::Timings& timings, std::string_view operation,
+                                  std::chrono::milliseconds from, std::chrono::milliseconds to) {
+        timings.start(operation);
+        timings.stop();
+        timings.last().start = start + from;
+        timings.last().end = start + to;
+        return timings.last();
     }
 
     std::string text() const {
         std::string spans;
         const auto epoch = std::chrono::nanoseconds(start_ns) - start.time_since_epoch();
-        telemetry::append_spans(spans, report, {head, "https", config, start, epoch});
+        telemetry::append_spans(spans, info, {head, "https", config, start, epoch});
         return telemetry::export_request(spans, {"1.2.3", "oncegate-1"});
     }
 
@@ -80,13 +80,13 @@ struct Scene {
     base::Endpoint server;
     http::RequestHead head;
     config::Config config;
-    telemetry::RequestInfo report;
+    telemetry::RequestInfo info;
 };
 
-/// The attribute's value with its type, `{"stringValue":"POST"}`; "" when there is none.
+/// Returns an attribute's typed value, such as `{"stringValue":"POST"}`, or an empty string if it is missing.
 std::string attribute(const json::value& owner, const char* key) {
-    for (const auto& one : owner.at("attributes").as_array()) {
-        if (one.at("key") == key) return json::serialize(one.at("value"));
+    for (const auto& entry : owner.at("attributes").as_array()) {
+        if (entry.at("key") == key) return json::serialize(entry.at("value"));
     }
     return {};
 }
@@ -97,8 +97,8 @@ std::string text_value(std::string_view value) {
 
 }  // namespace
 
-TEST_CASE("the document names its source and holds the spans in one scope") {
-    const auto document = json::parse(Scene().text());
+TEST_CASE("an export request has the resource attributes and the instrumentation scope") {
+    const auto document = json::parse(SpanFixture().text());
     const auto& source = document.at("resourceSpans").at(0).at("resource");
     CHECK(attribute(source, "service.name") == text_value("oncegate"));
     CHECK(attribute(source, "service.version") == text_value("1.2.3"));
@@ -106,8 +106,8 @@ TEST_CASE("the document names its source and holds the spans in one scope") {
     CHECK(document.at("resourceSpans").at(0).at("scopeSpans").at(0).at("scope").at("name") == "oncegate");
 }
 
-TEST_CASE("the request's span follows the conventions for HTTP servers") {
-    const auto span = Scene().spans().at(0);
+TEST_CASE("the request span follows the HTTP server semantic conventions") {
+    const auto span = SpanFixture().spans().at(0);
     CHECK(span.at("traceId") == "4bf92f3577b34da6a3ce929d0e0e4736");
     CHECK(span.at("spanId") == "aaaaaaaaaaaaaa00");
     CHECK(span.at("parentSpanId") == "00f067aa0ba902b7");
@@ -126,15 +126,15 @@ TEST_CASE("the request's span follows the conventions for HTTP servers") {
     CHECK(attribute(span, "user_agent.original") == text_value("shop/1.0"));
     CHECK(attribute(span, "oncegate.outcome") == text_value("forwarded"));
     CHECK(attribute(span, "oncegate.key_hash") == text_value("0123abcd"));
-    CHECK_FALSE(span.as_object().contains("status"));  // unset: it ended well
+    CHECK_FALSE(span.as_object().contains("status"));  // A successful span has no status.
     CHECK_FALSE(span.as_object().contains("links"));
 }
 
-TEST_CASE("store and upstream have spans below it, named as the upstream was told") {
-    const Scene scene;
-    const auto spans = scene.spans();
+TEST_CASE("store and upstream calls are child spans, and traceparent carries the upstream span ID") {
+    const SpanFixture fixture;
+    const auto spans = fixture.spans();
     REQUIRE(spans.size() == 4);
-    CHECK(telemetry::span_count(scene.report) == 4);
+    CHECK(telemetry::span_count(fixture.info) == 4);
     for (std::size_t i = 1; i < spans.size(); ++i) CHECK(spans.at(i).at("parentSpanId") == "aaaaaaaaaaaaaa00");
     CHECK(spans.at(1).at("name") == "claim");
     CHECK(spans.at(1).at("kind") == 3);  // SPAN_KIND_CLIENT
@@ -149,62 +149,62 @@ TEST_CASE("store and upstream have spans below it, named as the upstream was tol
     CHECK(attribute(upstream, "url.full") == text_value("http://10.0.0.5:9000/v1/payments"));
     CHECK(attribute(upstream, "server.address") == text_value("10.0.0.5"));
     CHECK(attribute(upstream, "server.port") == R"({"intValue":"9000"})");
-    http::Fields told;
-    telemetry::inject_trace({scene.report.tracing.span, {}, {}, telemetry::Tracing::Sampling::sampled},
-                            telemetry::child_number(telemetry::Dependency::upstream, 0), told);
-    CHECK(telemetry::read_traceparent(*told.find("traceparent"))->span ==
+    http::Fields headers;
+    telemetry::inject_trace({fixture.info.tracing.span, {}, {}, telemetry::Tracing::Sampling::sampled},
+                            telemetry::child_number(telemetry::Dependency::upstream, 0), headers);
+    CHECK(telemetry::read_traceparent(*headers.find("traceparent"))->span ==
           std::string(upstream.at("spanId").as_string()));
 }
 
-TEST_CASE("no key, query, credential or password is in a span", "[R40]") {
-    const auto text = Scene().text();
+TEST_CASE("spans contain no key, query, credential or password", "[R40]") {
+    const auto text = SpanFixture().text();
     for (const auto* secret : {"a-secret-key", "4111", "a-token", "hunter2"}) {
         CAPTURE(secret);
         CHECK(text.find(secret) == std::string::npos);
     }
 }
 
-TEST_CASE("a replay leads to the span that its answer was recorded in") {
-    Scene scene;
-    scene.report.tracing.original = http::SpanContext("11111111111111111111111111111111", "2222222222222200");
-    const auto links = scene.spans().at(0).at("links").as_array();
+TEST_CASE("a replay links to the span of the original request") {
+    SpanFixture fixture;
+    fixture.info.tracing.original = http::SpanContext("11111111111111111111111111111111", "2222222222222200");
+    const auto links = fixture.spans().at(0).at("links").as_array();
     REQUIRE(links.size() == 1);
     CHECK(links.at(0).at("traceId") == "11111111111111111111111111111111");
     CHECK(links.at(0).at("spanId") == "2222222222222200");
-    scene.report.tracing.original = http::SpanContext("11111111111111111111111111111111", {});
-    CHECK_FALSE(scene.spans().at(0).as_object().contains("links"));  // it was not traced
+    fixture.info.tracing.original = http::SpanContext("11111111111111111111111111111111", {});
+    CHECK_FALSE(fixture.spans().at(0).as_object().contains("links"));  // The original request was not sampled.
 }
 
-TEST_CASE("a status is an error of the side that the conventions say") {
-    Scene scene;
-    scene.report.status = scene.report.upstream.last().status = 404;
-    CHECK_FALSE(scene.spans().at(0).as_object().contains("status"));
-    CHECK(scene.spans().at(3).at("status").at("code") == 2);  // STATUS_CODE_ERROR
-    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("404"));
-    scene.report.status = 502;
-    scene.report.outcome = Outcome::bad_gateway;
-    scene.report.upstream.last().status = 0;
-    CHECK(attribute(scene.spans().at(0), "error.type") == text_value("502"));
-    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_response"));
-    scene.report.upstream.last().server = nullptr;
-    CHECK(attribute(scene.spans().at(3), "error.type") == text_value("no_connection"));
-    scene.report.store.last().error = "timeout";
-    CHECK(attribute(scene.spans().at(2), "error.type") == text_value("timeout"));
+TEST_CASE("error.type reports 5xx on server spans, and 4xx and failed calls on client spans") {
+    SpanFixture fixture;
+    fixture.info.status = fixture.info.upstream.last().status = 404;
+    CHECK_FALSE(fixture.spans().at(0).as_object().contains("status"));
+    CHECK(fixture.spans().at(3).at("status").at("code") == 2);  // STATUS_CODE_ERROR
+    CHECK(attribute(fixture.spans().at(3), "error.type") == text_value("404"));
+    fixture.info.status = 502;
+    fixture.info.outcome = Outcome::bad_gateway;
+    fixture.info.upstream.last().status = 0;
+    CHECK(attribute(fixture.spans().at(0), "error.type") == text_value("502"));
+    CHECK(attribute(fixture.spans().at(3), "error.type") == text_value("no_response"));
+    fixture.info.upstream.last().server = nullptr;
+    CHECK(attribute(fixture.spans().at(3), "error.type") == text_value("no_connection"));
+    fixture.info.store.last().error = "timeout";
+    CHECK(attribute(fixture.spans().at(2), "error.type") == text_value("timeout"));
 }
 
-TEST_CASE("methods of a client's own making share a name") {
-    Scene scene;
-    scene.report.method = scene.head.method = "BREW";
-    const auto span = scene.spans().at(0);
+TEST_CASE("a nonstandard method is reported as _OTHER") {
+    SpanFixture fixture;
+    fixture.info.method = fixture.head.method = "BREW";
+    const auto span = fixture.spans().at(0);
     CHECK(span.at("name") == "HTTP /v1/{what}");
     CHECK(attribute(span, "http.request.method") == text_value("_OTHER"));
     CHECK(attribute(span, "http.request.method_original") == text_value("BREW"));
 }
 
-TEST_CASE("of many waits the last is kept, under its own number") {
-    Scene scene;
-    for (int i = 0; i < 9; ++i) Scene::add(scene.report.upstream, "", 20ms, 21ms).status = 200 + i;
-    const auto spans = scene.spans();
+TEST_CASE("the last upstream call is exported with its resend count even if the span limit is exceeded") {
+    SpanFixture fixture;
+    for (int i = 0; i < 9; ++i) SpanFixture::add(fixture.info.upstream, "", 20ms, 21ms).status = 200 + i;
+    const auto spans = fixture.spans();
     REQUIRE(spans.size() == 3 + telemetry::Timings::capacity);
     CHECK(spans.back().at("spanId") == "aaaaaaaaaaaaaa29");
     CHECK(attribute(spans.back(), "http.response.status_code") == R"({"intValue":"208"})");

@@ -25,8 +25,8 @@
 Returns the Deployment's spec.replicas, or an empty string if the field must be omitted.
 
 An autoscaled Deployment normally omits the field. However, Kubernetes resets the count to 1 when an upgrade removes
-the field, so the chart repeats the live count for as long as Helm manages it. With server-side apply, managedFields
-shows whether Helm does. With client-side apply, an annotation records that the previous manifest had the field.
+the field, so the chart renders the current count while Helm manages the field. With server-side apply, managedFields
+identifies the manager. With client-side apply, an annotation records that the previous manifest had the field.
 */}}
 {{- define "oncegate.replicas" -}}
 {{- if not .Values.autoscaling.enabled }}

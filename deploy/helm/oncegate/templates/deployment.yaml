@@ -26,7 +26,7 @@ spec:
       labels:
         {{- include "oncegate.labels" . | nindent 8 }}
       annotations:
-        # A changed configuration makes new pods, one after the other.
+        # The checksum triggers a rolling update when the configuration changes.
         checksum/config: {{ .Values.config | sha256sum | quote }}
         {{- with include "oncegate.stringMap" .Values.podAnnotations | fromJson }}
         {{- toYaml . | nindent 8 }}
@@ -59,7 +59,7 @@ spec:
               containerPort: 8080
             - name: admin
               containerPort: 9901
-          # Started once the store was reached; afterwards only the process's life counts: requests that need no record pass without it.
+          # Only the startup probe checks the store, so pass-through routes remain available during a store outage.
           startupProbe:
             httpGet:
               path: /readyz
@@ -78,7 +78,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           lifecycle:
-            # Clients still come until every node has heard that the pod is leaving.
+            # New connections arrive until every node has removed the pod from the Service endpoints.
             preStop:
               sleep:
                 seconds: {{ include "oncegate.preStopSeconds" . }}

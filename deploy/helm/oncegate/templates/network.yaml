@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled }}
-# Only who comes in: where the proxy goes is in its configuration.
+# Egress is not restricted, because the destinations depend on the proxy's configuration.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -9,7 +9,7 @@
 namespace oncegate::store {
 namespace {
 
-PgType element_of(PgType array) {
+PgType element_type(PgType array) {
     switch (array) {
         case PgType::bytea_array: return PgType::bytea;
         case PgType::int2_array: return PgType::int2;
@@ -22,17 +22,17 @@ PgType element_of(PgType array) {
         case PgType::int4:
         case PgType::text: break;
     }
-    std::abort();  // no array type: a mistake in the program
+    std::abort();  // The caller must pass an array type.
 }
 
 }  // namespace
 
 PgArray::PgArray(PgType array, std::size_t elements, std::size_t bytes) : type_(array) {
     bytes_.reserve(20 + 4 * elements + bytes);
-    // An array without elements has no dimensions: PostgreSQL refuses one that claims a dimension of length 0 as input.
+    // An empty array must have zero dimensions. PostgreSQL rejects a dimension of length 0.
     append_big_endian(bytes_, static_cast<std::int32_t>(elements == 0 ? 0 : 1));
-    append_big_endian(bytes_, std::int32_t{1});  // there may be nulls
-    append_big_endian(bytes_, static_cast<std::uint32_t>(element_of(array)));
+    append_big_endian(bytes_, std::int32_t{1});  // has-nulls flag
+    append_big_endian(bytes_, static_cast<std::uint32_t>(element_type(array)));
     if (elements == 0) return;
     append_big_endian(bytes_, static_cast<std::int32_t>(elements));
     append_big_endian(bytes_, std::int32_t{1});  // lower bound
@@ -90,16 +90,16 @@ std::string pg_text(std::string_view text) {
         std::replace(out.begin(), out.end(), '\0', '?');
         return out;
     }
-    for (char& letter : out)
-        if (letter == '\0' || static_cast<std::uint8_t>(letter) >= 0x80) letter = '?';
+    for (char& character : out)
+        if (character == '\0' || static_cast<std::uint8_t>(character) >= 0x80) character = '?';
     return out;
 }
 
 std::string pg_identifier(std::string_view name) {
     std::string quoted = "\"";
-    for (const char letter : name) {
-        if (letter == '"') quoted.push_back('"');
-        quoted.push_back(letter);
+    for (const char character : name) {
+        if (character == '"') quoted.push_back('"');
+        quoted.push_back(character);
     }
     quoted.push_back('"');
     return quoted;

@@ -1,6 +1,5 @@
 #pragma once
-// PostgreSQL's binary forms of the few types the store uses: arrays as parameters, integers and timestamps both ways
-// (pure).
+// The PostgreSQL binary formats that the store uses: array parameters, integers and timestamps.
 
 #include <cstdint>
 #include <string>
@@ -9,7 +8,7 @@
 
 namespace oncegate::store {
 
-/// Object ids of built-in types; part of PostgreSQL's protocol.
+/// The OIDs of built-in types, as used in the PostgreSQL protocol.
 enum class PgType : std::uint32_t {
     bytea = 17,
     int8 = 20,
@@ -26,7 +25,7 @@ enum class PgType : std::uint32_t {
 /// A one-dimensional array parameter, written element by element.
 class PgArray {
  public:
-    /// `array` is one of the array types; `bytes` is a guess of what the elements take in all.
+    /// Starts an array of `elements` items. `array` must be an array type, and `bytes` estimates the items' total size.
     PgArray(PgType array, std::size_t elements, std::size_t bytes);
 
     void add(std::string_view element);
@@ -45,16 +44,17 @@ class PgArray {
 
 std::string pg_int8(std::int64_t value);
 
-/// A two-, four- or eight-byte integer as it comes in a result.
+/// Decodes a two-, four- or eight-byte integer from a binary result.
 std::int64_t read_pg_integer(std::string_view bytes);
 
-/// timestamptz, whole milliseconds since 1970; what is finer is cut off.
+/// Decodes a timestamptz to milliseconds since the Unix epoch, rounded down.
 std::int64_t read_pg_time_ms(std::string_view bytes);
 
-/// Text that every PostgreSQL database accepts: without NUL, valid UTF-8. Other bytes become question marks.
+/// Returns `text` in a form that PostgreSQL accepts. Replaces NUL bytes with '?', and also all non-ASCII bytes if the
+/// text is not valid UTF-8.
 std::string pg_text(std::string_view text);
 
-/// An SQL identifier, quoted.
+/// Returns `name` as a quoted SQL identifier.
 std::string pg_identifier(std::string_view name);
 
 }  // namespace oncegate::store

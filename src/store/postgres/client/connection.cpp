@@ -17,12 +17,12 @@ namespace {
 
 using std::chrono::steady_clock;
 
-/// How long a prepared statement's plan is trusted in a session that is not ours.
+/// Limits on the reuse of a prepared statement behind a connection pooler.
 constexpr unsigned prepared_uses_max = 100;
 constexpr std::chrono::seconds prepared_age_max{1};
-constexpr unsigned sessions_lost_max = 3;
+constexpr unsigned session_switches_max = 3;
 
-PgError error_of(const PgResult& result) {
+PgError read_pg_error(const PgResult& result) {
     const char* sqlstate = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
     PgError error;
     error.sqlstate = sqlstate == nullptr ? "" : sqlstate;
@@ -31,36 +31,37 @@ PgError error_of(const PgResult& result) {
     return error;
 }
 
-/// How many queries are one transaction from `begin` on.
-std::size_t transaction_at(const std::vector<PgQuery>& queries, std::size_t begin) {
+/// Returns the number of queries in the transaction that starts at index `begin`.
+std::size_t transaction_length(const std::vector<PgQuery>& queries, std::size_t begin) {
     const auto next = std::find_if(queries.begin() + static_cast<std::ptrdiff_t>(begin) + 1, queries.end(),
-                                   [](const auto& query) { return !query.joins; });
+                                   [](const auto& query) { return !query.joins_previous; });
     return static_cast<std::size_t>(next - queries.begin()) - begin;
 }
 
-milliseconds left_until(PgDeadline deadline) {
+milliseconds time_remaining(PgDeadline deadline) {
     return std::chrono::duration_cast<milliseconds>(deadline - steady_clock::now());
 }
 
 using Addresses = std::vector<std::string>;
 
-/// The addresses of a name. The look-up runs on Asio's own thread and cannot be stopped there; its answer is shared, so
-/// that it may come when nobody waits any more.
+/// Resolves a host name. Returns no addresses on failure or timeout. The lookup runs on an Asio thread and cannot be
+/// cancelled, so the result is held in shared state that can outlive the caller.
 Task<Addresses> resolve(std::string host, std::string port, PgDeadline deadline) {
     const Executor executor = co_await asio::this_coro::executor;
-    const auto answer = std::make_shared<async::OneShot<Addresses>>(executor);
+    const auto result = std::make_shared<async::OneShot<Addresses>>(executor);
     asio::ip::tcp::resolver resolver(executor);
-    resolver.async_resolve(host, port, [answer](const boost::system::error_code& error, auto found) {
+    resolver.async_resolve(host, port, [result](const boost::system::error_code& error, auto found) {
         Addresses addresses;
         if (!error)
-            for (const auto& one : found) addresses.push_back(one.endpoint().address().to_string());
-        answer->set(std::move(addresses));
+            for (const auto& endpoint_entry : found)
+                addresses.push_back(endpoint_entry.endpoint().address().to_string());
+        result->set(std::move(addresses));
     });
-    auto addresses = co_await answer->get_within(std::max(left_until(deadline), milliseconds(0)));
+    auto addresses = co_await result->get_within(std::max(time_remaining(deadline), milliseconds(0)));
     co_return addresses ? std::move(*addresses) : Addresses();
 }
 
-PgConn start(const PgKeywords& keywords) {
+PgConn start_connection(const PgKeywords& keywords) {
     std::vector<const char*> names;
     std::vector<const char*> values;
     for (const auto& [name, value] : keywords) {
@@ -72,15 +73,15 @@ PgConn start(const PgKeywords& keywords) {
     return PgConn(PQconnectStartParams(names.data(), values.data(), 0));
 }
 
-/// A session that is cancelled while its commit waits for a synchronous standby reports success, with a warning from
-/// this place (PostgreSQL 15, syncrep.c) that has no SQLSTATE of its own; texts are translated.
-constexpr std::string_view gives_up_standby = "SyncRepWaitForLSN";
+/// If a session is cancelled while its commit waits for a synchronous standby, PostgreSQL reports success and raises a
+/// warning from this function (syncrep.c in version 15). The function name is the only reliable identifier, because the
+/// warning has no specific SQLSTATE and its text is localized.
+constexpr std::string_view sync_rep_wait_function = "SyncRepWaitForLSN";
 
-/// Every statement of ours finds its rows by an index, and must go on to when a table that was planned for has grown by
-/// millions: so a session plans each once, for any values, and never by what a table's size makes look cheap today. One
-/// row when the session is ours: a pooler tells a backend's number that is not the server's, and nothing may stay
-/// behind in sessions that others use too.
-const std::string plan_by_index =
+/// Forces generic index plans, so that a plan made for a small table stays efficient after the table grows. The
+/// statement takes effect and returns a row only on a direct connection, because these settings must not leak into
+/// pooled sessions. A pooler is detected by its backend PID, which differs from the server's.
+const std::string force_index_plans_sql =
     "SELECT set_config('plan_cache_mode', 'force_generic_plan', false), set_config('enable_seqscan', 'off', false),"
     " set_config('enable_hashjoin', 'off', false), set_config('enable_mergejoin', 'off', false),"
     " set_config('jit', 'off', false) WHERE pg_backend_pid() = $1";
@@ -88,12 +89,12 @@ const std::string plan_by_index =
 }  // namespace
 
 bool PgConnection::is_alive() {
-    // Twice: the first read may bring the server's farewell, and only the second its end.
+    // Read twice, because the first read may return the server's termination message and only the second the EOF.
     auto* handle = handle_.get();
     return PQconsumeInput(handle) == 1 && PQconsumeInput(handle) == 1 && PQstatus(handle) == CONNECTION_OK;
 }
 
-bool PgConnection::still_waits() {
+bool PgConnection::is_query_pending() {
     auto* handle = handle_.get();
     return PQflush(handle) == 0 && PQconsumeInput(handle) == 1 && PQstatus(handle) == CONNECTION_OK &&
            PQisBusy(handle) == 1;
@@ -102,28 +103,29 @@ bool PgConnection::still_waits() {
 Task<PgReplies> PgConnection::exchange(const std::vector<PgQuery>& queries, PgDeadline deadline) {
     PgReplies replies;
     if (!send(queries)) {
-        replies.broken = broken(StoreError::Kind::unreachable);
+        replies.connection_error = connection_error(StoreError::Kind::unreachable);
         co_return replies;
     }
-    replies.known.reserve(queries.size());
-    while (replies.known.size() < queries.size()) {
-        const auto begin = replies.known.size();
-        const auto count = transaction_at(queries, begin);
-        std::vector<PgReply> ours(count);
-        auto result = co_await read_transaction(ours, std::span(commands_).subspan(begin, count), deadline);
-        const auto failed =
-            std::find_if(ours.begin(), ours.end(), [](const auto& reply) { return reply.error.has_value(); });
+    replies.received.reserve(queries.size());
+    while (replies.received.size() < queries.size()) {
+        const auto begin = replies.received.size();
+        const auto count = transaction_length(queries, begin);
+        std::vector<PgReply> transaction_replies(count);
+        auto result =
+            co_await read_transaction(transaction_replies, std::span(commands_).subspan(begin, count), deadline);
+        const auto failed = std::find_if(transaction_replies.begin(), transaction_replies.end(),
+                                         [](const auto& reply) { return reply.error.has_value(); });
         if (!result) {
-            replies.broken = result.error();
-            // A dying server's last words say more than that it has hung up.
-            if (failed != ours.end() && replies.broken->kind == StoreError::Kind::unreachable)
-                replies.broken->detail = failed->error->message;
+            replies.connection_error = result.error();
+            // The server's last error message is more informative than "connection closed".
+            if (failed != transaction_replies.end() && replies.connection_error->kind == StoreError::Kind::unreachable)
+                replies.connection_error->detail = failed->error->message;
             co_return replies;
         }
         for (std::size_t index = 0; index < count; ++index) {
-            if (!ours[index].rows) note_failure(queries[begin + index], ours[index]);
-            if (failed != ours.end()) ours[index].rows.reset();
-            replies.known.push_back(std::move(ours[index]));
+            if (!transaction_replies[index].rows) handle_failure(queries[begin + index], transaction_replies[index]);
+            if (failed != transaction_replies.end()) transaction_replies[index].rows.reset();
+            replies.received.push_back(std::move(transaction_replies[index]));
         }
     }
     co_return replies;
@@ -134,14 +136,15 @@ bool PgConnection::send(const std::vector<PgQuery>& queries) {
     for (std::size_t index = 0; index < queries.size(); ++index) {
         commands_.push_back(0);
         if (!send_one(queries[index])) return false;
-        const bool goes_on = index + 1 < queries.size() && queries[index + 1].joins;
-        if (!goes_on && PQpipelineSync(handle_.get()) != 1) return false;
+        const bool same_transaction = index + 1 < queries.size() && queries[index + 1].joins_previous;
+        if (!same_transaction && PQpipelineSync(handle_.get()) != 1) return false;
     }
     return true;
 }
 
-/// Counts the commands of the query that is being sent: each has results of its own.
-bool PgConnection::sent(int accepted) {
+/// Counts one libpq command for the current query, because each command produces its own results. Returns whether libpq
+/// accepted the command.
+bool PgConnection::count_command(int accepted) {
     ++commands_.back();
     return accepted == 1;
 }
@@ -157,48 +160,48 @@ bool PgConnection::send_one(const PgQuery& query) {
     }
     const std::vector<int> formats(values.size(), 1);
     const auto count = static_cast<int>(values.size());
-    if (sessions_lost_ >= sessions_lost_max) {
-        return sent(PQsendQueryParams(handle_.get(), query.sql->c_str(), count, types.data(), values.data(),
-                                      lengths.data(), formats.data(), 1));
+    if (session_switches_ >= session_switches_max) {
+        return count_command(PQsendQueryParams(handle_.get(), query.sql->c_str(), count, types.data(), values.data(),
+                                               lengths.data(), formats.data(), 1));
     }
     const auto name = prepare(query);
-    return name && sent(PQsendQueryPrepared(handle_.get(), name->c_str(), count, values.data(), lengths.data(),
-                                            formats.data(), 1));
+    return name && count_command(PQsendQueryPrepared(handle_.get(), name->c_str(), count, values.data(), lengths.data(),
+                                                     formats.data(), 1));
 }
 
 std::optional<std::string> PgConnection::prepare(const PgQuery& query) {
     auto& prepared = prepared_[query.sql];
     const auto now = steady_clock::now();
     const bool fresh =
-        owns_session_ || (prepared.uses < prepared_uses_max && now - prepared.made_at < prepared_age_max);
+        owns_session_ || (prepared.uses < prepared_uses_max && now - prepared.prepared_at < prepared_age_max);
     if (!prepared.name.empty() && fresh) {
         ++prepared.uses;
         return prepared.name;
     }
-    // All in the transaction that uses it: a pooler sends a transaction to one session.
+    // Prepare the statement in the transaction that uses it, because a pooler keeps a transaction on one session.
     if (!prepared.name.empty()) {
-        const auto forget = "DEALLOCATE " + prepared.name;
-        if (!sent(PQsendQueryParams(handle_.get(), forget.c_str(), 0, nullptr, nullptr, nullptr, nullptr, 1)))
+        const auto deallocate = "DEALLOCATE " + prepared.name;
+        if (!count_command(
+                PQsendQueryParams(handle_.get(), deallocate.c_str(), 0, nullptr, nullptr, nullptr, nullptr, 1)))
             return std::nullopt;
     }
-    // The process's number and the backend's make it unlikely that a pooler's session knows the name from somebody
-    // else.
-    prepared.name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle_.get()), ++names_made_);
+    // The client and backend PIDs make name collisions in a pooled session unlikely.
+    prepared.name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle_.get()), ++name_counter_);
     prepared.uses = 1;
-    prepared.made_at = now;
+    prepared.prepared_at = now;
     std::vector<Oid> types;
     for (const auto type : query.types) types.push_back(static_cast<Oid>(type));
-    const bool asked = sent(PQsendPrepare(handle_.get(), prepared.name.c_str(), query.sql->c_str(),
-                                          static_cast<int>(types.size()), types.data()));
-    return asked ? std::optional<std::string>(prepared.name) : std::nullopt;
+    const bool queued = count_command(PQsendPrepare(handle_.get(), prepared.name.c_str(), query.sql->c_str(),
+                                                    static_cast<int>(types.size()), types.data()));
+    return queued ? std::optional<std::string>(prepared.name) : std::nullopt;
 }
 
-/// A statement that we prepared is not there, or one that we did not prepare is: the sessions behind us change (a
-/// pooler in transaction mode). The batch tries again and prepares anew, which always works; when it happens again and
-/// again, plain statements are cheaper.
-void PgConnection::note_failure(const PgQuery& query, const PgReply& reply) {
+/// Updates the prepared statement cache after a failure. A missing (26000) or duplicate (42P05) statement means that a
+/// transaction-mode pooler has switched sessions. The batch then retries and prepares the statement again. If this
+/// happens repeatedly, the connection uses unnamed statements, which are cheaper than retries.
+void PgConnection::handle_failure(const PgQuery& query, const PgReply& reply) {
     if (reply.error && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
-        ++sessions_lost_;
+        ++session_switches_;
         prepared_.clear();
         return;
     }
@@ -207,94 +210,95 @@ void PgConnection::note_failure(const PgQuery& query, const PgReply& reply) {
     if (was_not_prepared) prepared_.erase(prepared);
 }
 
-/// A command's results end with a null, the transaction with the sync; an error may come instead of rows or between the
-/// two (a commit that failed). A dying server sends no sync: then consuming input fails.
+/// Reads the results of one transaction. A null result ends each command, and a sync result ends the transaction. An
+/// error can replace a command's rows or, if the commit fails, precede the sync. A terminating server sends no sync,
+/// and reading fails instead.
 Task<StoreResult<void>> PgConnection::read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
                                                        PgDeadline deadline) {
-    std::size_t at = 0;
-    unsigned ended = 0;
-    bool answered = false;
+    std::size_t index = 0;
+    unsigned finished_commands = 0;
+    bool has_result = false;
     while (true) {
         auto ready = co_await wait_for_result(deadline);
         if (!ready) co_return ready;
         PgResult result(PQgetResult(handle_.get()));
         if (!result) {
-            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return broken(StoreError::Kind::unreachable);
-            if (std::exchange(answered, false)) ++ended;
-            if (ended == commands[at] && at + 1 < replies.size()) {
-                ++at;
-                ended = 0;
+            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return connection_error(StoreError::Kind::unreachable);
+            if (std::exchange(has_result, false)) ++finished_commands;
+            if (finished_commands == commands[index] && index + 1 < replies.size()) {
+                ++index;
+                finished_commands = 0;
             }
             continue;
         }
-        answered = true;
+        has_result = true;
         const auto status = PQresultStatus(result.get());
         if (status == PGRES_PIPELINE_SYNC) {
-            if (!std::exchange(notices_->commit_stayed_local, false)) co_return StoreResult<void>();
+            if (!std::exchange(notices_->commit_not_replicated, false)) co_return StoreResult<void>();
             co_return maybe_applied(StoreError::Kind::unreachable,
-                                    "a commit did not reach the synchronous standby: its session was cancelled");
+                                    "the session was cancelled before the synchronous standby confirmed the commit");
         }
         if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-            replies[at].rows = std::move(result);
+            replies[index].rows = std::move(result);
         } else if (status != PGRES_PIPELINE_ABORTED) {
-            replies[at].error = error_of(result);
-            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return broken(StoreError::Kind::unreachable);
+            replies[index].error = read_pg_error(result);
+            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return connection_error(StoreError::Kind::unreachable);
         }
     }
 }
 
-/// Until PQgetResult would not block. While libpq has something to send it must be fed too, or both sides could wait
-/// for the other.
+/// Waits until PQgetResult would not block. While output is pending, input must also be consumed, or the client and
+/// server could deadlock.
 Task<StoreResult<void>> PgConnection::wait_for_result(PgDeadline deadline) {
     while (true) {
         const int unsent = PQflush(handle_.get());
-        if (unsent < 0) co_return broken(StoreError::Kind::unreachable);
+        if (unsent < 0) co_return connection_error(StoreError::Kind::unreachable);
         if (PQisBusy(handle_.get()) == 0) co_return StoreResult<void>();
         const bool ready = co_await socket_.wait(unsent == 1 ? PgWait::read_or_write : PgWait::read, deadline);
-        if (!ready) co_return broken(StoreError::Kind::timeout);
-        if (PQconsumeInput(handle_.get()) != 1) co_return broken(StoreError::Kind::unreachable);
+        if (!ready) co_return connection_error(StoreError::Kind::timeout);
+        if (PQconsumeInput(handle_.get()) != 1) co_return connection_error(StoreError::Kind::unreachable);
     }
 }
 
-StoreError PgConnection::broken(StoreError::Kind kind) const {
-    if (kind == StoreError::Kind::timeout) return maybe_applied(kind, "the database did not answer in time");
+StoreError PgConnection::connection_error(StoreError::Kind kind) const {
+    if (kind == StoreError::Kind::timeout) return maybe_applied(kind, "timed out waiting for the database");
     const auto message = pg_message(PQerrorMessage(handle_.get()));
-    return maybe_applied(kind, message.empty() ? "the connection to the database is lost" : message);
+    return maybe_applied(kind, message.empty() ? "the database connection was lost" : message);
 }
 
 PgConnection::PgConnection(const Target& target, const Executor& executor)
     : server_(target.server),
       notices_(std::make_unique<Notices>()),
-      handle_(start(target.keywords)),
+      handle_(start_connection(target.keywords)),
       socket_(executor) {
-    // In any case, or libpq would print notices to standard error.
-    if (handle_) PQsetNoticeReceiver(handle_.get(), take_notice, notices_.get());
+    // The receiver also stops libpq from printing notices to standard error.
+    if (handle_) PQsetNoticeReceiver(handle_.get(), on_notice, notices_.get());
 }
 
-void PgConnection::take_notice(void* notices, const PGresult* notice) {
+void PgConnection::on_notice(void* notices, const PGresult* notice) {
     const char* raised_in = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
-    if (raised_in != nullptr && raised_in == gives_up_standby)
-        static_cast<Notices*>(notices)->commit_stayed_local = true;
+    if (raised_in != nullptr && raised_in == sync_rep_wait_function)
+        static_cast<Notices*>(notices)->commit_not_replicated = true;
 }
 
-/// Every address to try, in order.
+/// Returns all server addresses in the order in which to try them.
 Task<std::vector<PgConnection::Target>> PgConnection::resolve_all(const std::vector<PgServer>& servers,
                                                                   std::size_t first, PgDeadline deadline) {
     std::vector<std::size_t> order;
     if (first < servers.size()) order.push_back(first);
-    for (std::size_t place = 0; place < servers.size(); ++place)
-        if (place != first) order.push_back(place);
+    for (std::size_t index = 0; index < servers.size(); ++index)
+        if (index != first) order.push_back(index);
     std::vector<Target> targets;
-    for (const auto place : order) {
-        const auto& server = servers[place];
+    for (const auto index : order) {
+        const auto& server = servers[index];
         if (server.resolve.empty()) {
-            targets.push_back(Target{server.keywords, place});
+            targets.push_back(Target{server.keywords, index});
             continue;
         }
         const auto port = server.port.empty() ? std::string("5432") : server.port;
         const auto addresses = co_await resolve(server.resolve, port, deadline);
         for (const auto& address : addresses) {
-            targets.push_back(Target{server.keywords, place});
+            targets.push_back(Target{server.keywords, index});
             targets.back().keywords.emplace_back("hostaddr", address);
         }
     }
@@ -304,16 +308,16 @@ Task<std::vector<PgConnection::Target>> PgConnection::resolve_all(const std::vec
 Task<StoreResult<PgConnection>> PgConnection::connect(const std::vector<PgServer>& servers, std::size_t first,
                                                       PgDeadline deadline) {
     const auto targets = co_await resolve_all(servers, first, deadline);
-    auto last = not_applied(StoreError::Kind::unreachable, "the store's host name cannot be resolved");
+    auto last_error = not_applied(StoreError::Kind::unreachable, "cannot resolve the database host name");
     for (std::size_t index = 0; index < targets.size(); ++index) {
         const auto now = steady_clock::now();
         if (now >= deadline) break;
-        const auto share = (deadline - now) / static_cast<int>(targets.size() - index);
-        auto connected = co_await connect_one(targets[index], now + share);
+        const auto attempt_timeout = (deadline - now) / static_cast<int>(targets.size() - index);
+        auto connected = co_await connect_one(targets[index], now + attempt_timeout);
         if (connected) co_return connected;
-        last = connected.error();
+        last_error = connected.error();
     }
-    co_return last;
+    co_return last_error;
 }
 
 Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, PgDeadline deadline) {
@@ -323,21 +327,22 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
     if (handle == nullptr) co_return not_applied(StoreError::Kind::unreachable, "out of memory");
     auto state = PQstatus(handle) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
     while (state == PGRES_POLLING_READING || state == PGRES_POLLING_WRITING) {
-        // Every step may have opened another socket, possibly under the same number.
+        // Each PQconnectPoll call may open a new socket, possibly with the same descriptor number.
         if (!connection.socket_.watch(PQsocket(handle))) {
-            co_return not_applied(StoreError::Kind::unreachable, "no descriptor left to watch the connection");
+            co_return not_applied(StoreError::Kind::unreachable,
+                                  "no file descriptor is available for the database connection");
         }
         const auto wait = state == PGRES_POLLING_READING ? PgWait::read : PgWait::write;
         const bool ready = co_await connection.socket_.wait(wait, deadline);
-        if (!ready)
-            co_return not_applied(StoreError::Kind::timeout, "the database did not answer the connection in time");
+        if (!ready) co_return not_applied(StoreError::Kind::timeout, "timed out connecting to the database");
         state = PQconnectPoll(handle);
     }
     if (state != PGRES_POLLING_OK)
         co_return not_applied(StoreError::Kind::unreachable, pg_message(PQerrorMessage(handle)));
     const bool usable = connection.socket_.watch(PQsocket(handle)) && PQsetnonblocking(handle, 1) == 0 &&
                         PQenterPipelineMode(handle) == 1;
-    if (!usable) co_return not_applied(StoreError::Kind::unreachable, "the connection cannot be used for a pipeline");
+    if (!usable)
+        co_return not_applied(StoreError::Kind::unreachable, "cannot enable pipeline mode on the database connection");
     auto result = co_await connection.initialize(deadline);
     if (!result) co_return not_applied(result.error().kind, result.error().detail);
     co_return std::move(connection);
@@ -345,11 +350,11 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
 
 Task<StoreResult<void>> PgConnection::initialize(PgDeadline deadline) {
     std::vector<PgQuery> queries;
-    queries.push_back(PgQuery{&plan_by_index, {PgType::int8}, {pg_int8(PQbackendPID(handle_.get()))}});
+    queries.push_back(PgQuery{&force_index_plans_sql, {PgType::int8}, {pg_int8(PQbackendPID(handle_.get()))}});
     auto replies = co_await exchange(queries, deadline);
-    if (replies.broken) co_return *replies.broken;
-    // A database that is no PostgreSQL may know none of these settings, and plans as it does.
-    owns_session_ = !replies.known.front().error && PQntuples(replies.known.front().rows.get()) == 1;
+    if (replies.connection_error) co_return *replies.connection_error;
+    // Errors are ignored, because PostgreSQL-compatible databases may not support these settings.
+    owns_session_ = !replies.received.front().error && PQntuples(replies.received.front().rows.get()) == 1;
     co_return StoreResult<void>();
 }
 

@@ -1,7 +1,6 @@
 #pragma once
-// One connection to PostgreSQL in libpq's pipeline mode, driven by an io_context. Sends several statements at once,
-// each a transaction of its own unless it joins the one before it, and says for each what came of it. Knows nothing of
-// records.
+// An asynchronous PostgreSQL connection in libpq pipeline mode, independent of the schema. It sends several statements
+// in one round trip and returns a reply for each.
 
 #include <chrono>
 #include <map>
@@ -23,54 +22,53 @@ namespace oncegate::store {
 
 using PgDeadline = std::chrono::steady_clock::time_point;
 
-/// What came of one statement: its rows, or the error that undid it. Neither: another one of its transaction failed,
-/// and nothing of this one is left.
+/// The result of one statement: either rows or an error. If neither is set, the statement was rolled back because
+/// another statement in its transaction failed.
 struct PgReply {
     PgResult rows;
     std::optional<PgError> error;
 };
 
-/// What came of a pipeline: a reply for each statement that is known to have been committed or undone, in order. When
-/// `broken` is set the connection is of no more use, and what became of the statements beyond the replies is not known.
+/// The results of a pipeline. `received` has one reply, in order, for each statement known to have been committed or
+/// rolled back. If `connection_error` is set, the connection is unusable and the outcome of the rest is unknown.
 struct PgReplies {
-    std::vector<PgReply> known;
-    std::optional<StoreError> broken;
+    std::vector<PgReply> received;
+    std::optional<StoreError> connection_error;
 };
 
-/// The prepared form of one statement on one connection. Planning costs as much as running, so a statement is prepared
-/// under a name; but where the session's settings are not ours, a plan made for an empty table would be kept while the
-/// table grows by millions, so it is made anew every so often.
+/// A named prepared statement. Preparing matters because planning costs about as much as execution. Behind a pooler,
+/// index plans cannot be forced, so the statement is prepared again periodically to keep up with table growth.
 struct PgPrepared {
     std::string name;
     unsigned uses = 0;
-    std::chrono::steady_clock::time_point made_at;
+    std::chrono::steady_clock::time_point prepared_at;
 };
 
 class PgConnection {
  public:
-    /// Tries the servers until one serves: `first` (a place in the list), then the others in their order. Each gets its
-    /// share of the time.
+    /// Connects to the first usable server, trying index `first` and then the others in order. The remaining time is
+    /// divided equally among the remaining addresses.
     static Task<StoreResult<PgConnection>> connect(const std::vector<PgServer>& servers, std::size_t first,
                                                    PgDeadline deadline);
 
-    /// The place in the list of the server that this connection leads to.
+    /// Returns the index of the connected server.
     std::size_t server() const { return server_; }
 
-    /// Runs the queries, each in a transaction of its own or of those that join it: when a reply with rows is there,
-    /// the commit is durable, on the synchronous standbys too where there are any.
+    /// Runs the queries in one pipeline. Each query starts a transaction unless it sets `joins_previous`. A reply with
+    /// rows means that the commit is durable, including on any synchronous standbys.
     Task<PgReplies> exchange(const std::vector<PgQuery>& queries, PgDeadline deadline);
 
-    /// False when the server has hung up while nothing was asked of it.
+    /// Returns false if the server closed the connection while it was idle.
     bool is_alive();
 
-    /// Of a connection that was given up while it waited for an answer: whether its session has been asked something
-    /// and has neither answered nor ended. False when not all could be sent: what the server has is no whole question.
-    bool still_waits();
+    /// Returns whether the server is still processing a query that timed out. Returns false if the server has replied
+    /// or disconnected, or if the query was not sent completely.
+    bool is_query_pending();
 
  private:
-    /// What libpq calls us back with: at one place, wherever the connection moves.
+    /// State for the libpq notice callback. It is heap-allocated so that its address survives a move.
     struct Notices {
-        bool commit_stayed_local = false;  ///< since the last statement's end
+        bool commit_not_replicated = false;  ///< reset at the end of each transaction
     };
     struct Target {
         PgKeywords keywords;
@@ -79,33 +77,33 @@ class PgConnection {
 
     PgConnection(const Target& target, const Executor& executor);
 
-    static void take_notice(void* notices, const PGresult* notice);
+    static void on_notice(void* notices, const PGresult* notice);
     static Task<std::vector<Target>> resolve_all(const std::vector<PgServer>& servers, std::size_t first,
                                                  PgDeadline deadline);
     static Task<StoreResult<PgConnection>> connect_one(const Target& target, PgDeadline deadline);
-    /// Sets the session up, when it is the connection's own.
+    /// Applies the planner settings, unless the connection goes through a pooler.
     Task<StoreResult<void>> initialize(PgDeadline deadline);
     bool send(const std::vector<PgQuery>& queries);
     bool send_one(const PgQuery& query);
-    bool sent(int accepted);
-    /// The name to run the statement under, or nothing when it cannot be prepared.
+    bool count_command(int accepted);
+    /// Prepares the statement if necessary and returns its name, or nullopt on failure.
     std::optional<std::string> prepare(const PgQuery& query);
-    void note_failure(const PgQuery& query, const PgReply& reply);
+    void handle_failure(const PgQuery& query, const PgReply& reply);
     Task<StoreResult<void>> read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
                                              PgDeadline deadline);
     Task<StoreResult<void>> wait_for_result(PgDeadline deadline);
-    StoreError broken(StoreError::Kind kind) const;
+    StoreError connection_error(StoreError::Kind kind) const;
 
     std::size_t server_ = 0;
-    std::unique_ptr<Notices> notices_;  ///< outlives the handle
-    // The socket's duplicate is closed before libpq closes the original.
+    std::unique_ptr<Notices> notices_;  ///< must outlive handle_
+    // This member order closes the duplicate descriptor before libpq closes the original.
     PgConn handle_;
     PgSocket socket_;
-    std::map<const std::string*, PgPrepared> prepared_;  ///< by the text's place: texts outlive the connection
-    bool owns_session_ = false;                          ///< no pooler between: what is set stays, and is nobody else's
-    std::vector<unsigned> commands_;                     ///< of libpq, for each query of the exchange under way
-    unsigned names_made_ = 0;
-    unsigned sessions_lost_ = 0;  ///< how often a pooler gave us another session than the one we prepared in
+    std::map<const std::string*, PgPrepared> prepared_;  ///< keyed by SQL strings that outlive the connection
+    bool owns_session_ = false;                          ///< true if there is no pooler
+    std::vector<unsigned> commands_;                     ///< libpq command count for each query in progress
+    unsigned name_counter_ = 0;
+    unsigned session_switches_ = 0;  ///< how often a pooler has switched sessions after a statement was prepared
 };
 
 }  // namespace oncegate::store

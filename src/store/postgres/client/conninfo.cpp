@@ -28,11 +28,13 @@ std::vector<std::string> split(std::string_view list) {
     }
 }
 
-/// What entry `index` of `count` gets from a list that may be empty or hold one value for all.
-std::string entry(const std::vector<std::string>& list, std::size_t index, std::size_t count, const char* name) {
+/// Returns the value for host `index` of `count`. A list with a single value applies to all hosts.
+std::string value_for_host(const std::vector<std::string>& list, std::size_t index, std::size_t count,
+                           const char* name) {
     if (list.size() == 1) return list.front();
     if (list.size() != count)
-        throw std::invalid_argument(fmt::format("the store's URL lists another number of {} than of hosts", name));
+        throw std::invalid_argument(
+            fmt::format("the number of {} in the store URL does not match the number of servers", name));
     return list[index];
 }
 
@@ -43,7 +45,7 @@ bool is_resolvable_name(const std::string& host) {
     return error.failed();
 }
 
-std::string taken(PgKeywords& keywords, std::string_view name) {
+std::string extract_keyword(PgKeywords& keywords, std::string_view name) {
     for (auto pair = keywords.begin(); pair != keywords.end(); ++pair) {
         if (pair->first != name) continue;
         auto value = pair->second;
@@ -53,46 +55,55 @@ std::string taken(PgKeywords& keywords, std::string_view name) {
     return {};
 }
 
-/// A server that takes no writes is of no use: a standby in the list, or a primary that was fenced, is passed over. A
-/// server that vanished without a word is noticed within half a minute, also where an answer is still waited for. And
-/// what it has not received for ten seconds it shall not receive at all: the system would go on sending a claim long
-/// after its request was refused, and the key would be blocked when the network is back.
+/// Defaults for parameters that the URL does not set. Read-only servers, such as standbys and fenced primaries, are
+/// skipped. Keepalives detect a dead server within 30 seconds, even while a reply is pending. tcp_user_timeout stops
+/// retransmission after 10 seconds. Otherwise a claim could arrive long after its request was rejected and block the
+/// key.
 constexpr std::array<std::pair<const char*, const char*>, 5> defaults{{{"target_session_attrs", "read-write"},
                                                                        {"tcp_user_timeout", "10000"},
                                                                        {"keepalives_idle", "10"},
                                                                        {"keepalives_interval", "5"},
                                                                        {"keepalives_count", "3"}}};
 
+/// Removes the part of `url` that libpq quotes at the end of a parse error, because it can contain the password. The
+/// name of an unknown parameter is kept unless it could be the remainder of an unescaped password.
+std::string redact_parse_error(const std::string& message, const std::string& url) {
+    const bool is_safe =
+        message.starts_with("invalid URI query parameter") && url.find("password=") == std::string::npos;
+    const auto line = message.substr(0, message.find('\n'));
+    return is_safe ? line : line.substr(0, line.find(": \""));
+}
+
 }  // namespace
 
 PgKeywords pg_keywords(const std::string& url) {
-    char* complaint = nullptr;
-    const std::unique_ptr<PQconninfoOption, FreeOptions> options(PQconninfoParse(url.c_str(), &complaint));
+    char* error = nullptr;
+    const std::unique_ptr<PQconninfoOption, FreeOptions> options(PQconninfoParse(url.c_str(), &error));
     if (!options) {
-        const std::string text = complaint == nullptr ? "out of memory" : complaint;
-        PQfreemem(complaint);
-        throw std::invalid_argument("the store's URL: " + text);
+        const std::string text = error == nullptr ? "out of memory" : error;
+        PQfreemem(error);
+        throw std::invalid_argument("invalid store URL: " + redact_parse_error(text, url));
     }
     PgKeywords keywords;
     for (const auto* option = options.get(); option->keyword != nullptr; ++option)
         if (option->val != nullptr) keywords.emplace_back(option->keyword, option->val);
     for (const auto& [name, value] : defaults) {
-        const auto is_written = [&](const auto& pair) { return pair.first == name; };
-        if (std::none_of(keywords.begin(), keywords.end(), is_written)) keywords.emplace_back(name, value);
+        const auto has_name = [&](const auto& pair) { return pair.first == name; };
+        if (std::none_of(keywords.begin(), keywords.end(), has_name)) keywords.emplace_back(name, value);
     }
     keywords.emplace_back("fallback_application_name", "oncegate");
     keywords.emplace_back("client_encoding", "UTF8");
     return keywords;
 }
 
-bool same_but_for_password(const std::string& one, const std::string& other) {
+bool equal_ignoring_password(const std::string& left, const std::string& right) {
     const auto without_password = [](const std::string& url) {
         auto keywords = pg_keywords(url);
-        taken(keywords, "password");
+        extract_keyword(keywords, "password");
         return keywords;
     };
     try {
-        return without_password(one) == without_password(other);
+        return without_password(left) == without_password(right);
     } catch (const std::invalid_argument&) {
         return false;
     }
@@ -100,17 +111,17 @@ bool same_but_for_password(const std::string& one, const std::string& other) {
 
 std::vector<PgServer> pg_servers(const std::string& url) {
     auto common = pg_keywords(url);
-    const auto hosts = split(taken(common, "host"));
-    const auto addresses = split(taken(common, "hostaddr"));
-    const auto ports = split(taken(common, "port"));
+    const auto hosts = split(extract_keyword(common, "host"));
+    const auto addresses = split(extract_keyword(common, "hostaddr"));
+    const auto ports = split(extract_keyword(common, "port"));
     const auto count = std::max(hosts.size(), addresses.size());
     std::vector<PgServer> servers;
     for (std::size_t index = 0; index < count; ++index) {
         PgServer server;
         server.keywords = common;
-        const auto host = entry(hosts, index, count, "hosts");
-        const auto address = entry(addresses, index, count, "host addresses");
-        server.port = entry(ports, index, count, "ports");
+        const auto host = value_for_host(hosts, index, count, "hosts");
+        const auto address = value_for_host(addresses, index, count, "host addresses");
+        server.port = value_for_host(ports, index, count, "ports");
         if (!host.empty()) server.keywords.emplace_back("host", host);
         if (!address.empty()) server.keywords.emplace_back("hostaddr", address);
         if (!server.port.empty()) server.keywords.emplace_back("port", server.port);

@@ -1,6 +1,6 @@
 #pragma once
-// Where to connect: a connection URL taken apart into single servers, so that each gets its share of the deadline and
-// no name is resolved by libpq, which would block (pure).
+// Splits a connection URL into individual servers. This lets the caller apply a timeout to each server and resolve host
+// names asynchronously, because name resolution in libpq blocks.
 
 #include <memory>
 #include <mutex>
@@ -15,34 +15,35 @@ using PgKeywords = std::vector<std::pair<std::string, std::string>>;
 
 /// One entry of the URL's host list.
 struct PgServer {
-    PgKeywords keywords;  ///< everything, host and port included
-    std::string resolve;  ///< a host name that has still to be resolved; empty: an address, a socket's folder or
-                          ///< libpq's default
+    PgKeywords keywords;  ///< all connection parameters, including host and port
+    std::string resolve;  ///< the host name to resolve; empty for an IP address, a socket directory or the default
     std::string port;
 };
 
-/// The servers of a URL or keyword string in its order. Throws std::invalid_argument when libpq cannot parse it, or the
-/// lists do not go together.
+/// Returns the servers in a URL or keyword string, in order. Throws std::invalid_argument if libpq cannot parse the
+/// string or if the host, address and port lists have incompatible lengths.
 std::vector<PgServer> pg_servers(const std::string& url);
 
-/// Whether two URLs say the same in whatever words, their passwords apart. False when one cannot be parsed.
-bool same_but_for_password(const std::string& one, const std::string& other);
+/// Returns whether two URLs have the same parameters apart from the password. Returns false if either is invalid.
+bool equal_ignoring_password(const std::string& left, const std::string& right);
 
-/// Everything libpq needs for a blocking connection to whichever server serves (migrations).
+/// Returns the parameters for a blocking connection, with the full host list so that libpq selects the server.
 PgKeywords pg_keywords(const std::string& url);
 
+/// The current connection parameters, which a reload can replace. Thread-safe.
 class ConnectionInfo {
  public:
-    /// Throws as pg_servers does.
+    /// Parses `url`. Throws std::invalid_argument if it is invalid.
     explicit ConnectionInfo(const std::string& url);
 
-    /// For connections that are opened from now on; at least one.
+    /// Returns the servers for new connections. The list is never empty.
     std::shared_ptr<const std::vector<PgServer>> servers() const;
 
-    /// The same for a blocking connection.
+    /// Returns the parameters for a blocking connection.
     PgKeywords keywords() const;
 
-    /// Another URL of the same database. Throws as pg_servers does, and changes nothing then.
+    /// Switches to another URL for the same database. Throws std::invalid_argument, without any effect, if it is
+    /// invalid.
     void replace(const std::string& url);
 
  private:

@@ -13,14 +13,15 @@ bool is_one_of(std::string_view sqlstate, const std::array<std::string_view, siz
     return std::find(states.begin(), states.end(), sqlstate) != states.end();
 }
 
-// Classes and codes: PostgreSQL manual, appendix A.
-constexpr std::array<std::string_view, 2> conflicts = {"40001", "40P01"};
-constexpr std::array<std::string_view, 2> prepared_elsewhere = {"26000", "42P05"};
-constexpr std::array<std::string_view, 6> server_leaves = {"57P01", "57P02", "57P03", "57P04", "57P05", "25006"};
-constexpr std::array<std::string_view, 3> out_of_time = {"57014", "55P03", "25P03"};
+// The SQLSTATE codes are listed in Appendix A of the PostgreSQL manual.
+constexpr std::array<std::string_view, 2> conflict_states = {"40001", "40P01"};
+constexpr std::array<std::string_view, 2> prepared_statement_states = {"26000", "42P05"};
+constexpr std::array<std::string_view, 6> unavailable_states = {"57P01", "57P02", "57P03", "57P04", "57P05", "25006"};
+constexpr std::array<std::string_view, 3> timeout_states = {"57014", "55P03", "25P03"};
 
-/// Data that cannot be stored: 21 and 22 data, 23 constraints, 54 limits.
-bool concerns_one_operation(std::string_view sqlstate) {
+/// Returns whether the error is caused by the data of one operation: a cardinality violation (21), data exception (22),
+/// constraint violation (23), check option violation (44) or exceeded limit (54).
+bool is_data_error(std::string_view sqlstate) {
     const auto category = sqlstate.substr(0, 2);
     return category == "21" || category == "22" || category == "23" || category == "54" || category == "44";
 }
@@ -28,26 +29,28 @@ bool concerns_one_operation(std::string_view sqlstate) {
 }  // namespace
 
 RecoveryAction recovery_action(std::string_view sqlstate) {
-    if (is_one_of(sqlstate, conflicts) || is_one_of(sqlstate, prepared_elsewhere)) return RecoveryAction::retry;
-    if (is_one_of(sqlstate, server_leaves) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
-    if (concerns_one_operation(sqlstate)) return RecoveryAction::run_singly;
-    return RecoveryAction::give_up;
+    if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states))
+        return RecoveryAction::retry;
+    if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
+    if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
+    return RecoveryAction::fail;
 }
 
 StoreError to_store_error(const PgError& error) {
-    StoreError fault;
-    fault.certainty = StoreError::Certainty::not_applied;
-    fault.detail = error.message;
-    if (!error.sqlstate.empty()) fault.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
-    if (error.sqlstate == "42P01" || error.sqlstate == "3F000") fault.detail += "; has `oncegate migrate` been run?";
-    if (is_one_of(error.sqlstate, out_of_time)) {
-        fault.kind = StoreError::Kind::timeout;
-    } else if (concerns_one_operation(error.sqlstate)) {
-        fault.kind = StoreError::Kind::refused;
+    StoreError result;
+    result.certainty = StoreError::Certainty::not_applied;
+    result.detail = error.message;
+    if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
+    if (error.sqlstate == "42P01" || error.sqlstate == "3F000")
+        result.detail += "; run `oncegate migrate` to create the schema";
+    if (is_one_of(error.sqlstate, timeout_states)) {
+        result.kind = StoreError::Kind::timeout;
+    } else if (is_data_error(error.sqlstate)) {
+        result.kind = StoreError::Kind::rejected;
     } else {
-        fault.kind = StoreError::Kind::unreachable;
+        result.kind = StoreError::Kind::unreachable;
     }
-    return fault;
+    return result;
 }
 
 }  // namespace oncegate::store

@@ -1,6 +1,5 @@
 #pragma once
-// What a PostgreSQL error means for the operations that met it: the one place that reads SQLSTATEs. Nobody matches
-// message texts.
+// Classifies PostgreSQL errors by SQLSTATE. Message text is never used for this.
 
 #include <string>
 #include <string_view>
@@ -9,22 +8,22 @@
 
 namespace oncegate::store {
 
-/// What to do about a statement that failed. Its transaction has been undone in any case.
+/// How to recover from a failed statement. Its transaction has already been rolled back.
 enum class RecoveryAction : std::uint8_t {
-    retry,       ///< a deadlock, a serialisation conflict, or a prepared statement that is not there: the same again
-    run_singly,  ///< something about one of its operations: find out which by running them one by one
-    reconnect,   ///< this server will not do: it is going down, or is (now) read-only
-    give_up,     ///< the store as a whole cannot do it (no schema, no rights, disk full)
+    retry,             ///< after a deadlock, a serialization failure or a missing prepared statement
+    run_individually,  ///< one operation is invalid; run them separately to find it
+    reconnect,         ///< the server is shutting down or is read-only
+    fail,              ///< a retry cannot help, for example with missing privileges or a full disk
 };
 
 struct PgError {
-    std::string sqlstate;  ///< five characters; empty when libpq made the error itself
+    std::string sqlstate;  ///< five characters, or empty for an error that libpq generated
     std::string message;
 };
 
 RecoveryAction recovery_action(std::string_view sqlstate);
 
-/// The fault of an operation whose transaction ended in `error`: undone, hence not applied.
+/// Converts `error` to a StoreError. The certainty is not_applied, because the transaction was rolled back.
 StoreError to_store_error(const PgError& error);
 
 }  // namespace oncegate::store

@@ -1,5 +1,5 @@
 #pragma once
-// Owning forms of libpq's objects.
+// RAII wrappers and accessors for libpq objects.
 
 #include <libpq-fe.h>
 
@@ -19,7 +19,7 @@ struct ClearPgResult {
 };
 using PgResult = std::unique_ptr<PGresult, ClearPgResult>;
 
-/// A column's bytes, valid as long as the result. An SQL NULL is empty.
+/// Returns the bytes of a column, or an empty view for NULL. The view is valid for the lifetime of `result`.
 inline std::string_view pg_bytes(const PgResult& result, int row, int column) {
     return {PQgetvalue(result.get(), row, column), static_cast<std::size_t>(PQgetlength(result.get(), row, column))};
 }
@@ -28,12 +28,12 @@ inline bool pg_is_null(const PgResult& result, int row, int column) {
     return PQgetisnull(result.get(), row, column) == 1;
 }
 
-/// libpq ends its messages with a line break, and may write several lines.
+/// Converts a libpq message to a single line without trailing whitespace. `text` may be null.
 inline std::string pg_message(const char* text) {
     std::string message(text == nullptr ? "" : text);
     while (!message.empty() && (message.back() == '\n' || message.back() == ' ')) message.pop_back();
-    for (char& letter : message)
-        if (letter == '\n') letter = ' ';
+    for (char& character : message)
+        if (character == '\n') character = ' ';
     return message;
 }
 

@@ -1,5 +1,5 @@
 #pragma once
-// The input of a PostgreSQL connection.
+// The query type that PgConnection executes.
 
 #include <string>
 #include <vector>
@@ -8,12 +8,12 @@
 
 namespace oncegate::store {
 
-/// A statement with its parameters, all in binary. `sql` must outlive the query.
+/// A statement and its parameters in binary format. `sql` must outlive the query.
 struct PgQuery {
     const std::string* sql = nullptr;
     std::vector<PgType> types;
     std::vector<std::string> values;
-    bool joins = false;  ///< the transaction of the query before it: one commit, one flush, and both or neither
+    bool joins_previous = false;  ///< runs in the same transaction as the previous query, which saves a WAL flush
 };
 
 }  // namespace oncegate::store

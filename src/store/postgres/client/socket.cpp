@@ -7,8 +7,8 @@
 
 namespace oncegate::store {
 
-/// Shared with the callbacks of waits that were started and not yet answered: they may come after the socket's owner
-/// has gone. One for each watched descriptor, so that a late callback of an old one cannot be taken for the new one's.
+/// State shared with pending wait handlers, which may run after the PgSocket is destroyed. Each watched descriptor gets
+/// a new State, so that a late handler cannot mark a newer descriptor as ready.
 struct PgSocket::State {
     explicit State(const Executor& executor) : descriptor(executor), wake(executor) {}
 
@@ -47,17 +47,17 @@ bool PgSocket::watch(int socket) {
     return false;
 }
 
-Task<bool> PgSocket::wait(PgWait what, std::chrono::steady_clock::time_point deadline) {
+Task<bool> PgSocket::wait(PgWait event, std::chrono::steady_clock::time_point deadline) {
     const auto state = state_;
-    const bool read = what != PgWait::write;
-    const bool write = what != PgWait::read;
+    const bool read = event != PgWait::write;
+    const bool write = event != PgWait::read;
     if (read && !state->read_armed) {
         state->read_armed = true;
         state->readable = false;
         state->descriptor.async_wait(asio::posix::stream_descriptor::wait_read,
                                      [state](const boost::system::error_code&) {
                                          state->read_armed = false;
-                                         state->readable = true;  // an error too: libpq will find out what it is
+                                         state->readable = true;  // On error, libpq reports the cause.
                                          state->wake.cancel();
                                      });
     }

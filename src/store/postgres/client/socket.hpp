@@ -1,6 +1,6 @@
 #pragma once
-// Waits for a socket that libpq owns. Asio gets a duplicate of the descriptor: libpq may close its own and reuse the
-// number at any time, and Asio must not see that happen.
+// Waits for readiness on a socket that libpq owns. Asio uses a duplicate descriptor, because libpq may close the
+// original and reuse its number at any time.
 
 #include <chrono>
 #include <memory>
@@ -18,11 +18,11 @@ class PgSocket {
     PgSocket(PgSocket&&) noexcept;
     PgSocket& operator=(PgSocket&&) noexcept;
 
-    /// Watches another socket from now on. False when the process has no descriptor left or the socket is not there.
+    /// Replaces the watched socket. Returns false if `socket` is invalid or cannot be duplicated.
     bool watch(int socket);
 
-    /// True when the socket is ready, false when `deadline` passed. One wait at a time.
-    Task<bool> wait(PgWait what, std::chrono::steady_clock::time_point deadline);
+    /// Returns true when the socket is ready, or false at `deadline`. Only one wait may be active at a time.
+    Task<bool> wait(PgWait event, std::chrono::steady_clock::time_point deadline);
 
  private:
     struct State;

@@ -4,18 +4,18 @@ namespace oncegate::store {
 
 namespace {
 
-/// More than one, for what hangs may be a single row and not the server.
+/// Several stalled sessions are allowed, because the cause may be one locked row rather than the whole server.
 constexpr std::size_t sessions_max = 4;
 
 }  // namespace
 
 void StalledConnections::add(PgConnection connection) {
-    // One that could not send all is closed at once: its session ends by that, and must not get the rest later.
-    if (connection.still_waits()) connections_.push_back(std::move(connection));
+    // A connection with unsent data is closed instead. That ends its session and prevents the rest from arriving late.
+    if (connection.is_query_pending()) connections_.push_back(std::move(connection));
 }
 
 bool StalledConnections::full() {
-    std::erase_if(connections_, [](PgConnection& connection) { return !connection.still_waits(); });
+    std::erase_if(connections_, [](PgConnection& connection) { return !connection.is_query_pending(); });
     return connections_.size() >= sessions_max;
 }
 

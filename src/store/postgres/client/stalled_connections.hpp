@@ -1,7 +1,7 @@
 #pragma once
-// Connections that were given up because the server did not answer in time. Closing one does not end its session, which
-// goes on waiting there for a lock or for a standby; so they are kept, and a backend that has several does not open
-// more.
+// Limits the number of server sessions that are stuck in a timed-out query. Closing a connection does not end a session
+// that is waiting for a lock or a standby. The backend therefore tracks these connections and stops opening new ones
+// when there are too many.
 
 #include <vector>
 
@@ -9,14 +9,14 @@
 
 namespace oncegate::store {
 
-/// Of one backend, on its thread.
+/// The stalled connections of one backend. Not thread-safe.
 class StalledConnections {
  public:
-    /// Takes one whose time has passed.
+    /// Takes ownership of a connection whose query timed out.
     void add(PgConnection connection);
 
-    /// Lets go of those that were answered or cut off meanwhile (a peer that is gone is found by the keep-alive of
-    /// TCP), and says whether so many are left that no other may be opened.
+    /// Returns whether the limit is reached. First closes the connections that have received a reply or were
+    /// disconnected. TCP keepalive detects dead servers.
     bool full();
 
  private:

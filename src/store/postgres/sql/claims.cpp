@@ -1,4 +1,4 @@
-// The SQL of claims: of keys that are new, and of records that are there and may be taken.
+// The SQL for claiming new keys and reclaiming expired or `unknown` records.
 
 #include <utility>
 
@@ -7,7 +7,7 @@
 namespace oncegate::store {
 namespace {
 
-std::string claims() {
+std::string claim_rows() {
     return batch_rows({{"owner", "$2::bytea[]"},
                        {"route", "$3::text[]"},
                        {"fingerprint", "$4::bytea[]"},
@@ -18,8 +18,8 @@ std::string claims() {
                        {"trace_id", "$10::text[]"}});
 }
 
-/// The requests of a batch, beside claims().
-std::string requests() {
+/// Returns a subquery over the stored requests of a batch. Its parameters follow those of claim_rows().
+std::string request_rows() {
     return batch_rows({{"head", "$11::bytea[]"},
                        {"body", "$12::bytea[]"},
                        {"after_ms", "$13::int8[]"},
@@ -28,115 +28,119 @@ std::string requests() {
                        {"acknowledged", "$16::int2[]"}});
 }
 
-/// `claimed`, a statement that returns what claims return, with the requests of those whose key begins a life. One that
-/// goes on has its request since the first attempt.
-std::string with_requests(const PgSql& sql, const std::string& before, const std::string& claimed) {
-    return before + ", ours AS (" + claimed + "), kept AS (INSERT INTO " + sql.table("requests") +
+/// Extends a claim statement to also store the request of each first attempt. A takeover keeps the existing request.
+/// `statement` must return the columns in claim_column.
+std::string with_requests(const PgSql& sql, const std::string& ctes, const std::string& statement) {
+    return ctes + ", claimed AS (" + statement + "), stored_requests AS (INSERT INTO " + sql.table("requests") +
            " AS q (id, created_at, due_at, entity, sequence, head, body, acknowledged)"
            " SELECT o.id, o.created_at, o.created_at + " +
-           interval_of("n.after_ms") + ", n.entity, n.sequence, n.head, n.body, n.acknowledged = 1 FROM ours o JOIN " +
-           requests() +
+           interval_from_ms("n.after_ms") +
+           ", n.entity, n.sequence, n.head, n.body, n.acknowledged = 1 FROM claimed o JOIN " + request_rows() +
            " ON n.id = o.id WHERE o.attempt = 1 ORDER BY o.id ON CONFLICT (id) DO UPDATE SET"
            " created_at = excluded.created_at, due_at = excluded.due_at, tries = 0, given_up = false, reason = '',"
            " entity = excluded.entity, sequence = excluded.sequence, head = excluded.head, body = excluded.body,"
            " acknowledged = excluded.acknowledged, maybe_executed = false, missing_route_count = 0"
            " RETURNING q.id)"
-           " SELECT id, attempt, created_at FROM ours";
+           " SELECT id, attempt, created_at FROM claimed";
 }
 
-std::string put_together(const PgSql& sql, const std::string& before, const std::string& claimed,
-                         WithRequest with_request) {
-    return with_request == WithRequest::yes ? with_requests(sql, before, claimed) : before + " " + claimed;
+std::string build_claim_statement(const PgSql& sql, const std::string& ctes, const std::string& statement,
+                                  WithRequest with_request) {
+    return with_request == WithRequest::yes ? with_requests(sql, ctes, statement) : ctes + " " + statement;
 }
 
-constexpr const char* number = "$9";
+constexpr const char* sequence_parameter = "$9";
 
-/// Until when what a claim takes is held, lives and is remembered.
-std::string until() {
-    return "c.now + " + interval_of("n.lease_ms") + " AS lease_until, c.now + " + interval_of("n.ttl_ms") +
-           " AS expires_at, c.now + " + interval_of("(n.ttl_ms + n.tombstone_ms)") + " AS remembered_until, ";
+/// Returns the select list for the end times of a claim's lease, TTL and tombstone period.
+std::string deadline_columns() {
+    return "c.now + " + interval_from_ms("n.lease_ms") + " AS lease_until, c.now + " + interval_from_ms("n.ttl_ms") +
+           " AS expires_at, c.now + " + interval_from_ms("(n.ttl_ms + n.tombstone_ms)") + " AS remembered_until, ";
 }
 
-/// The value of a column for a new life when `reborn`, else what the life that goes on already has.
-std::string unless_reborn(const std::string& reborn, const std::string& fresh, const std::string& kept) {
-    return "CASE WHEN " + reborn + " THEN " + fresh + " ELSE " + kept + " END";
+std::string case_when(const std::string& condition, const std::string& if_true, const std::string& if_false) {
+    return "CASE WHEN " + condition + " THEN " + if_true + " ELSE " + if_false + " END";
 }
 
-/// What a claim `n` makes of the row `old` that it takes (in the order of record_columns); `h` says when, whether a new
-/// life begins, and until when.
-std::string taken_row(const std::string& old) {
-    return unless_reborn("h.reborn", "h.now", old + ".created_at") + ", h.lease_until, " +
-           unless_reborn("h.reborn", "h.expires_at", old + ".expires_at") + ", " +
-           unless_reborn("h.reborn", "h.remembered_until", old + ".remembered_until") + ", " +
-           unless_reborn("h.reborn", "h.expires_at", old + ".due_at") + ", NULL::timestamptz, 0::int8, " +
-           unless_reborn("h.reborn", "1", old + ".attempt + 1") + ", 0, 0::int2, " + old +
-           ".id, n.owner, n.fingerprint, " + unless_reborn("h.reborn", "n.route", old + ".route") + ", '', n.trace_id";
+/// Returns the new values, in record_columns() order, for the row `old` when the claim `n` reclaims it. `h` supplies
+/// the times and whether the row has expired. An expired row is reset, and any other row starts its next attempt.
+std::string reclaimed_row(const std::string& old) {
+    return case_when("h.expired", "h.now", old + ".created_at") + ", h.lease_until, " +
+           case_when("h.expired", "h.expires_at", old + ".expires_at") + ", " +
+           case_when("h.expired", "h.remembered_until", old + ".remembered_until") + ", " +
+           case_when("h.expired", "h.expires_at", old + ".due_at") + ", NULL::timestamptz, 0::int8, " +
+           case_when("h.expired", "1", old + ".attempt + 1") + ", 0, 0::int2, " + old +
+           ".id, n.owner, n.fingerprint, " + case_when("h.expired", "n.route", old + ".route") + ", '', n.trace_id";
 }
 
 }  // namespace
 
 std::string claim_sql(const PgSql& sql, WithRequest with_request) {
-    // Keys that are there already cost a look at an index and nothing else: nothing is locked, written or flushed for
-    // them. What is to be said of them is decided by what `lookup` finds.
+    // An existing key costs only an index lookup, with no row lock, write or WAL flush. A separate `lookup` statement
+    // then determines the result for that key.
     const auto& older = sql.partitions().older;
-    std::string known;
-    for (const auto slot : older)
-        known.append(known.empty() ? "" : " UNION ALL ")
+    std::string existing;
+    for (const auto partition : older)
+        existing.append(existing.empty() ? "" : " UNION ALL ")
             .append("SELECT id FROM ")
-            .append(sql.records(slot))
+            .append(sql.records(partition))
             .append(" WHERE id = ANY ($1::bytea[])");
-    auto before = sql.gated_clock(number);
-    if (!older.empty()) before.append(", known AS MATERIALIZED (").append(known).append(")");
+    auto ctes = sql.rotation_guard_clock(sequence_parameter);
+    if (!older.empty()) ctes.append(", existing AS MATERIALIZED (").append(existing).append(")");
     std::string text = "INSERT INTO ";
     text.append(sql.records(sql.partitions().current)).append(" AS r (").append(record_columns());
-    text.append(") SELECT c.now, c.now + ").append(interval_of("n.lease_ms"));
-    text.append(", c.now + ").append(interval_of("n.ttl_ms"));
-    text.append(", c.now + ").append(interval_of("(n.ttl_ms + n.tombstone_ms)"));
-    text.append(", c.now + ").append(interval_of("n.ttl_ms"));
+    text.append(") SELECT c.now, c.now + ").append(interval_from_ms("n.lease_ms"));
+    text.append(", c.now + ").append(interval_from_ms("n.ttl_ms"));
+    text.append(", c.now + ").append(interval_from_ms("(n.ttl_ms + n.tombstone_ms)"));
+    text.append(", c.now + ").append(interval_from_ms("n.ttl_ms"));
     text.append(", NULL, 0, 1, 0, 0, n.id, n.owner, n.fingerprint, n.route, '', n.trace_id FROM clock c, ")
-        .append(claims());
-    text.append(" WHERE c.open");
-    if (!older.empty()) text.append(" AND NOT EXISTS (SELECT FROM known k WHERE k.id = n.id)");
+        .append(claim_rows());
+    text.append(" WHERE c.is_current");
+    if (!older.empty()) text.append(" AND NOT EXISTS (SELECT FROM existing k WHERE k.id = n.id)");
     text.append(" ORDER BY n.id ON CONFLICT (id) DO NOTHING RETURNING r.id, r.attempt, r.created_at");
-    return put_together(sql, before, text, with_request);
+    return build_claim_statement(sql, ctes, text, with_request);
 }
 
-std::string take_sql(const PgSql& sql, PartitionId slot, WithRequest with_request) {
-    const bool keeps = sql.partitions().rotates();  // as awaits_delivery() says
-    const auto* waits =
-        keeps ? "(r.state IN (0, 1) AND (r.id, r.created_at) IN (SELECT w.id, w.created_at FROM waiting w))" : "false";
-    const auto taken_at = [&](const char* now) {
-        const auto expired = "(" + is_expired("r", now) + " AND NOT " + waits + ")";
-        return std::pair(expired, takes("r", expired, "n.rules", "n.fingerprint", now));
+std::string reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) {
+    const bool stores_requests = sql.partitions().rotates();  // See awaits_delivery().
+    const auto* is_pending =
+        stores_requests ? "(r.state IN (0, 1) AND (r.id, r.created_at) IN (SELECT w.id, w.created_at FROM waiting w))"
+                        : "false";
+    const auto conditions_at = [&](const char* now) {
+        const auto expired = "(" + is_expired("r", now) + " AND NOT " + is_pending + ")";
+        return std::pair(expired, is_claimable("r", expired, "n.rules", "n.fingerprint", now));
     };
-    auto before = sql.gated_clock(number);
-    // Asked by itself: asked of each record the planner takes it for so dear that it would rather read whole tables.
-    if (keeps)
-        before.append(", waiting AS MATERIALIZED (SELECT q.id, q.created_at FROM ")
+    auto ctes = sql.rotation_guard_clock(sequence_parameter);
+    // Use a separate CTE. The planner overestimates the cost of a correlated subquery and would scan whole tables.
+    if (stores_requests)
+        ctes.append(", waiting AS MATERIALIZED (SELECT q.id, q.created_at FROM ")
             .append(sql.table("requests"))
             .append(" q WHERE q.id = ANY ($1::bytea[]) AND ")
-            .append(kept_waiting)
+            .append(acknowledged_and_pending)
             .append(")");
-    before.append(", ripe AS MATERIALIZED (SELECT r.id, n.place, c.now, ").append(until());
-    const auto [expired, takes_now] = taken_at("c.now");
-    before.append(expired).append(" AS reborn FROM clock c, ").append(claims());
-    before.append(" JOIN ").append(sql.records(slot)).append(" r ON r.id = n.id WHERE c.open AND ");
-    before.append(takes_now).append(" ORDER BY r.id").append(sql.lock("UPDATE", "r")).append(")");
+    ctes.append(", claimable AS MATERIALIZED (SELECT r.id, n.ordinal, c.now, ").append(deadline_columns());
+    const auto [expired, claimable] = conditions_at("c.now");
+    ctes.append(expired).append(" AS expired FROM clock c, ").append(claim_rows());
+    ctes.append(" JOIN ").append(sql.records(partition)).append(" r ON r.id = n.id WHERE c.is_current AND ");
+    ctes.append(claimable).append(" ORDER BY r.id").append(sql.lock("UPDATE", "r")).append(")");
     std::string text;
-    if (slot == sql.partitions().current) {
-        text.append("UPDATE ").append(sql.records(slot)).append(" r SET (").append(record_columns()).append(") = (");
-        text.append(taken_row("r")).append(") FROM ripe h JOIN ").append(claims());
-        text.append(" ON n.place = h.place WHERE r.id = h.id AND ");
-        text.append(taken_at("h.now").second).append(" RETURNING r.id, r.attempt, r.created_at");
-        return put_together(sql, before, text, with_request);
+    if (partition == sql.partitions().current) {
+        text.append("UPDATE ")
+            .append(sql.records(partition))
+            .append(" r SET (")
+            .append(record_columns())
+            .append(") = (");
+        text.append(reclaimed_row("r")).append(") FROM claimable h JOIN ").append(claim_rows());
+        text.append(" ON n.ordinal = h.ordinal WHERE r.id = h.id AND ");
+        text.append(conditions_at("h.now").second).append(" RETURNING r.id, r.attempt, r.created_at");
+        return build_claim_statement(sql, ctes, text, with_request);
     }
-    before.append(", gone AS (DELETE FROM ").append(sql.records(slot));
-    before.append(" r USING ripe h WHERE r.id = h.id RETURNING r.*)");
+    ctes.append(", deleted AS (DELETE FROM ").append(sql.records(partition));
+    ctes.append(" r USING claimable h WHERE r.id = h.id RETURNING r.*)");
     text.append("INSERT INTO ").append(sql.records(sql.partitions().current)).append(" AS r (");
-    text.append(record_columns()).append(") SELECT ").append(taken_row("g"));
-    text.append(" FROM gone g JOIN ripe h ON h.id = g.id JOIN ").append(claims());
-    text.append(" ON n.place = h.place RETURNING r.id, r.attempt, r.created_at");
-    return put_together(sql, before, text, with_request);
+    text.append(record_columns()).append(") SELECT ").append(reclaimed_row("g"));
+    text.append(" FROM deleted g JOIN claimable h ON h.id = g.id JOIN ").append(claim_rows());
+    text.append(" ON n.ordinal = h.ordinal RETURNING r.id, r.attempt, r.created_at");
+    return build_claim_statement(sql, ctes, text, with_request);
 }
 
 }  // namespace oncegate::store

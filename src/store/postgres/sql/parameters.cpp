@@ -40,7 +40,7 @@ class BatchParameters {
         query_.values.reserve(parameters_max);
     }
 
-    /// `element_bytes` is an estimate that sizes the buffer.
+    /// Appends an array parameter. `element_bytes` is the estimated size of one element, used to reserve the buffer.
     void array(PgType type, auto get, std::size_t element_bytes = 32) {
         PgArray elements(type, rows_.size(), rows_.size() * element_bytes);
         for (const auto& row : rows_) add_element(elements, std::invoke(get, row));
@@ -101,7 +101,7 @@ PgQuery claim_query(const std::string& sql, const std::vector<const Claim*>& ope
     query.int8([](auto* op) { return op->lease.count(); });
     query.int8([](auto* op) { return op->ttl.count(); });
     query.int8([](auto* op) { return op->tombstone.count(); });
-    query.int2([](auto* op) { return (op->refuse_tombstone ? 1 : 0) | (op->take_over_unknown ? 2 : 0); });
+    query.int2([](auto* op) { return (op->reject_tombstone ? 1 : 0) | (op->take_over_unknown ? 2 : 0); });
     query.scalar(number);
     query.array(PgType::text_array, [](auto* op) { return op->trace.trace(); });
     if (with_request == WithRequest::yes) {
@@ -145,9 +145,11 @@ PgQuery mark_unknown_query(const std::string& sql, const std::vector<const MarkU
     query.fencing_tokens();
     query.text(&MarkUnknown::reason);
     query.scalar(number);
-    query.bytea([](auto* op) { return op->back_to ? std::optional(op->back_to->owner) : std::nullopt; });
+    query.bytea(
+        [](auto* op) { return op->restore_attempt ? std::optional(op->restore_attempt->owner) : std::nullopt; });
     query.array(PgType::int4_array, [](auto* op) {
-        return op->back_to ? std::optional(static_cast<std::int32_t>(op->back_to->attempt)) : std::nullopt;
+        return op->restore_attempt ? std::optional(static_cast<std::int32_t>(op->restore_attempt->attempt))
+                                   : std::nullopt;
     });
     return query.take();
 }
@@ -196,11 +198,11 @@ PgQuery delete_record_query(const std::string& sql, const std::vector<const Dele
     query.text(&Delete::reason);
     query.scalar(number);
     // The statement compares this array with ANY, where a NULL element matches no record.
-    query.bytea([](auto* op) { return op->spares_waiting ? std::optional(op->id) : std::nullopt; });
+    query.bytea([](auto* op) { return op->unless_delivery_pending ? std::optional(op->id) : std::nullopt; });
     return query.take();
 }
 
-PgQuery query_of(const std::string& sql, std::vector<PgValue> values) {
+PgQuery make_query(const std::string& sql, std::vector<PgValue> values) {
     PgQuery query;
     query.sql = &sql;
     for (auto& value : values) {

@@ -1,5 +1,5 @@
 #pragma once
-// Statements with their parameters: many operations as the arrays that one statement works on (pure).
+// Binds operations to statements. Each array parameter has one element per operation.
 
 #include <string>
 #include <string_view>
@@ -13,8 +13,8 @@
 
 namespace oncegate::store {
 
-/// `sql` is `claim`, or a slot's `take`; `number` is that of the generations it was made for. With WithRequest::yes
-/// each claim brings one.
+/// Builds a query for a `claim` or `reclaim` statement. `number` is the sequence number of the partition set that the
+/// statement was generated for. With WithRequest::yes, every claim must have a request.
 PgQuery claim_query(const std::string& sql, const std::vector<const Claim*>& operations, std::int64_t number,
                     WithRequest with_request);
 PgQuery complete_query(const std::string& sql, const std::vector<const Complete*>& operations, std::int64_t number);
@@ -26,15 +26,15 @@ PgQuery put_chunk_query(const std::string& sql, const std::vector<const PutChunk
 PgQuery get_chunk_query(const std::string& sql, const std::vector<const GetChunk*>& operations);
 PgQuery delete_record_query(const std::string& sql, const std::vector<const Delete*>& operations, std::int64_t number);
 
-/// `sql` is one of lookup and verify.
+/// Builds a query for the `lookup` or `verify` statement.
 PgQuery ids_query(const std::string& sql, const std::vector<RecordId>& ids);
 
-/// Removes what earlier claims of these records have written.
+/// Builds a query that deletes the chunks written by previous owners of these records.
 PgQuery drop_old_chunks_query(const std::string& sql, const std::vector<const Claim*>& operations);
 
-/// A parameter that is no array.
+/// A scalar parameter.
 struct PgValue {
-    // NOLINTBEGIN(google-explicit-constructor): a list of values reads as what it is
+    // NOLINTBEGIN(google-explicit-constructor): implicit conversions keep parameter lists readable
     PgValue(std::int64_t number) : type(PgType::int8), bytes(pg_int8(number)) {}
     PgValue(milliseconds time) : PgValue(std::int64_t{time.count()}) {}
     PgValue(const RecordId& id) : type(PgType::bytea), bytes(id.begin(), id.end()) {}
@@ -47,9 +47,9 @@ struct PgValue {
     std::string bytes;
 
  private:
-    PgValue(PgType of, std::string value) : type(of), bytes(std::move(value)) {}
+    PgValue(PgType value_type, std::string value) : type(value_type), bytes(std::move(value)) {}
 };
-PgQuery query_of(const std::string& sql, std::vector<PgValue> values);
-inline PgQuery query_of(const std::string& sql) { return query_of(sql, {}); }
+PgQuery make_query(const std::string& sql, std::vector<PgValue> values);
+inline PgQuery make_query(const std::string& sql) { return make_query(sql, {}); }
 
 }  // namespace oncegate::store

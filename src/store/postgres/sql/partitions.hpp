@@ -1,6 +1,6 @@
 #pragma once
-// Which generation of records lies in which slot (pure). New keys go into the current generation; the older ones are
-// looked through before. store/README.md says why and what must hold.
+// The partition layout. A claim searches the older partitions and then inserts into the current one. See
+// store/README.md for the design and its invariants.
 
 #include <cstdint>
 #include <optional>
@@ -9,44 +9,45 @@
 
 namespace oncegate::store {
 
-/// One slot is a table of records and one of their responses.
+/// Identifies a partition, which consists of the tables records_N and responses_N.
 using PartitionId = int;
 
-/// The generations as they were at some time. `number` names that state: when it is still the greatest one in the
-/// database, `current` is where new keys go and no slot beside these holds a record.
+/// The partition layout at one point in time. `number` is the sequence number of the current partition and increases
+/// with each rotation. While it matches the database, new keys go into `current` and all records are in `current` or
+/// `older`.
 struct PartitionSet {
     std::int64_t number = 1;
     PartitionId current = 0;
-    std::vector<PartitionId> older;  ///< the youngest first; empty slots are left out
-    std::size_t slots = 1;
+    std::vector<PartitionId> older;  ///< newest first, excluding free partitions
+    std::size_t count = 1;
 
-    /// A schema with one slot (databases that keep their data in trees of their own) never turns: its records are
-    /// removed one by one.
-    bool rotates() const { return slots > 1; }
+    /// Returns false for the single-partition schema of distributed databases, where expired records are deleted
+    /// individually.
+    bool rotates() const { return count > 1; }
 
     friend bool operator==(const PartitionSet&, const PartitionSet&) = default;
 };
 
-/// A row of the table `generations`.
+/// A row of the `generations` table, which lists the partitions.
 struct PartitionRow {
-    PartitionId slot = 0;
-    std::int64_t number = 0;  ///< 0: empty
+    PartitionId partition = 0;
+    std::int64_t number = 0;  ///< the sequence number, or 0 if the partition is free
 };
 
-/// Nothing when no slot holds a generation, which a schema that was made by its migration cannot be.
+/// Builds the layout from `rows`. Returns nullopt if no partition is in use, which cannot happen in a valid schema.
 std::optional<PartitionSet> make_partition_set(std::vector<PartitionRow> rows);
 
-/// How many pages of a slot a survey looks at.
+/// The approximate number of pages that are sampled in each partition.
 inline constexpr std::int64_t sample_pages = 64;
 
-/// Where the tables are and what tells the time.
+/// Settings for generating SQL.
 struct SchemaOptions {
     std::string schema = "oncegate";
-    std::string clock_sql = "clock_timestamp()";  ///< the expression that tells the store's time
+    std::string clock_sql = "clock_timestamp()";  ///< the expression for the store's current time
 };
 
-/// Whether requests are kept beside the records that a statement works on (StoredRequest). Most records have none, and
-/// do not pay for a look at another table.
+/// Selects the variant of a statement that also writes stored requests. Most records have none, and the plain variant
+/// avoids accessing that table.
 enum class WithRequest : std::uint8_t { no, yes };
 
 }  // namespace oncegate::store

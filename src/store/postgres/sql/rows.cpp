@@ -54,25 +54,25 @@ PgRecordRow read_record_row(const PgResult& result, int row) {
     stored.created_ms = read_pg_ms(result, row, record_column::created_at);
     stored.lease_until_ms = read_pg_ms(result, row, record_column::lease_until);
     stored.expires_ms = read_pg_ms(result, row, record_column::expires_at);
-    stored.remembered_ms = read_pg_ms(result, row, record_column::remembered_until);
+    stored.tombstone_until_ms = read_pg_ms(result, row, record_column::remembered_until);
     if (!pg_is_null(result, row, record_column::completed_at))
         stored.completed_ms = read_pg_ms(result, row, record_column::completed_at);
     stored.reason = pg_bytes(result, row, record_column::reason);
     stored.upstream_committed = read_pg_bool(result, row, record_column::upstream_committed);
     stored.trace = read_trace(pg_bytes(result, row, record_column::trace_id));
     stored.awaits_delivery = read_pg_bool(result, row, record_column::awaits_delivery);
-    read.slot = static_cast<PartitionId>(read_pg_number(result, row, record_column::slot));
+    read.partition = static_cast<PartitionId>(read_pg_number(result, row, record_column::partition));
     read.now_ms = read_pg_ms(result, row, record_column::now);
     return read;
 }
 
 StoreResult<Record> read_record(const PgResult& result, int row, const StoredRecord& stored, core::State state) {
-    auto record = record_of(read_pg_id(result, row, record_column::id), stored, state);
-    if (!record) return not_applied(StoreError::Kind::unreadable, "the record's fingerprint cannot be read");
+    auto record = make_record(read_pg_id(result, row, record_column::id), stored, state);
+    if (!record) return not_applied(StoreError::Kind::unreadable, "cannot decode the record's fingerprint");
     record->now_ms = read_pg_ms(result, row, record_column::now);
     if (state != core::State::completed) return std::move(*record);
     auto response = decode_head(pg_bytes(result, row, record_column::head));
-    if (!response) return not_applied(StoreError::Kind::unreadable, "the recorded response cannot be read");
+    if (!response) return not_applied(StoreError::Kind::unreadable, "cannot decode the recorded response");
     response->body = pg_bytes(result, row, record_column::body);
     response->chunks = static_cast<std::uint32_t>(read_pg_number(result, row, record_column::chunks));
     response->body_bytes = static_cast<std::uint64_t>(read_pg_number(result, row, record_column::body_bytes));
@@ -80,12 +80,12 @@ StoreResult<Record> read_record(const PgResult& result, int row, const StoredRec
     return std::move(*record);
 }
 
-Claimed read_claimed(const PgResult& result, int row, ClaimDecision granted) {
+Claimed read_claimed(const PgResult& result, int row, ClaimDecision decision) {
     Claimed claimed;
     claimed.attempt = static_cast<std::uint32_t>(read_pg_number(result, row, claim_column::attempt));
     claimed.took_over = claimed.attempt > 1;
-    // Of a record that was there, only the one that was past its expiry begins again with the first attempt.
-    claimed.after_expiry = granted != ClaimDecision::fresh && claimed.attempt == 1;
+    // A reclaimed record restarts at attempt 1 only if it had expired.
+    claimed.after_expiry = decision != ClaimDecision::fresh && claimed.attempt == 1;
     claimed.created_ms = read_pg_ms(result, row, claim_column::created_at);
     return claimed;
 }
@@ -96,7 +96,7 @@ StoreResult<PartitionSet> read_partitions(const PgResult& result) {
         rows.push_back({static_cast<PartitionId>(read_pg_number(result, row, 0)), read_pg_number(result, row, 1)});
     auto partitions = make_partition_set(std::move(rows));
     if (partitions) return std::move(*partitions);
-    return not_applied(StoreError::Kind::unreachable, "the table of generations is empty");
+    return not_applied(StoreError::Kind::unreachable, "table 'generations' lists no active partition");
 }
 
 Invalidations read_invalidations(const PgResult& result) {

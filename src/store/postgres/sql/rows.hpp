@@ -1,5 +1,5 @@
 #pragma once
-// Rows of results as the rules' values (pure).
+// Decodes PostgreSQL result rows into store types.
 
 #include <optional>
 
@@ -10,10 +10,10 @@
 
 namespace oncegate::store {
 
-/// A row of `lookup`: where it lies, and the time at which the database read it.
+/// A `lookup` row: the record, its partition and the store's time at the read.
 struct PgRecordRow {
     StoredRecord row;
-    PartitionId slot = 0;
+    PartitionId partition = 0;
     std::int64_t now_ms = 0;
 };
 
@@ -22,20 +22,20 @@ OwnerToken read_pg_owner(const PgResult& result, int row, int column);
 
 PgRecordRow read_record_row(const PgResult& result, int row);
 
-/// The record that a `lookup` row is at `state`, or a fault (refused) when its stored bytes cannot be read.
+/// Decodes a `lookup` row into a record with the effective state `state`. Fails as `unreadable` if the data is corrupt.
 StoreResult<Record> read_record(const PgResult& result, int row, const StoredRecord& stored, core::State state);
 
-/// What a granted claim is told.
-Claimed read_claimed(const PgResult& result, int row, ClaimDecision granted);
+/// Decodes the result of a successful claim.
+Claimed read_claimed(const PgResult& result, int row, ClaimDecision decision);
 
 std::int64_t read_pg_number(const PgResult& result, int row, int column);
 std::int64_t read_pg_ms(const PgResult& result, int row, int column);
 bool read_pg_bool(const PgResult& result, int row, int column);
 
-/// The generations that the rows of partitions_sql tell of; a fault when there is none.
+/// Decodes the result of partitions_sql(). Fails if no partition is in use.
 StoreResult<PartitionSet> read_partitions(const PgResult& result);
 
-/// The rows of invalidations_sql.
+/// Decodes the result of invalidations_sql().
 Invalidations read_invalidations(const PgResult& result);
 
 }  // namespace oncegate::store

@@ -1,5 +1,6 @@
 #pragma once
-// What this process knows of the generations of one database, shared by all its connections. Thread-safe.
+// Caches the partition layout of one database and the SQL generated for it. All connections share the cache.
+// Thread-safe.
 
 #include <map>
 #include <memory>
@@ -11,8 +12,8 @@
 
 namespace oncegate::store {
 
-/// The generations as they were when somebody last looked, and the statements for them. `statements` lives as long as
-/// the StatementCache it came from: prepared statements are known by the place of their text.
+/// A partition layout and its statements. `statements` stays valid for the lifetime of the StatementCache, because
+/// connections identify prepared statements by the address of their SQL text.
 struct PartitionSnapshot {
     PartitionSet partitions;
     const PgStatements* statements = nullptr;
@@ -20,27 +21,27 @@ struct PartitionSnapshot {
 
 class StatementCache {
  public:
-    explicit StatementCache(SchemaOptions naming);
+    explicit StatementCache(SchemaOptions schema_options);
 
-    /// Null before the first look.
+    /// Returns the latest snapshot, or null before the first update().
     std::shared_ptr<const PartitionSnapshot> latest() const;
 
-    /// What somebody has just read becomes the latest view.
-    std::shared_ptr<const PartitionSnapshot> learn(const PartitionSet& partitions);
+    /// Makes `partitions` the latest layout and returns its snapshot.
+    std::shared_ptr<const PartitionSnapshot> update(const PartitionSet& partitions);
 
     const std::string& partitions_text() const { return partitions_text_; }
     const std::string& invalidations_text() const { return invalidations_text_; }
 
  private:
-    using Arrangement = std::pair<PartitionId, std::vector<PartitionId>>;
+    using Layout = std::pair<PartitionId, std::vector<PartitionId>>;
 
-    SchemaOptions naming_;
+    SchemaOptions schema_options_;
     std::string partitions_text_;
     std::string invalidations_text_;
     mutable std::mutex mutex_;
     std::shared_ptr<const PartitionSnapshot> latest_;
-    /// By which slot is current and which are older, never forgotten: the slots take turns, so there are only so many.
-    std::map<Arrangement, std::unique_ptr<const PgStatements>> statements_;
+    /// Entries are never evicted. Partitions are reused, so the number of layouts is bounded.
+    std::map<Layout, std::unique_ptr<const PgStatements>> statements_;
 };
 
 }  // namespace oncegate::store

@@ -5,8 +5,8 @@
 
 namespace oncegate::store {
 
-PgStatements::PgStatements(const SchemaOptions& naming, const PartitionSet& partitions) {
-    const PgSql sql(naming, partitions);
+PgStatements::PgStatements(const SchemaOptions& schema_options, const PartitionSet& partitions) {
+    const PgSql sql(schema_options, partitions);
     claim = claim_sql(sql, WithRequest::no);
     claim_with_request = claim_sql(sql, WithRequest::yes);
     lookup = lookup_sql(sql);
@@ -14,25 +14,25 @@ PgStatements::PgStatements(const SchemaOptions& naming, const PartitionSet& part
     verify = verify_sql(sql);
     drop_old_chunks = drop_old_chunks_sql(sql);
     delete_record = delete_record_sql(sql);
-    for (const auto slot : sql.live()) {
-        auto& one = slots[slot];
-        one.take = take_sql(sql, slot, WithRequest::no);
-        one.take_with_request = take_sql(sql, slot, WithRequest::yes);
-        one.complete = complete_sql(sql, slot, WithRequest::no);
-        one.complete_with_request = complete_sql(sql, slot, WithRequest::yes);
-        one.release = release_sql(sql, slot, WithRequest::no);
-        one.release_with_request = release_sql(sql, slot, WithRequest::yes);
-        one.mark_unknown = mark_unknown_sql(sql, slot);
-        one.renew = renew_sql(sql, slot);
-        one.put_chunk = put_chunk_sql(sql, slot);
+    for (const auto partition : sql.live()) {
+        auto& statements = by_partition[partition];
+        statements.reclaim = reclaim_sql(sql, partition, WithRequest::no);
+        statements.reclaim_with_request = reclaim_sql(sql, partition, WithRequest::yes);
+        statements.complete = complete_sql(sql, partition, WithRequest::no);
+        statements.complete_with_request = complete_sql(sql, partition, WithRequest::yes);
+        statements.release = release_sql(sql, partition, WithRequest::no);
+        statements.release_with_request = release_sql(sql, partition, WithRequest::yes);
+        statements.mark_unknown = mark_unknown_sql(sql, partition);
+        statements.renew = renew_sql(sql, partition);
+        statements.put_chunk = put_chunk_sql(sql, partition);
         if (partitions.rotates()) {
-            one.sample = sample_sql(sql, slot);
-            one.count_open = count_open_sql(sql, slot);
+            statements.sample = sample_sql(sql, partition);
+            statements.count_open = count_open_sql(sql, partition);
         }
-        if (slot != partitions.current) one.move_live_rows = move_live_rows_sql(sql, slot);
-        one.pages = pages_sql(sql, slot);
-        one.list_by_place = list_by_place_sql(sql, slot);
-        one.list_by_id = list_by_id_sql(sql, slot);
+        if (partition != partitions.current) statements.move_live_rows = move_live_rows_sql(sql, partition);
+        statements.pages = pages_sql(sql, partition);
+        statements.list_by_ctid = list_by_ctid_sql(sql, partition);
+        statements.list_by_id = list_by_id_sql(sql, partition);
     }
     commands = {dequeue_due_sql(sql),  find_scan_bound_sql(sql),   reschedule_sql(sql),      drop_request_sql(sql),
                 find_request_sql(sql), list_dead_letters_sql(sql), get_entity_lock_sql(sql), is_running_sql(sql),
@@ -47,16 +47,17 @@ PgStatements::PgStatements(const SchemaOptions& naming, const PartitionSet& part
     become_leader = become_leader_sql(sql);
 }
 
-std::string partitions_sql(const SchemaOptions& naming) {
-    return "SELECT slot, number FROM " + PgSql(naming, {}).table("generations");
+std::string partitions_sql(const SchemaOptions& schema_options) {
+    return "SELECT slot, number FROM " + PgSql(schema_options, {}).table("generations");
 }
 
-std::string invalidations_sql(const SchemaOptions& naming) {
-    // Of a range the planner expects few rows, of one bound alone a third of the table, which it would scan.
-    const PgSql sql(naming, {});
+std::string invalidations_sql(const SchemaOptions& schema_options) {
+    // The redundant upper bound makes the planner use the index. With only a lower bound, it expects a third of the
+    // table to match and scans all of it.
+    const PgSql sql(schema_options, {});
     return "SELECT " + sql.now() + ", v.version, w.id, w.at FROM (SELECT coalesce(max(version), 0)::int8 FROM " +
            sql.table("schema_migrations") + ") AS v(version) LEFT JOIN (SELECT id, at FROM " + sql.table("withdrawn") +
-           " WHERE at > (SELECT " + sql.now() + ") - " + interval_of(std::to_string(invalidation_window.count())) +
+           " WHERE at > (SELECT " + sql.now() + ") - " + interval_from_ms(std::to_string(invalidation_window.count())) +
            " AND at < timestamptz '9999-01-01' LIMIT " + std::to_string(invalidations_listed_max + 1) + ") w ON true";
 }
 

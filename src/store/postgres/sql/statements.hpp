@@ -1,7 +1,7 @@
 #pragma once
-// The SQL of the data path (pure; sql/parameters fills in the parameters). Every statement can be a transaction of its
-// own, works on many records at once, and locks rows in the order of their ids, so that two instances cannot deadlock.
-// No session state is used: any pooler will do.
+// The SQL statements of the PostgreSQL backend; sql/parameters binds their parameters. Each batch statement can run as
+// its own transaction, handles many records, and locks rows in ID order to avoid deadlocks. No statement depends on
+// session state, so any connection pooler works.
 
 #include <cstdint>
 #include <map>
@@ -11,10 +11,10 @@
 
 namespace oncegate::store {
 
-/// The statements that work on the records of one slot.
+/// The statements that work on one partition.
 struct PartitionStatements {
-    std::string take;  ///< claims of records that are there: taken over, or expired; columns: claim_column
-    std::string take_with_request;
+    std::string reclaim;  ///< claims expired or `unknown` records; returns claim_column
+    std::string reclaim_with_request;
     std::string complete;
     std::string complete_with_request;
     std::string release;
@@ -22,71 +22,71 @@ struct PartitionStatements {
     std::string mark_unknown;
     std::string renew;
     std::string put_chunk;
-    std::string sample;          ///< a sample of the slot; one row: sample_column
-    std::string count_open;      ///< one step of a count; one row: open_column
-    std::string move_live_rows;  ///< one step through an older slot; one row: move_column
-    std::string pages;           ///< how many the slot's records take
-    std::string list_by_place;   ///< columns: record_column, and the row's place as text
-    std::string list_by_id;      ///< likewise; the place is empty
+    std::string sample;          ///< returns one row of sample_column
+    std::string count_open;      ///< counts unfinished records in a page range; returns one row of open_column
+    std::string move_live_rows;  ///< moves live records out of a page range; returns one row of move_column
+    std::string pages;           ///< returns the number of pages in the record table
+    std::string list_by_ctid;    ///< returns record_column, including the ctid as text
+    std::string list_by_id;      ///< returns record_column with an empty ctid
 };
 
-/// One for each command, or for each of its steps (postgres/commands).
+/// The statements that postgres/commands uses.
 struct PgCommandStatements {
-    std::string dequeue_due;      ///< columns: due_column
-    std::string find_scan_bound;  ///< a time, or no row
+    std::string dequeue_due;      ///< returns due_column
+    std::string find_scan_bound;  ///< returns a timestamp or no row
     std::string reschedule;
     std::string drop_request;
-    std::string find_request;       ///< columns: request_column
-    std::string list_dead_letters;  ///< columns: request_column
-    std::string get_entity_lock;    ///< sequence, holder
-    std::string is_running;         ///< whether
+    std::string find_request;       ///< returns request_column
+    std::string list_dead_letters;  ///< returns request_column
+    std::string get_entity_lock;    ///< returns the sequence and the holder
+    std::string is_running;         ///< returns a boolean
     std::string lock_entity;
     std::string advance_sequence;
     std::string put_checkpoint;
-    std::string get_checkpoint;  ///< name, state
+    std::string get_checkpoint;  ///< returns the name and the state
 };
 
-/// Statement texts for one state of the generations. What inserts into the current generation, or prolongs a record,
-/// does nothing when the generations have moved on since; what finds nothing may have looked in the wrong place then,
-/// and says so by the number that it returns. What a schema of this shape never needs is empty: one that turns has no
-/// `reap`, one that does not has nothing of the keeper's.
+/// The statements for one partition layout. After a rotation, statements that insert a record or extend its lifetime
+/// have no effect. Reads return the current sequence number, so the caller can detect that they may have missed a
+/// record. `reap` is empty if the schema has several partitions, and the partition maintenance statements are empty if
+/// it has only one.
 struct PgStatements {
-    PgStatements(const SchemaOptions& naming, const PartitionSet& partitions);
+    PgStatements(const SchemaOptions& schema_options, const PartitionSet& partitions);
 
-    std::string claim;  ///< new keys alone; columns: claim_column
+    std::string claim;  ///< claims new keys only; returns claim_column
     std::string claim_with_request;
-    std::string lookup;     ///< columns: record_column
-    std::string get_chunk;  ///< columns: chunk_column
-    std::string verify;     ///< columns: verify_column
+    std::string lookup;     ///< returns record_column
+    std::string get_chunk;  ///< returns chunk_column
+    std::string verify;     ///< returns verify_column
     std::string drop_old_chunks;
-    std::string delete_record;  ///< columns: delete_column
-    std::map<PartitionId, PartitionStatements> slots;
+    std::string delete_record;  ///< returns delete_column
+    std::map<PartitionId, PartitionStatements> by_partition;
     PgCommandStatements commands;
-    std::string rotate;         ///< one row, true when the next generation has begun
-    std::string truncate;       ///< one row, true when the slot is empty now
-    std::string reap;           ///< a schema that does not turn; one row: reap_column
-    std::string reap_chunks;    ///< a schema that turns; one row: their number
-    std::string become_leader;  ///< the time, when we are the one who looks after the generations; else no row
+    std::string rotate;         ///< returns true if the partitions were rotated
+    std::string truncate;       ///< returns true if the partition was truncated
+    std::string reap;           ///< for a single partition; returns one row of reap_column
+    std::string reap_chunks;    ///< for rotating partitions; returns the number of chunks deleted
+    std::string become_leader;  ///< returns the time if this instance is the maintenance leader, otherwise no row
 };
 
-/// slot, number. Not part of PgStatements, which are made from what it says.
-std::string partitions_sql(const SchemaOptions& naming);
+/// Returns a query for the ID and sequence number of each partition. Its result is needed to build PgStatements.
+std::string partitions_sql(const SchemaOptions& schema_options);
 
-/// What operators took away of late: at least one row, whose id is null when there is nothing; columns:
-/// invalidation_column. No state of the generations matters to it.
-std::string invalidations_sql(const SchemaOptions& naming);
+/// Returns a query for the recent invalidations (invalidation_column). If there are none, it yields one row with a null
+/// ID. The query is independent of the partition layout.
+std::string invalidations_sql(const SchemaOptions& schema_options);
 
-/// What `claim` and `take` return for each record they took.
+/// The result columns of `claim` and `reclaim`, with one row per successful claim.
 namespace claim_column {
 enum : int { id, attempt, created_at };
 }
 
-/// What `lookup` returns: at least one row, whose id is null when nothing was found.
+/// The result columns of `lookup`. If no record is found, there is one row with a null ID.
 namespace record_column {
 enum : int {
     number,
     now,
-    slot,
+    partition,
     id,
     route,
     state,
@@ -106,26 +106,26 @@ enum : int {
     body_bytes,
     head,
     body,
-    place,  ///< where records are listed
+    ctid,  ///< only in listings
 };
 }
 
-/// What `verify` returns: at least one row, likewise.
+/// The result columns of `verify`. If no record is found, there is one row with a null ID.
 namespace verify_column {
-enum : int { number, slot, id, owner, attempt, state, reason, upstream_committed };
+enum : int { number, partition, id, owner, attempt, state, reason, upstream_committed };
 }
 
-/// What `get_chunk` returns: at least one row, likewise.
+/// The result columns of `get_chunk`. If no chunk is found, there is one row with a null ID.
 namespace chunk_column {
 enum : int { number, id, bytes };
 }
 
-/// What `dequeue_due` returns for each request.
+/// The result columns of `dequeue_due`.
 namespace due_column {
 enum : int { id, created_at, route, tries, entity, sequence, head, body };
 }
 
-/// What is said of a kept request.
+/// The result columns of `find_request` and `list_dead_letters`.
 namespace request_column {
 enum : int { id, created_at, route, tries, dead_lettered, due_at, reason, maybe_executed, missing_route_count };
 }
@@ -134,34 +134,35 @@ namespace invalidation_column {
 enum : int { now, version, id, at };
 }
 
-/// What `withdraw` returns for each note it left, and, without a time, for each record whose request is spared.
+/// The result columns of `delete_record`. There is one row per invalidation written, and a row with a null `at` for
+/// each record that was skipped because it awaits delivery.
 namespace delete_column {
 enum : int { id, at };
 }
 
-/// What `reap` returns.
+/// The result columns of `reap`.
 namespace reap_column {
 enum : int { records, more };
 }
 
-/// What a step of `carry` returns: whether it was done at all, the records that were expired, those carried over.
+/// The result columns of `move_live_rows`: whether the step ran, and the numbers of expired and moved records.
 namespace move_column {
-enum : int { done, gone, carried };
+enum : int { done, expired, moved };
 }
 
-/// What a step of `count_open` returns: the records whose outcome is open, and how many of them are unknown outcomes.
+/// The result columns of `count_open`: the number of unfinished records, and how many of those are unknown.
 namespace open_column {
 enum : int { open, unknown };
 }
 
-/// What `survey` returns. The counts are of about sample_pages of the pages, drawn by chance.
+/// The result columns of `sample`. The counts cover about sample_pages randomly chosen pages.
 namespace sample_column {
 enum : int {
     number,
-    slot,
-    age_ms,  ///< since the generation began
+    partition,
+    age_ms,  ///< time since the partition became current
     pages,
-    life_ms,  ///< how long nine in ten of its records are to live
+    ttl_ms,  ///< the 90th percentile of the record TTLs
     in_flight,
     unknown,
     completed,

@@ -1,4 +1,4 @@
-// PostgreSQL's binary forms, against bytes written down from its protocol documentation (array_recv, timestamptz_recv).
+// Tests PostgreSQL's binary formats against handwritten bytes (see array_recv and timestamptz_recv in PostgreSQL).
 #include "store/postgres/client/binary.hpp"
 
 #include "support/catch.hpp"
@@ -11,7 +11,7 @@ std::string bytes(const char (&literal)[size]) {
     return std::string(literal, size - 1);
 }
 
-TEST_CASE("an array of bytea has one dimension counted from one") {
+TEST_CASE("a bytea array is encoded with one dimension and a lower bound of 1") {
     PgArray array(PgType::bytea_array, 2, 3);
     array.add(std::string_view("ab"));
     array.add(std::string_view(""));
@@ -20,27 +20,27 @@ TEST_CASE("an array of bytea has one dimension counted from one") {
                                 "ab\0\0\0\0"));
 }
 
-TEST_CASE("a null is a length of minus one") {
+TEST_CASE("a null element is encoded with length -1") {
     PgArray array(PgType::text_array, 1, 0);
     array.add_null();
     CHECK(array.take() == bytes("\0\0\0\1\0\0\0\1\0\0\0\x19\0\0\0\1\0\0\0\1\xFF\xFF\xFF\xFF"));
 }
 
-TEST_CASE("an empty array has no dimension") {
+TEST_CASE("an empty array is encoded with zero dimensions") {
     CHECK(PgArray(PgType::int4_array, 0, 0).take() == bytes("\0\0\0\0\0\0\0\1\0\0\0\x17"));
 }
 
-TEST_CASE("integers are big-endian of their type's size") {
-    PgArray two(PgType::int2_array, 1, 2);
-    two.add(std::int16_t{-2});
-    CHECK(two.take() == bytes("\0\0\0\1\0\0\0\1\0\0\0\x15\0\0\0\1\0\0\0\1\0\0\0\2\xFF\xFE"));
-    PgArray eight(PgType::int8_array, 1, 8);
-    eight.add(std::int64_t{258});
-    CHECK(eight.take() == bytes("\0\0\0\1\0\0\0\1\0\0\0\x14\0\0\0\1\0\0\0\1\0\0\0\x08\0\0\0\0\0\0\1\2"));
+TEST_CASE("integers are encoded big-endian with the width of their type") {
+    PgArray int2_values(PgType::int2_array, 1, 2);
+    int2_values.add(std::int16_t{-2});
+    CHECK(int2_values.take() == bytes("\0\0\0\1\0\0\0\1\0\0\0\x15\0\0\0\1\0\0\0\1\0\0\0\2\xFF\xFE"));
+    PgArray int8_values(PgType::int8_array, 1, 8);
+    int8_values.add(std::int64_t{258});
+    CHECK(int8_values.take() == bytes("\0\0\0\1\0\0\0\1\0\0\0\x14\0\0\0\1\0\0\0\1\0\0\0\x08\0\0\0\0\0\0\1\2"));
     CHECK(pg_int8(258) == bytes("\0\0\0\0\0\0\1\2"));
 }
 
-TEST_CASE("integers of every size are read with their sign") {
+TEST_CASE("integers of every width are decoded as signed values") {
     CHECK(read_pg_integer(bytes("\1")) == 1);
     CHECK(read_pg_integer(bytes("\xFF\xFE")) == -2);
     CHECK(read_pg_integer(bytes("\0\0\1\0")) == 256);
@@ -54,7 +54,7 @@ TEST_CASE("a timestamp counts microseconds from the year 2000") {
     CHECK(read_pg_time_ms(pg_int8(-1'000)) == 946'684'799'999);
 }
 
-TEST_CASE("text for people keeps what UTF-8 can say and nothing that a database refuses") {
+TEST_CASE("pg_text preserves valid UTF-8 and replaces NUL and invalid bytes") {
     CHECK(pg_text("plain \xE2\x82\xAC") == "plain \xE2\x82\xAC");
     CHECK(pg_text(bytes("a\0b")) == "a?b");
     CHECK(pg_text("\xFFx\xC3") == "?x?");

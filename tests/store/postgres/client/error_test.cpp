@@ -1,4 +1,4 @@
-// What SQLSTATEs mean for operations (PostgreSQL manual, appendix A).
+// Tests the classification of SQLSTATE codes (PostgreSQL manual, appendix A).
 #include "store/postgres/client/error.hpp"
 
 #include "support/catch.hpp"
@@ -8,11 +8,11 @@ namespace {
 
 struct Case {
     const char* sqlstate;
-    RecoveryAction remedy;
+    RecoveryAction action;
     StoreError::Kind kind;
 };
 
-TEST_CASE("every class of error has its remedy and its fault") {
+TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
     const Case cases[] = {
         {"40001", RecoveryAction::retry, StoreError::Kind::unreachable},
         {"40P01", RecoveryAction::retry, StoreError::Kind::unreachable},
@@ -22,30 +22,30 @@ TEST_CASE("every class of error has its remedy and its fault") {
         {"57P03", RecoveryAction::reconnect, StoreError::Kind::unreachable},
         {"25006", RecoveryAction::reconnect, StoreError::Kind::unreachable},
         {"08006", RecoveryAction::reconnect, StoreError::Kind::unreachable},
-        {"22021", RecoveryAction::run_singly, StoreError::Kind::refused},
-        {"23514", RecoveryAction::run_singly, StoreError::Kind::refused},
-        {"54000", RecoveryAction::run_singly, StoreError::Kind::refused},
-        {"57014", RecoveryAction::give_up, StoreError::Kind::timeout},
-        {"55P03", RecoveryAction::give_up, StoreError::Kind::timeout},
-        {"42P01", RecoveryAction::give_up, StoreError::Kind::unreachable},
-        {"42501", RecoveryAction::give_up, StoreError::Kind::unreachable},
-        {"53100", RecoveryAction::give_up, StoreError::Kind::unreachable},
-        {"XX000", RecoveryAction::give_up, StoreError::Kind::unreachable},
-        {"", RecoveryAction::give_up, StoreError::Kind::unreachable},
+        {"22021", RecoveryAction::run_individually, StoreError::Kind::rejected},
+        {"23514", RecoveryAction::run_individually, StoreError::Kind::rejected},
+        {"54000", RecoveryAction::run_individually, StoreError::Kind::rejected},
+        {"57014", RecoveryAction::fail, StoreError::Kind::timeout},
+        {"55P03", RecoveryAction::fail, StoreError::Kind::timeout},
+        {"42P01", RecoveryAction::fail, StoreError::Kind::unreachable},
+        {"42501", RecoveryAction::fail, StoreError::Kind::unreachable},
+        {"53100", RecoveryAction::fail, StoreError::Kind::unreachable},
+        {"XX000", RecoveryAction::fail, StoreError::Kind::unreachable},
+        {"", RecoveryAction::fail, StoreError::Kind::unreachable},
     };
-    for (const auto& [sqlstate, remedy, kind] : cases) {
+    for (const auto& [sqlstate, action, kind] : cases) {
         CAPTURE(sqlstate);
-        CHECK(recovery_action(sqlstate) == remedy);
-        const auto fault = to_store_error(PgError{sqlstate, "message"});
-        CHECK(fault.kind == kind);
-        CHECK(fault.certainty == StoreError::Certainty::not_applied);
-        CHECK(fault.detail.find("message") == 0);
+        CHECK(recovery_action(sqlstate) == action);
+        const auto error = to_store_error(PgError{sqlstate, "message"});
+        CHECK(error.kind == kind);
+        CHECK(error.certainty == StoreError::Certainty::not_applied);
+        CHECK(error.detail.find("message") == 0);
     }
 }
 
-TEST_CASE("a missing table says which command makes it") {
+TEST_CASE("the error for a missing table suggests running oncegate migrate") {
     CHECK(to_store_error(PgError{"42P01", "no table"}).detail.find("oncegate migrate") != std::string::npos);
-    CHECK(to_store_error(PgError{"42501", "no right"}).detail.find("oncegate migrate") == std::string::npos);
+    CHECK(to_store_error(PgError{"42501", "permission denied"}).detail.find("oncegate migrate") == std::string::npos);
 }
 
 }  // namespace

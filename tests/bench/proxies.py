@@ -1,0 +1,31 @@
+"""Starts Oncegate with the benchmark configuration."""
+
+import os
+
+from cases import wrk
+from harness.proxy import Oncegate
+
+INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are recorded.
+
+
+class Proxy:
+    """Oncegate with a keyed route (POST /pay) and a pass-through route. Like Nginx, it has `pid`, `port` and `stop`."""
+
+    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h"):
+        self._proxy = Oncegate(directory, {
+            "server": {"threads": threads}, "store": store, "log": {"file": os.devnull},
+            "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
+            "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay"}, "upstream": "app",
+                        "idempotency": {"scope": ["route"], "ttl": ttl}},
+                       {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}, name).start()
+        self.port, self.stop, self.metric = self._proxy.port, self._proxy.stop, self._proxy.metric
+
+    @property
+    def pid(self):
+        return self._proxy.process.pid
+
+    def record_keys(self, prefix, keys):
+        """Creates the records that the load.lua mode `replay PREFIX KEYS` requests."""
+        seconds = INITIAL_SECONDS
+        while wrk(self.port, 32, seconds, ["replay", prefix, keys])["requests"] < keys:
+            seconds *= 2

@@ -1,0 +1,249 @@
+"""The system under test: a database, proxies and an upstream, connected through relays that can fail.
+
+Each fault kind has a method of the same name that injects the fault and returns a function that reverts it."""
+
+import contextlib
+import shutil
+import signal
+import tempfile
+
+import plan as plans
+from harness.blocked import locked_sqlite
+from harness.cases import SANITIZER_MARKERS
+from harness.offset_clock import OffsetClock
+from harness.ports import free_port
+from harness.postgres import NO_FSYNC, Postgres, shared_postgres
+from harness.proxy import Oncegate
+from harness.waiting import wait_until
+from relay import Relay
+from upstream import PlannedUpstream
+
+DISK_SIZE = "400M"
+HOUR = 3600
+
+
+class Cluster:
+    def __init__(self, plan, history, environment=None):
+        self._cleanup = contextlib.ExitStack()
+        self._directory = tempfile.mkdtemp(prefix="oncegate-chaos-")
+        self._cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
+        self._undo = {}
+        self._down = set()  # Indexes of the proxies that are known to be down.
+        self._crashes = []
+        self.skipped_faults = []
+        try:
+            self.upstream = PlannedUpstream(plan, history)
+            self._cleanup.callback(self.upstream.stop)
+            self._databases = self._make_databases(plan)
+            self._clocks, self._upstream_links, self._store_links, self.proxies = [], [], [], []
+            for number in range(plan.instances):
+                self._add_proxy(number, plan.mode, environment or {})
+            for proxy in self.proxies:
+                proxy.wait_for_start("ready")
+        except BaseException:
+            self.close()
+            raise
+
+    def _make_databases(self, plan):
+        if plan.store == "sqlite":
+            return []
+        if plan.store == "postgres" and "disk full" not in plan.kinds():
+            primary = shared_postgres()
+        else:
+            primary = self._make_database(plan)
+            self._cleanup.callback(primary.remove)
+            primary.start()
+        self._database_name = primary.new_database().rpartition("/")[2]
+        if plan.store != "failover":
+            return [primary]
+        standby = Postgres([*NO_FSYNC, "wal_retrieve_retry_interval=100ms"], standby_of=primary)
+        self._cleanup.callback(standby.remove)
+        standby.start()
+        primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = 'standby'")
+        primary.sql("postgres", "SELECT pg_reload_conf()")
+        wait_until(lambda: primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
+                   "a synchronous standby")
+        return [primary, standby]
+
+    def _make_database(self, plan):
+        if "disk full" in plan.kinds():
+            try:
+                return Postgres(NO_FSYNC, disk_size=DISK_SIZE)
+            except OSError as error:
+                self.skipped_faults.append(f"skipped fault 'disk full': cannot mount a temporary file system ({error})")
+        return Postgres(NO_FSYNC)
+
+    def _add_proxy(self, number, mode, environment):
+        clock = OffsetClock(self._directory, f"proxy{number}")
+        upstream = Relay(self.upstream.port)
+        stores = [Relay(database.port) for database in self._databases]
+        proxy = Oncegate(self._directory, self._config(mode, upstream, stores), f"proxy{number}",
+                         {**environment, **clock.environment})
+        proxy.port, proxy.admin_port = free_port(), free_port()  # The ports must not change across restarts.
+        self._cleanup.callback(self._kill_if_running, proxy)
+        self._clocks.append(clock)
+        self._upstream_links.append(upstream)
+        self._store_links.append(stores)
+        self.proxies.append(proxy.start("spawned"))
+
+    def _store_url(self, stores):
+        if not stores:
+            return f"sqlite:{self._directory}/records.db"
+        hosts = ",".join(f"127.0.0.1:{link.port}" for link in stores)
+        return f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"
+
+    def _config(self, mode, upstream, stores):
+        # The small pool makes claimed requests wait for a connection, so a paused proxy has unsent requests when it
+        # resumes.
+        timeouts = {"connect": "3s", "response": f"{round(plans.UPSTREAM_TIMEOUT_SECONDS * 1000)}ms"}
+        policy = {"key": {"syntax": "any"}, "scope": ["route", "header:X-Tenant"],
+                  "lease": f"{round(plans.LEASE_SECONDS * 1000)}ms", "ttl": "1h"}
+        in_flight_rules = {"rejecting": {"action": "reject"}, "waiting": {"action": "wait", "wait": "500ms"}}
+        inbox = {"delivery": "async", "unknown_outcome": "retry",
+                 "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..1s"}}
+        probe = {"get": "/probe/{key}", "done": 201, "not_done": 404,
+                 "not_done_after": f"{round(plans.NOT_DONE_SECONDS * 1000)}ms"}
+        overrides = {"inbox": inbox, "ask": {"unknown_outcome": "ask", "ask": probe}}
+        routes = [{"name": f"{outcome}-{variant}", "match": {"methods": ["POST"], "path": f"/{outcome}/{variant}"},
+                   "upstream": "app",
+                   "idempotency": {**policy, **({} if outcome == "inbox" else {"in_flight": in_flight_rules[variant]}),
+                                   **overrides.get(outcome, {"unknown_outcome": outcome})}}
+                  for outcome in sorted(set(plans.MODES[mode].routes)) for variant in in_flight_rules]
+        return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
+                "store": {"url": self._store_url(stores), "timeout": "1s"},
+                "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
+                                      "pool": {"max_connections": 4}}},
+                "routes": routes}
+
+    # --- faults
+
+    def begin(self, fault):
+        """Injects the fault. The caller reverts it with end()."""
+        name = "_" + fault.kind.replace(" ", "_")
+        self._undo[fault] = getattr(self, name)(fault.target)
+
+    def end(self, fault):
+        self._undo.pop(fault)()
+
+    def _kill(self, index):
+        return self._take_down(index, self.proxies[index].kill)
+
+    def _stop(self, index):
+        self.proxies[index].process.send_signal(signal.SIGSTOP)
+        return lambda: self.proxies[index].process.send_signal(signal.SIGCONT)
+
+    def _restart(self, index):
+        return self._take_down(index, self.proxies[index].stop)
+
+    def _take_down(self, index, terminate):
+        self._detect_crashes()
+        self._down.add(index)
+        if error := terminate():  # A graceful shutdown failed.
+            self._crashes.append(error)
+
+        def start():
+            self.proxies[index].start("alive")
+            self._down.remove(index)
+
+        return start
+
+    def _reload(self, index):
+        self.proxies[index].process.send_signal(signal.SIGHUP)
+        return lambda: None
+
+    def _clock(self, index):
+        self._clocks[index].set_offset(HOUR if index % 2 else -HOUR)
+        return lambda: self._clocks[index].set_offset(0)
+
+    def _store_link_held(self, index):
+        return self._apply_all([(link.hold, link.release) for link in self._store_links[index]])
+
+    def _store_link_cut(self, index):
+        return self._apply_all([(link.cut, link.restore) for link in self._store_links[index]])
+
+    def _upstream_link_held(self, index):
+        link = self._upstream_links[index]
+        return self._apply_all([(link.hold, link.release)])
+
+    def _upstream_link_cut(self, index):
+        link = self._upstream_links[index]
+        return self._apply_all([(link.cut, link.restore)])
+
+    def _upstream_refuses(self, index):
+        link = self._upstream_links[index]
+        return self._apply_all([(link.refuse, link.accept)])
+
+    @staticmethod
+    def _apply_all(pairs):
+        for begin, _ in pairs:
+            begin()
+        return lambda: [end() for _, end in pairs]
+
+    def _store_killed(self, _):
+        self._databases[0].kill()
+        return self._databases[0].start
+
+    def _store_paused(self, _):
+        self._databases[0].pause()
+        return self._databases[0].resume
+
+    def _sessions_ended(self, _):
+        database = self._databases[0]
+        database.sql("postgres",
+                     f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{self._database_name}'")
+        return lambda: None
+
+    def _disk_full(self, _):
+        database = self._databases[0]
+        if database.disk is None:
+            return lambda: None
+        database.disk.fill()
+
+        def free():
+            database.disk.free()
+            database.start()  # PostgreSQL may have exited when the disk was full.
+
+        return free
+
+    def _store_locked(self, _):
+        lock = locked_sqlite(f"{self._directory}/records.db")
+        lock.__enter__()  # pylint: disable=unnecessary-dunder-call
+        return lambda: lock.__exit__(None, None, None)
+
+    def _primary_replaced(self, _):
+        self._databases[0].kill()
+        self._databases[1].promote()
+        return lambda: None
+
+    # --- monitoring
+
+    def _detect_crashes(self):
+        for number, proxy in enumerate(self.proxies):
+            if number not in self._down and not proxy.running():
+                self._down.add(number)
+                self._crashes.append(f"{proxy.name} exited unexpectedly with code {proxy.process.returncode}")
+
+    def crashes(self):
+        """Returns a message for each unexpected exit, failed shutdown and sanitizer report."""
+        self._detect_crashes()
+        return self._crashes + [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in SANITIZER_MARKERS
+                                if marker in proxy.stderr_text()]
+
+    def samples(self):
+        for number, proxy in enumerate(self.proxies):
+            try:
+                yield {"proxy": number, "memory": proxy.memory_bytes(), "descriptors": proxy.descriptors()}
+            except (OSError, StopIteration):
+                pass  # The process has exited.
+
+    def _kill_if_running(self, proxy):
+        if proxy.running():
+            proxy.process.send_signal(signal.SIGCONT)
+            proxy.kill()
+
+    def logs(self):
+        """Returns the end of each proxy's error log."""
+        return "\n".join(f"--- {proxy.name}\n{proxy.stderr_text()[-4000:]}" for proxy in self.proxies)
+
+    def close(self):
+        self._cleanup.close()

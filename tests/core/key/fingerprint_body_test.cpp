@@ -1,0 +1,240 @@
+// Tests fingerprints that parse the body as JSON or as a form.
+
+#include <set>
+
+#include "core/key/fingerprint.hpp"
+#include "core/record/record.hpp"
+#include "support/catch.hpp"
+
+namespace key_fingerprint_body_test {
+
+using namespace oncegate::base;
+using namespace oncegate::core;
+using namespace oncegate::http;
+
+namespace {
+
+using Kind = FingerprintPart::Kind;
+
+Digest hash(std::string_view bytes) {
+    Sha256 sha;
+    sha.update(bytes);
+    return sha.finish();
+}
+
+RequestHead post(const std::string& content_type = "application/json") {
+    RequestHead head;
+    head.method = "POST";
+    head.target = "/v1/payments";
+    head.fields = Fields{{"Content-Type", content_type}};
+    return head;
+}
+
+FingerprintRule body_rule(BodyComparison body, std::vector<std::string> ignore = {}) {
+    FingerprintRule rule;
+    rule.body = body;
+    rule.ignore = std::move(ignore);
+    return rule;
+}
+
+FingerprintRule pointer_rule(const std::vector<std::string>& pointers) {
+    FingerprintRule rule;
+    rule.include.clear();
+    for (const auto& pointer : pointers) rule.include.push_back({Kind::json, pointer, false});
+    return rule;
+}
+
+Fingerprint compute(const FingerprintRule& rule, std::string_view body, const RequestHead& head = post()) {
+    return fingerprint(rule, head, BodyView{hash(body), body});
+}
+
+std::string multipart(const std::string& boundary, const std::string& amount) {
+    return "--" + boundary + "\r\nContent-Disposition: form-data; name=\"amount\"\r\n\r\n" + amount + "\r\n--" +
+           boundary + "--\r\n";
+}
+
+}  // namespace
+
+TEST_CASE("JSON comparison ignores member order, whitespace and number notation", "[R47][R48]") {
+    const auto rule = body_rule(BodyComparison::json);
+    const auto original = compute(rule, R"({"a":1,"b":2})");
+    CHECK(compute(rule, R"({ "b":2, "a":1.0 })") == original);
+    const auto other = compute(rule, R"({"a":1,"b":3})");
+    CHECK(other.digest != original.digest);
+    CHECK(differing_part(original, other) == "body");
+    CHECK(compute(rule, R"({"id":9007199254740993})").digest != compute(rule, R"({"id":9007199254740992})").digest);
+}
+
+TEST_CASE("byte comparison is sensitive to JSON whitespace", "[R42]") {
+    const FingerprintRule rule;
+    CHECK(differing_part(compute(rule, R"({"a":1})"), compute(rule, R"({"a": 1})")) == "body");
+}
+
+TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed", "[R49]") {
+    const auto rule = body_rule(BodyComparison::json);
+    for (const std::string body :
+         {"", "{", "{\"a\":1,\"a\":1}", "\xEF\xBB\xBF{}", "\"\\ud83d\"", "NaN", "\"\xE9\"", "a=b"}) {
+        CAPTURE(body);
+        CHECK(compute(rule, body) == compute(rule, body));
+        CHECK(differing_part(compute(rule, body), compute(rule, body + " ")) == "body");
+    }
+    const std::string deep(200, '[');
+    const std::string closed(200, ']');
+    CHECK(compute(rule, deep + closed).digest != compute(rule, deep + " " + closed).digest);
+    const std::string large = "\"" + std::string(1U << 20, 'x') + "\"";
+    CHECK(compute(rule, large) == compute(rule, large));
+    CHECK(compute(rule, large).digest != compute(rule, large + " ").digest);
+}
+
+TEST_CASE("byte, JSON and form hashes of a body do not collide", "[R49][R54]") {
+    std::set<std::vector<std::uint64_t>> seen;
+    for (const auto comparison : {BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
+        auto rule = body_rule(comparison);
+        rule.include = {{Kind::body, {}, false}};
+        for (const auto* text : {"{}", "{", "n", "null", "a=b", "a", ""}) {
+            CAPTURE(text, fingerprint_spec(rule));
+            CHECK(seen.insert(compute(rule, text, post("application/x-www-form-urlencoded")).parts).second);
+        }
+    }
+}
+
+TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]") {
+    const auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at"});
+    const auto original = compute(rule, R"({"amount":5,"metadata":{"sent_at":"10:00"}})");
+    CHECK(compute(rule, R"({"amount":5.0,"metadata":{"sent_at":"10:07"}})") == original);
+    CHECK(compute(rule, R"({"metadata":{},"amount":5})") == original);
+    CHECK(differing_part(original, compute(rule, R"({"amount":6,"metadata":{}})")) == "body");
+    // The ignore list affects the comparison, so it is part of the spec.
+    CHECK(original.spec != compute(body_rule(BodyComparison::json), "{}").spec);
+}
+
+TEST_CASE("json: parts compare only the selected members", "[R50]") {
+    const auto rule = pointer_rule({"/amount", "/to/iban"});
+    const auto original = compute(rule, R"({"amount":5,"to":{"iban":"DE1","name":"A"},"note":"x"})");
+    CHECK(compute(rule, R"({"to":{"name":"B","iban":"DE1"},"amount":5.00})") == original);
+    const auto other = compute(rule, R"({"amount":6,"to":{"iban":"DE1"}})");
+    CHECK(differing_part(original, other) == "body");
+    CHECK(other.parts[1] == original.parts[1]);
+    CHECK(compute(rule, R"({"amount":5,"to":{"iban":"DE2"}})").digest != original.digest);
+}
+
+TEST_CASE("an absent member, null and invalid JSON have different fingerprints", "[R50]") {
+    const auto rule = pointer_rule({"/amount"});
+    const std::vector<std::string> bodies{
+        R"({})", R"({"amount":null})", R"({"amount":0})", R"({"amount":""})", "not json", "not json either", ""};
+    std::set<Digest> seen;
+    for (const auto& body : bodies) {
+        CAPTURE(body);
+        CHECK(seen.insert(compute(rule, body).digest).second);
+        CHECK(compute(rule, body) == compute(rule, body));
+    }
+    CHECK(compute(rule, R"({"other":1})") == compute(rule, R"({})"));
+    CHECK(compute(rule, R"([1])") == compute(rule, R"({})"));
+}
+
+TEST_CASE("ignored pointers also apply within json: parts", "[R50]") {
+    auto rule = pointer_rule({"/order"});
+    rule.body = BodyComparison::json;
+    rule.ignore = {"/order/sent_at"};
+    CHECK(compute(rule, R"({"order":{"id":1,"sent_at":2}})") == compute(rule, R"({"order":{"sent_at":3,"id":1}})"));
+    CHECK(compute(rule, R"({"order":{"id":1}})").digest != compute(rule, R"({"order":{"id":2}})").digest);
+}
+
+TEST_CASE("form comparison ignores the multipart boundary and URL encoding", "[R46]") {
+    const auto rule = body_rule(BodyComparison::form);
+    const auto original = compute(rule, multipart("one", "5"), post("multipart/form-data; boundary=one"));
+    CHECK(compute(rule, multipart("two", "5"), post("multipart/form-data; boundary=two")) == original);
+    const auto other = compute(rule, multipart("two", "6"), post("multipart/form-data; boundary=two"));
+    CHECK(differing_part(original, other) == "body");
+
+    const auto pairs = post("application/x-www-form-urlencoded");
+    CHECK(compute(rule, "a=b%20c", pairs) == compute(rule, "a=b+c", pairs));
+    CHECK(compute(rule, "a=b", pairs).digest != compute(rule, "a=c", pairs).digest);
+    CHECK(differing_part(compute(rule, "a=b", pairs), compute(rule, "a=b", post("text/plain"))) == "header");
+}
+
+TEST_CASE("byte and JSON comparison are sensitive to the multipart boundary", "[R46]") {
+    for (const auto comparison : {BodyComparison::bytes, BodyComparison::json}) {
+        const auto rule = body_rule(comparison);
+        CHECK(differing_part(compute(rule, "x", post("multipart/form-data; boundary=one")),
+                             compute(rule, "x", post("multipart/form-data; boundary=two"))) == "header");
+    }
+}
+
+TEST_CASE("form comparison falls back to bytes if the body is not a valid form", "[R46]") {
+    const auto rule = body_rule(BodyComparison::form);
+    CHECK(compute(rule, "{}") == compute(rule, "{}"));
+    CHECK(differing_part(compute(rule, "{}"), compute(rule, "{ }")) == "body");
+    const auto broken = post("multipart/form-data; boundary=one");
+    CHECK(differing_part(compute(rule, "--one\r\nbroken", broken), compute(rule, "--one\r\nbroken ", broken)) ==
+          "body");
+}
+
+TEST_CASE("only fingerprint rules that parse the body need its bytes", "[R42]") {
+    CHECK_FALSE(reads_body(FingerprintRule{}));
+    CHECK(reads_body(body_rule(BodyComparison::json)));
+    CHECK(reads_body(body_rule(BodyComparison::form)));
+    CHECK(reads_body(pointer_rule({"/a"})));
+    auto rule = body_rule(BodyComparison::json);
+    rule.off = true;
+    CHECK_FALSE(reads_body(rule));
+    rule = body_rule(BodyComparison::json);
+    rule.include = {{Kind::method, {}, false}};
+    CHECK_FALSE(reads_body(rule));
+
+    // Byte comparison needs only the digest.
+    const FingerprintRule bytes;
+    CHECK(fingerprint(bytes, post(), BodyView{hash("x"), {}}) == compute(bytes, "x"));
+}
+
+TEST_CASE("specs with JSON, form and pointer settings round-trip", "[R51]") {
+    auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at", "/a b/100%/~0~1", "/\xC3\xA9\n\t", "/", "/%20"});
+    rule.include = {{Kind::method, {}, false}, {Kind::json, "/to/iban", false}, {Kind::json, "/x y", false}};
+    const auto spec = fingerprint_spec(rule);
+    CHECK(spec ==
+          "1 json method json:/to/iban json:/x%20y ignore:/metadata/sent_at ignore:/a%20b/100%25/~0~1 "
+          "ignore:/%C3%A9%0A%09 ignore:/ ignore:/%2520");
+    const auto parsed = parse_fingerprint_spec(spec);
+    REQUIRE(parsed);
+    CHECK(parsed->body == BodyComparison::json);
+    CHECK(parsed->include == rule.include);
+    CHECK(parsed->ignore == rule.ignore);
+    CHECK(fingerprint_spec(*parsed) == spec);
+
+    const auto form = parse_fingerprint_spec(fingerprint_spec(body_rule(BodyComparison::form)));
+    REQUIRE(form);
+    CHECK(fingerprint_spec(*form) == "1 form method path query header:content-type body");
+    CHECK(form->body == BodyComparison::form);
+}
+
+TEST_CASE("a stored JSON spec reproduces the recorded fingerprint", "[R51]") {
+    const auto recorded = compute(body_rule(BodyComparison::json, {"/t"}), R"({"a":1,"t":1})");
+    const auto rule = parse_fingerprint_spec(recorded.spec);
+    REQUIRE(rule);
+    CHECK(reads_body(*rule));
+    CHECK(compute(*rule, R"({ "t":2, "a":1.0 })") == recorded);
+    CHECK(differing_part(recorded, compute(*rule, R"({"a":2})")) == "body");
+}
+
+TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
+    // Existing records contain SHA-256 over the length-prefixed spec and the hashes of the parts.
+    FingerprintRule rule;
+    rule.include = {{Kind::body, {}, false}};
+    Sha256 expected;
+    expected.update_prefixed("1 bytes body");
+    expected.update(hash("body"));
+    const auto actual = compute(rule, "body");
+    CHECK(actual.spec == "1 bytes body");
+    CHECK(actual.digest == expected.finish());
+}
+
+TEST_CASE("a mismatch reports the name of the part but not its value", "[R41][R55]") {
+    const auto rule = body_rule(BodyComparison::json);
+    const auto original = compute(rule, R"({"card":"4242"})");
+    for (const std::string body : {R"({"card":"4000"})", "4000", ""}) {
+        CHECK(differing_part(original, compute(rule, body)) == "body");
+    }
+    CHECK(differing_part(original, compute(body_rule(BodyComparison::form), "x")).empty());
+}
+
+}  // namespace key_fingerprint_body_test
