@@ -42,7 +42,8 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
             return Error{"\"duration\" must be between 1ms and 24h."};
         setting.until = steady_clock::now() + *duration;
     } else {
-        return Error{fmt::format("The body has an unknown member \"{}\". Use level, route or duration.", name)};
+        return Error{fmt::format(
+            "The body has an unknown member \"{}\". The valid members are 'level', 'route' and 'duration'.", name)};
     }
     return {};
 }

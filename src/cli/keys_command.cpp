@@ -354,8 +354,9 @@ void add_keys_command(CLI::App& program, int& exit_code) {
 
     auto& release = add(release_record, "release",
                         "Delete a record so that a retry is executed; the original request must have ended");
-    release.add_option("--state", options.state,
-                       "Release only in this state; required unless the record is unknown or undelivered");
+    release.add_option(
+        "--state", options.state,
+        "Release the record only if it is in this state; required unless its state is 'unknown' or 'undelivered'");
 
     auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome");
     resolve.add_option("--status", options.status, "Response status code")->required();

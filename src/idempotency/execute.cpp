@@ -212,11 +212,9 @@ bool Execution::matches_committed(const core::StoredResponse& received, const co
     }
     ++request_.metrics().response_mismatches;
     const auto status = committed != nullptr ? fmt::format(" (status {})", committed->response->status) : "";
-    request_.warn(
-        "route",
-        fmt::format(
-            "upstream response (status {}) differs from the committed response{}, which takes precedence; key_hash {}",
-            received.status, status, request_.info.key_hash));
+    request_.warn("route", fmt::format("upstream response (status {}) differs from the response that the upstream "
+                                       "committed to the store{}; using the committed response; key_hash {}",
+                                       received.status, status, request_.info.key_hash));
     return false;
 }
 

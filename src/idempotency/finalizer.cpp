@@ -47,10 +47,10 @@ Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, co
 
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
     ++route.stale_completions;
-    process.log.warn_throttled(
-        "late response",
-        "response received after its claim was superseded; the request may have been executed twice; record " +
-            process.log_ids.encode_record(id));
+    process.log.warn_throttled("late response",
+                               "upstream response not recorded because its attempt no longer owns the idempotency key; "
+                               "the request may have been executed twice; record " +
+                                   process.log_ids.encode_record(id));
 }
 
 Task<void> Finalizer::retry_write(PendingWrite pending) {
@@ -62,7 +62,8 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
     if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) ||
         !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
         co_return process_.log.error(
-            "too many pending store writes: result discarded; the record's outcome will become unknown");
+            "too many pending store writes: the result of a request was not saved; the record's outcome will become "
+            "unknown");
     }
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();

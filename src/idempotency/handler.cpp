@@ -253,7 +253,7 @@ class Handler {
             const auto* reason =
                 probe.result == core::ProbeResult::not_yet
                     ? "outcome probe found no result, but the upstream may still be processing the request"
-                    : "outcome probe was inconclusive";
+                    : "outcome probe could not determine whether the upstream executed the request";
             write = store::MarkUnknown{recorder.claim().token, reason, store::fencing_token(*unknown)};
         }
         co_await recorder.finalize(std::move(write));

@@ -18,13 +18,15 @@ Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::str
     const auto target = core::probe_target(rule, key);
     if (!target)
         co_return inconclusive(
-            "probe not sent because the key is unsafe in a URL path; move {key} to the query of ask.get");
+            "probe not sent because the idempotency key is unsafe in a URL path; move {key} to the query string of the "
+            "ask.get setting");
 
     auto head = proxy::make_subrequest(request, *target);
     // The probe's response may be sent to the client, so the client must be authorized for the probe URL.
     if (auto get = proxy::route_subrequest(request, *target)) {
         const auto authorized = co_await proxy::authorize(*get, *target);
-        if (!authorized) co_return inconclusive("probe not sent because authorization failed for the probe URL");
+        if (!authorized)
+            co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
         get->add_auth_headers(head.fields);
     }
     auto response = co_await proxy::subrequest(request, std::move(head));

@@ -16,7 +16,8 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
         const auto checkpoint = co_await get_checkpoint(request_, engine_.store, claim_.token);
         if (!checkpoint || *checkpoint) {
             disposition = Disposition::unknown;
-            result_.reason += "; a checkpoint may already have been saved";
+            result_.reason +=
+                "; the key was not released because the upstream may have saved a checkpoint of partial work";
         }
     }
     result_.disposition = disposition;

@@ -35,8 +35,10 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     auto response = co_await proxy::subrequest(request, proxy::make_subrequest(*get, *target));
     if (!response || response->head.status != 200) {
         const auto cause = response ? fmt::format("status {}", response->head.status) : response.error().message;
-        request.process.log.warn_throttled("upstream " + request.upstream().name,
-                                           "cannot refresh a replay, using the recorded response: " + cause);
+        request.process.log.warn_throttled(
+            "upstream " + request.upstream().name,
+            "cannot fetch the current resource for replay.mode: refresh, so the recorded response is replayed: " +
+                cause);
         co_return std::nullopt;
     }
     auto& head = response->head;

@@ -32,7 +32,8 @@ std::string describe_call(std::string_view dependency, const telemetry::Timing& 
 std::string summarize(const http::RequestHead& head, const telemetry::RequestInfo& info) {
     auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status,
                             name_of(info.outcome), to_milliseconds(info.total));
-    if (info.would_be) text += fmt::format("; would have been {}", name_of(*info.would_be));
+    if (info.would_be)
+        text += fmt::format("; without shadow mode, the outcome would have been {}", name_of(*info.would_be));
     if (!info.rejection.empty()) text += fmt::format("; detail: {}", info.rejection);
     if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 

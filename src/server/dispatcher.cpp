@@ -96,7 +96,8 @@ class ActiveRequest {
         if (!admission_.grow_to(1, config_.server.limits.in_flight))
             return close_after(rejection(ProblemKind::overloaded));
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
-            return rejection(ProblemKind::bad_request, "The only supported expectation is 100-continue.", 417);
+            return rejection(ProblemKind::bad_request, "The only supported value of the Expect header is 100-continue.",
+                             417);
         }
         // Close the connection: a client that sent "head" instead of "HEAD" may not expect the error response's body.
         if (const auto method = http::find_miscased_method(head_.method, routes().methods()); !method.empty()) {

@@ -28,7 +28,9 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
 Result<void, Error> StoreSupervisor::prepare_schema() {
     if (auto schema = config_.migrate ? database_->migrate() : database_->check(); !schema) return schema;
     if (const auto name = database_->created_path(); !name.empty())
-        log_.info(fmt::format("created new database {}; it contains no keys from any previous database", name));
+        log_.info(fmt::format(
+            "created new database {}; idempotency keys recorded in any previous database will be treated as new",
+            name));
     if (const auto secret = database_->log_secret(); !secret.empty()) log_ids_.set_shared_secret(secret);
     return {};
 }

@@ -207,7 +207,9 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, std::size_t index) {
     std::vector<OperationResult> results;
     try {
         results = co_await backend.apply(std::move(batch));
-        if (results.size() != items.size()) throw std::logic_error("the backend returned the wrong number of results");
+        if (results.size() != items.size())
+            throw std::logic_error(
+                "the store backend did not return exactly one result for each operation in the batch");
     } catch (const std::exception& error) {
         results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
     }

@@ -116,21 +116,26 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
             if (count > 0)
                 scrape.histogram("request_duration_seconds", "Total time to handle a request", durations, labels);
             if (route.shadowed.values[i] == 0 && !route.export_all_shadowed) continue;
-            scrape.counter("shadow_total", "Requests in shadow mode by the outcome they would have had",
+            scrape.counter("shadow_total",
+                           "Requests in shadow mode, by the outcome they would have had if the policy were enforced",
                            route.shadowed.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
         }
         const Scrape::Labels labels{{"route", name}};
         scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);
         scrape.counter("unrecorded_total", "Responses sent before they could be recorded", route.unrecorded, labels);
         scrape.counter("expired_key_retries_total", "Keys reused after their TTL", route.expired_key_retries, labels);
-        scrape.counter("takeovers_total", "Takeovers of keys with an unknown outcome", route.takeovers, labels);
-        scrape.counter("stale_completions_total", "Responses not recorded because their claim was superseded",
+        scrape.counter("takeovers_total", "Keys claimed again after an earlier attempt ended with an unknown outcome",
+                       route.takeovers, labels);
+        scrape.counter("stale_completions_total",
+                       "Responses not recorded because their attempt no longer owned the idempotency key",
                        route.stale_completions, labels);
         scrape.counter("keyless_requests_total", "Requests forwarded without a key on routes where the key is optional",
                        route.keyless, labels);
-        scrape.counter("suspected_duplicates_total", "Requests that differ from a recent one only in their key",
+        scrape.counter("suspected_duplicates_total",
+                       "Requests that differ from a recent request only in their idempotency key",
                        route.suspected_duplicates, labels);
-        scrape.counter("response_mismatches_total", "Responses that differ from the one the upstream committed",
+        scrape.counter("response_mismatches_total",
+                       "Upstream HTTP responses that differ from the response that the upstream committed to the store",
                        route.response_mismatches, labels);
         scrape.counters("deliveries_total", "Background delivery attempts", "result", delivery_names,
                         route.deliveries.values, labels);

@@ -54,7 +54,8 @@ void Health::report_success(std::size_t server) {
     state.half_open = false;
     const bool was_ejected = state.ejected_until.exchange(0, std::memory_order_relaxed) != 0;
     if (was_ejected && !state.down.load(std::memory_order_relaxed))
-        notify(state, ServerChange::returned, "the server responded to a request");
+        notify(state, ServerChange::returned,
+               "the server responded to a request after being ejected, so it is considered healthy again");
 }
 
 void Health::report_failure(std::size_t server, clock::time_point now) {

@@ -46,7 +46,7 @@ TEST_CASE("PUT /v1/log resets omitted settings") {
     CHECK(fixture.settings() == json::parse(R"({"level":"warning","route":null,"duration":null})"));
 }
 
-TEST_CASE("a log override expires") {
+TEST_CASE("a temporary log level override expires") {
     LogFixture fixture;
     fixture.log.set_override({config::Log::Level::error, "pay", std::chrono::steady_clock::now()});
     CHECK_FALSE(fixture.log.watches("pay"));

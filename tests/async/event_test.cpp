@@ -44,7 +44,7 @@ TEST_CASE("an event does not cancel the timer of a wait that has ended") {
     CHECK(timer.cancel() == 1);
 }
 
-TEST_CASE("an event interrupts a OneShot only if it has no value") {
+TEST_CASE("an event interrupts a wait on a OneShot only if the OneShot has no value yet") {
     asio::io_context io;
     async::Event event;
     async::OneShot<int> value(io.get_executor());

@@ -30,7 +30,7 @@ std::string request_error(const std::string& method, const std::string& url, con
 
 }  // namespace
 
-TEST_CASE("explain shows the route, policy origins, key, scope and fingerprint inputs") {
+TEST_CASE("the explain command shows the route, policy origins, key, scope and fingerprint inputs") {
     const auto config =
         load_valid(with_policy("{ policy: money, key: { syntax: any }, scope: [route, 'header:X-Tenant?'] }",
                                "{ money: { preset: stripe-v1, ttl: 72h } }", "{ path: /v1/payments }"));
@@ -53,7 +53,7 @@ TEST_CASE("explain shows the route, policy origins, key, scope and fingerprint i
     CHECK(has_line(text, "  header:Content-Type?  application/json"));
 }
 
-TEST_CASE("explain shows why a request would be rejected") {
+TEST_CASE("the explain command shows why a request would be rejected") {
     const auto config = load_valid(with_policy("{ scope: [route, header:Authorization] }"));
     CHECK(run_explain(config, "POST", "/").find("\nkey: rejected (400 key-missing): ") != std::string::npos);
     CHECK(run_explain(config, "POST", "/", {"Idempotency-Key: bare"}).find("\nkey: rejected (400 key-invalid): ") !=
@@ -64,7 +64,7 @@ TEST_CASE("explain shows why a request would be rejected") {
     CHECK(has_line(run_explain(optional, "POST", "/"), "key: none; forwarded without idempotency protection"));
 }
 
-TEST_CASE("explain shows how a missing key is handled before and after the key.required date", "[R4][R5]") {
+TEST_CASE("the explain command shows how a missing key is handled before and after the key.required date", "[R4][R5]") {
     const auto config = load_valid(with_policy("{ scope: [route], key: { required: 2027-01-31 } }"));
     const auto text = run_explain(config, "POST", "/");
     CAPTURE(text);
@@ -73,7 +73,7 @@ TEST_CASE("explain shows how a missing key is handled before and after the key.r
     CHECK(has_line(run_explain(config, "POST", "/", {"Idempotency-Key: \"a\""}), "key: a"));
 }
 
-TEST_CASE("explain shows the query and header parts of a compound key", "[R8]") {
+TEST_CASE("the explain command shows the query and header parts of a compound key", "[R8]") {
     const auto config = load_valid(
         with_policy("{ scope: [route], key: { from: { all: [query:account, header:X-Id] }, syntax: bare } }"));
     CHECK(has_line(run_explain(config, "POST", "/?account=a%201", {"X-Id: b"}), "key: [\"a 1\", b]"));
@@ -82,7 +82,7 @@ TEST_CASE("explain shows the query and header parts of a compound key", "[R8]") 
     CHECK(partial.find("The request contains the query parameter account but not X-Id.") != std::string::npos);
 }
 
-TEST_CASE("explain notes that the key may be in the request body", "[R8]") {
+TEST_CASE("the explain command notes that the key may be in the request body", "[R8]") {
     const auto config =
         load_valid(with_policy("{ scope: [route], key: { from: json:/id, syntax: bare, required: false } }"));
     CHECK(has_line(run_explain(config, "POST", "/"),
@@ -90,7 +90,7 @@ TEST_CASE("explain notes that the key may be in the request body", "[R8]") {
                    "idempotency protection"));
 }
 
-TEST_CASE("explain reports when the policy does not apply to a request", "[R1][R2]") {
+TEST_CASE("the explain command reports when the policy does not apply to a request", "[R1][R2]") {
     const auto config = load_valid(with_policy("{ scope: [route] }"));
     CHECK(has_line(run_explain(config, "GET", "/"),
                    "not enforced for GET: this policy applies to POST, PATCH; the request is forwarded without "
@@ -100,13 +100,13 @@ TEST_CASE("explain reports when the policy does not apply to a request", "[R1][R
                    "mode is off: the request is forwarded without idempotency protection"));
 }
 
-TEST_CASE("explain reports that a lower-case method is rejected", "[R1]") {
+TEST_CASE("the explain command reports that a lower-case method is rejected", "[R1]") {
     const auto config = load_valid(with_policy("{ scope: [route] }"));
     CHECK(has_line(run_explain(config, "patch", "/"),
                    "rejected (400 bad-request): methods are case-sensitive; use PATCH"));
 }
 
-TEST_CASE("explain describes how the body is fingerprinted", "[R46][R47][R50]") {
+TEST_CASE("the explain command describes how the body is fingerprinted", "[R46][R47][R50]") {
     const auto fingerprint = [](const std::string& settings) {
         const auto config = load_valid(with_policy("{ scope: [route], fingerprint: " + settings + " }"));
         return run_explain(config, "POST", "/", {"Content-Type: multipart/form-data; boundary=x"});
@@ -127,7 +127,7 @@ TEST_CASE("explain describes how the body is fingerprinted", "[R46][R47][R50]") 
         "  json:/b  the value at /b excluding [/b/c] (may be absent), or the raw body if it is not valid JSON"));
 }
 
-TEST_CASE("explain reports a missing or ambiguous route") {
+TEST_CASE("the explain command reports a missing or ambiguous route") {
     const auto config = load_valid(with_policy("{ scope: [route] }", "{}", "{ host: api.example.com, path: /v1/** }"));
     CHECK(has_line(run_explain(config, "POST", "http://other.example.com/v1/a"), "route: none (404 no-route)"));
     CHECK(has_line(run_explain(config, "POST", "http://api.example.com/v1/a"), "route: one (number 1 of 1)"));
@@ -136,7 +136,7 @@ TEST_CASE("explain reports a missing or ambiguous route") {
           std::string::npos);
 }
 
-TEST_CASE("explain shows the forwarding and upstream settings") {
+TEST_CASE("the explain command shows the forwarding and upstream settings") {
     const auto config = load_valid(
         "server: { listeners: [{ bind: 127.0.0.1:8080, proxy_protocol: true }, { bind: 127.0.0.1:8081 }] }\n"
         "upstreams:\n"
@@ -169,20 +169,20 @@ TEST_CASE("explain shows the forwarding and upstream settings") {
     CHECK(has_line(text, "  tls       not verified, server name b.example"));
 }
 
-TEST_CASE("explain shows a placeholder for client_ip and the default forwarding settings") {
+TEST_CASE("the explain command shows a placeholder for client_ip and the default forwarding settings") {
     const auto config = load_valid(with_policy("{ scope: [client_ip, route] }"));
     CHECK(has_line(run_explain(config, "POST", "/", {"Idempotency-Key: \"a\""}), "  client_ip  the client's address"));
     CHECK(has_line(run_explain(config, "POST", "/"), "  ejection  { failures: 3, time: 10s }"));
     CHECK(has_line(run_explain(config, "POST", "/"), "  headers.request   none"));
 }
 
-TEST_CASE("explain lists no inputs for a disabled fingerprint") {
+TEST_CASE("the explain command lists no inputs for a disabled fingerprint") {
     const auto config = load_valid(with_policy("{ scope: [route], fingerprint: off }"));
     CHECK(has_line(run_explain(config, "POST", "/", {"Idempotency-Key: \"a\""}),
                    "fingerprint: off; requests with the same key are not compared"));
 }
 
-TEST_CASE("explain rejects a malformed method, URL or header") {
+TEST_CASE("the explain command rejects a malformed method, URL or header") {
     CHECK(request_error("POST", "ftp://example.com/", {}) == "the URL must begin with http://, https:// or /");
     CHECK(request_error("POST", "/", {"X: a\r\nY: b"}) == "a header must not contain a line break");
     CHECK(request_error("PO ST", "/", {}) != "accepted");

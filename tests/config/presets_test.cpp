@@ -197,7 +197,7 @@ TEST_CASE("the webhook preset fingerprints only the body and cloudevents disable
     CHECK(preset("webhook")->ttl >= 4 * 24h);
 }
 
-TEST_CASE("only the AWS preset refreshes replays and sends the current date") {
+TEST_CASE("only the AWS preset sets replay.mode to 'refresh' and replay.date to 'now'") {
     for (const auto& name : preset_names()) {
         const bool aws = name == "aws-client-token";
         CHECK((preset(name)->replay.mode == ReplayRule::Content::refresh) == aws);

@@ -29,27 +29,27 @@ TEST_CASE("field lookup is case-insensitive and returns the first match", "[R7]"
     CHECK(fields.count("other") == 0);
 }
 
-TEST_CASE("combined joins repeated fields in order with a comma and a space", "[R74]") {
+TEST_CASE("combined() joins the values of a repeated header in order with a comma and a space", "[R74]") {
     const Fields fields{{"Accept", "a"}, {"X", "x"}, {"accept", ""}, {"ACCEPT", "b"}};
     CHECK(fields.combined("accept") == "a, , b");
     CHECK(fields.combined("x") == "x");
     CHECK(fields.combined("none") == std::nullopt);
 }
 
-TEST_CASE("set replaces all matching fields with one line at the end") {
+TEST_CASE("set() replaces all headers of the same name with one header at the end") {
     Fields fields{{"A", "1"}, {"B", "2"}, {"a", "3"}};
     fields.set("A", "4");
     CHECK(fields == Fields{{"B", "2"}, {"A", "4"}});
 }
 
-TEST_CASE("set accepts a value copied from another field") {
+TEST_CASE("set() accepts a value copied from another header in the same list") {
     Fields fields{{"A", "one"}, {"B", "two"}};
     const std::string value(*fields.find("A"));
     fields.set("B", value);
     CHECK(fields == Fields{{"A", "one"}, {"B", "one"}});
 }
 
-TEST_CASE("remove deletes all matching fields and returns the count") {
+TEST_CASE("remove() deletes all headers of the given name and returns their count") {
     Fields fields{{"A", "1"}, {"B", "2"}, {"a", "3"}};
     CHECK(fields.remove("a") == 2);
     CHECK(fields.remove("a") == 0);

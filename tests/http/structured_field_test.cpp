@@ -29,7 +29,7 @@ std::size_t failure_position(std::string_view text) {
 
 }  // namespace
 
-TEST_CASE("every bare item type is parsed", "[R17][R28]") {
+TEST_CASE("every Structured Field bare item type is parsed", "[R17][R28]") {
     CHECK(parse_valid("42").value == sf::BareItem(std::int64_t{42}));
     CHECK(parse_valid("-999999999999999").value == sf::BareItem(std::int64_t{-999999999999999}));
     CHECK(parse_valid("4.2").value == sf::BareItem(sf::Decimal{4200}));
@@ -120,7 +120,7 @@ TEST_CASE("parameter order is preserved and the last value of a duplicate is use
     CHECK(item.parameters[2] == std::pair<std::string, sf::BareItem>("r", false));
 }
 
-TEST_CASE("256 parameters with 64-character names are accepted", "[R23]") {
+TEST_CASE("a Structured Field may have 256 parameters with 64-character names", "[R23]") {
     std::string text = "\"a\"";
     for (int i = 0; i < 256; ++i) {
         std::string name(64, 'x');
@@ -130,7 +130,7 @@ TEST_CASE("256 parameters with 64-character names are accepted", "[R23]") {
     CHECK(parse_valid(text).parameters.size() == 256);
 }
 
-TEST_CASE("a String of 1024 characters is accepted", "[R25]") {
+TEST_CASE("a Structured Field String of 1024 characters is accepted", "[R25]") {
     const std::string long_key(1024, 'k');
     CHECK(parse_valid(std::string("\"").append(long_key).append("\"")).value == sf::BareItem(long_key));
 }
@@ -155,7 +155,7 @@ TEST_CASE("a parse error never contains the input", "[R40]") {
     CHECK(item.error().reason.find("secret") == std::string::npos);
 }
 
-TEST_CASE("thousands of duplicate parameters use their first position and last value", "[R21]") {
+TEST_CASE("thousands of duplicate Structured Field parameters keep their first position and last value", "[R21]") {
     std::string text = "\"a\"";
     for (int round = 0; round < 2; ++round) {
         for (int i = 0; i < 8000; ++i)

@@ -158,7 +158,7 @@ TEST_CASE("a waiting duplicate is forwarded if the first request releases the ke
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("unknown_outcome hold rejects retries until the key expires", "[R62][R107]") {
+TEST_CASE("unknown_outcome 'hold' rejects retries until the key expires", "[R62][R107]") {
     ScriptedPeer upstream({reset_after_request, [](RawSocket& proxy) { respond(proxy, created); }});
     ProxyUnderTest proxy(upstream.port());
     CHECK(status_code(proxy.send(pay("k")).head) == 502);
@@ -171,7 +171,7 @@ TEST_CASE("unknown_outcome hold rejects retries until the key expires", "[R62][R
     CHECK(status_code(proxy.send(pay("k")).head) == 201);
 }
 
-TEST_CASE("unknown_outcome retry forwards a retry with the next attempt number", "[R63]") {
+TEST_CASE("unknown_outcome 'retry' forwards a retry with the next attempt number", "[R63]") {
     std::string second_request;
     ScriptedPeer upstream({reset_after_request, [&](RawSocket& proxy) {
                                second_request = proxy.read_message().head;
@@ -187,7 +187,8 @@ TEST_CASE("unknown_outcome retry forwards a retry with the next attempt number",
     CHECK(proxy.metrics().find("oncegate_takeovers_total{route=\"pay\"} 1") != std::string::npos);
 }
 
-TEST_CASE("a takeover does not loop when the fingerprint spec has changed", "[R51][R63]") {
+TEST_CASE("retrying after an unknown outcome does not loop forever if the fingerprint settings have changed",
+          "[R51][R63]") {
     ScriptedPeer upstream({reset_after_request, [](RawSocket& proxy) { respond(proxy, created); }});
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
         config.routes[0].policy->unknown_outcome = UnknownOutcome::retry;
@@ -234,7 +235,7 @@ TEST_CASE("the problem type distinguishes proxy errors from upstream errors", "[
     CHECK(proxy_problem.body.starts_with(R"({"type":"http://api.test/.well-known/idempotency#key-reused")"));
 }
 
-TEST_CASE("a retryable status after a takeover leaves the outcome unknown", "[R62][R91]") {
+TEST_CASE("an unknown outcome stays unknown if the next attempt gets a retryable status", "[R62][R91]") {
     std::string third_request;
     ScriptedPeer upstream(
         {reset_after_request,
@@ -252,7 +253,7 @@ TEST_CASE("a retryable status after a takeover leaves the outcome unknown", "[R6
     CHECK(has_line(third_request, "Idempotency-Attempt: 3"));
 }
 
-TEST_CASE("unknown_outcome fail records the error response and replays it", "[R63]") {
+TEST_CASE("unknown_outcome 'fail' records the error response and replays it", "[R63]") {
     ScriptedPeer upstream(reset_after_request);
     ProxyUnderTest proxy(upstream.port(), with_unknown_outcome(UnknownOutcome::fail));
     const auto first = proxy.send(pay("k"));

@@ -53,7 +53,7 @@ const std::string not_done = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nCon
 
 }  // namespace
 
-TEST_CASE("a probe response with a done status is recorded and replayed", "[R62]") {
+TEST_CASE("an outcome probe response whose status is in ask.done is recorded and replayed", "[R62]") {
     ScriptedPeer upstream({close_after_request, respond_to_probe(done)});
     ProxyUnderTest proxy(upstream.port(), enable_probe);
     CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
@@ -71,7 +71,8 @@ TEST_CASE("a probe response with a done status is recorded and replayed", "[R62]
     upstream.finish();
 }
 
-TEST_CASE("a not_done probe status releases the key and the retry is forwarded as a first attempt", "[R62]") {
+TEST_CASE("an outcome probe status in ask.not_done releases the key and forwards the retry as a first attempt",
+          "[R62]") {
     ScriptedPeer upstream({close_after_request, respond_to_probe(not_done), respond_to_first_attempt});
     ProxyUnderTest proxy(upstream.port(), enable_probe);
     CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
@@ -96,7 +97,7 @@ TEST_CASE("a failed or inconclusive probe leaves the outcome unknown", "[R62]") 
     upstream.finish();
 }
 
-TEST_CASE("a duplicate during a probe is rejected as in flight", "[R56]") {
+TEST_CASE("a duplicate during an outcome probe is rejected as in flight", "[R56]") {
     Gate arrived;
     Gate resume;
     ScriptedPeer upstream({close_after_request, [&](RawSocket& proxy) {
@@ -118,7 +119,7 @@ TEST_CASE("a duplicate during a probe is rejected as in flight", "[R56]") {
     upstream.finish();
 }
 
-TEST_CASE("a fingerprint mismatch is rejected without a probe", "[R41]") {
+TEST_CASE("a fingerprint mismatch is rejected without an outcome probe", "[R41]") {
     ScriptedPeer upstream({close_after_request, respond_to_probe(done)});
     ProxyUnderTest proxy(upstream.port(), enable_probe);
     CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
@@ -126,7 +127,7 @@ TEST_CASE("a fingerprint mismatch is rejected without a probe", "[R41]") {
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("a probe carries the client's credentials but no content or conditional headers") {
+TEST_CASE("an outcome probe carries the client's credentials but no content or conditional headers") {
     ScriptedPeer upstream({close_after_request, [](RawSocket& proxy) {
                                const auto head = proxy.read_head();
                                CHECK(has_line(head, "Authorization: Bearer me"));
@@ -144,7 +145,7 @@ TEST_CASE("a probe carries the client's credentials but no content or conditiona
     upstream.finish();
 }
 
-TEST_CASE("a store failure during a probe does not cause a duplicate execution", "[R57][R72]") {
+TEST_CASE("a store failure during an outcome probe does not cause a duplicate execution", "[R57][R72]") {
     const auto step = GENERATE(as<std::string>(), "claim", "release");
     const auto when = GENERATE(MemoryDatabase::When::before_applying, MemoryDatabase::When::after_applying);
     std::atomic<int> executions = 0;

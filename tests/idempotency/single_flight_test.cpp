@@ -43,7 +43,8 @@ struct Registry {
 
 }  // namespace
 
-TEST_CASE("the first request for a key becomes the leader and later requests become followers", "[R56]") {
+TEST_CASE("the first concurrent request for a key becomes the leader and later ones wait for it as followers",
+          "[R56]") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto follower = registry.follower(1);
@@ -54,7 +55,7 @@ TEST_CASE("the first request for a key becomes the leader and later requests bec
     CHECK(registry.keys.size() == 2);
 }
 
-TEST_CASE("a leader reports whether its key has followers", "[R59]") {
+TEST_CASE("the first request for a key can detect whether concurrent duplicates have joined it", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto other = registry.leader(2);
@@ -69,7 +70,7 @@ TEST_CASE("a leader reports whether its key has followers", "[R59]") {
     CHECK_FALSE(leader.has_followers());
 }
 
-TEST_CASE("the waiter limit counts only followers that reserved a slot", "[R58][R59]") {
+TEST_CASE("only duplicates that reserved a waiting slot count towards the limit on waiting requests", "[R58][R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     leader.mark_running();
@@ -88,7 +89,7 @@ TEST_CASE("the waiter limit counts only followers that reserved a slot", "[R58][
     CHECK(second.reserve(0));  // The limit does not apply to a follower that was already notified.
 }
 
-TEST_CASE("a follower receives the completed record", "[R59]") {
+TEST_CASE("a waiting duplicate receives the record that the first request completed", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -99,7 +100,7 @@ TEST_CASE("a follower receives the completed record", "[R59]") {
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("destroying a leader wakes its followers without a record", "[R59]") {
+TEST_CASE("abandoning the first request for a key wakes its waiting duplicates without a record", "[R59]") {
     Registry registry;
     std::optional<SingleFlight::Leader> leader(registry.leader(1));
     auto follower = registry.follower(1);
@@ -109,7 +110,7 @@ TEST_CASE("destroying a leader wakes its followers without a record", "[R59]") {
     CHECK_FALSE(result);
 }
 
-TEST_CASE("followers that joined during the claim are notified when the request starts", "[R56]") {
+TEST_CASE("duplicates that arrive while a key is being claimed are notified when the first request starts", "[R56]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -120,7 +121,7 @@ TEST_CASE("followers that joined during the claim are notified when the request 
     CHECK(registry.follower(1).phase() == SingleFlight::Phase::running);
 }
 
-TEST_CASE("a follower can time out and be destroyed before the leader finishes", "[R59]") {
+TEST_CASE("a waiting duplicate can time out and be destroyed before the first request finishes", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     {
@@ -132,7 +133,7 @@ TEST_CASE("a follower can time out and be destroyed before the leader finishes",
     registry.io.poll();
 }
 
-TEST_CASE("a follower on one thread is woken by a leader on another", "[R59]") {
+TEST_CASE("a waiting duplicate is woken when the first request finishes on another thread", "[R59]") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -143,7 +144,7 @@ TEST_CASE("a follower on one thread is woken by a leader on another", "[R59]") {
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("a key never has two leaders under concurrent joins", "[R56]") {
+TEST_CASE("SingleFlight never makes two concurrent requests the leader for the same key", "[R56]") {
     SingleFlight keys;
     std::atomic<int> leaders = 0;
     std::atomic<bool> overlapped = false;

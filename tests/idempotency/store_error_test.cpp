@@ -57,7 +57,7 @@ RawSocket::Message retry_while_in_flight(ProxyUnderTest& proxy, std::string_view
 
 }  // namespace
 
-TEST_CASE("a failed claim returns 503 without forwarding and releases the key", "[R70][R57]") {
+TEST_CASE("a store error while claiming a key returns 503 without forwarding and releases the key", "[R70][R57]") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port());
@@ -77,7 +77,8 @@ TEST_CASE("a failed claim returns 503 without forwarding and releases the key", 
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("a failed claim releases the key if unknown_outcome is hold, retry or fail", "[R61][R70]") {
+TEST_CASE("a store error while claiming a key releases it if unknown_outcome is 'hold', 'retry' or 'fail'",
+          "[R61][R70]") {
     const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry, core::UnknownOutcome::fail);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(),
@@ -111,7 +112,7 @@ TEST_CASE("a response that the store fails to record is marked as unrecorded and
     CHECK(proxy.metrics().find("oncegate_unrecorded_total{route=\"pay\"} 1") != std::string::npos);
 }
 
-TEST_CASE("a failed release is retried in the background", "[R91][R92]") {
+TEST_CASE("releasing a key is retried in the background after a store error", "[R91][R92]") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     CountingUpstream upstream;
     upstream.status_line = "HTTP/1.1 429 Too Many Requests";
@@ -144,7 +145,8 @@ TEST_CASE("a failure to record an unknown outcome does not cause a second execut
     CHECK(executions == 1);
 }
 
-TEST_CASE("unknown_outcome fail marks an unrecorded error response and records it later", "[R62][R72]") {
+TEST_CASE("with unknown_outcome 'fail', an error that cannot be stored is marked as unrecorded and stored later",
+          "[R62][R72]") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     ScriptedPeer upstream([](RawSocket& proxy) { proxy.read_message(); });  // Closes without responding.
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
@@ -174,7 +176,7 @@ TEST_CASE("a store outage rejects keyed requests and does not affect pass-throug
     CHECK(status_code(retry_while_in_flight(proxy, pay("k")).head) == 201);
 }
 
-TEST_CASE("store_down pass forwards requests during an outage and marks them as unrecorded", "[R71]") {
+TEST_CASE("store_down 'pass' forwards requests during an outage and marks them as unrecorded", "[R71]") {
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(),
                          [](config::Config& config) { config.routes[0].policy->store_down = core::StoreDown::pass; });

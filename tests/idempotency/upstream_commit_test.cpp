@@ -58,7 +58,7 @@ void check_recorded(const RawSocket::Message& response, bool replayed) {
 
 }  // namespace
 
-TEST_CASE("the client gets the committed response if the upstream then disconnects or returns an error",
+TEST_CASE("the client gets the response that the upstream committed to the store even if the upstream then fails",
           "[R62][R68][R74]") {
     const auto after_commit = GENERATE(as<std::string>{}, "", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n",
                                        "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
@@ -73,7 +73,8 @@ TEST_CASE("the client gets the committed response if the upstream then disconnec
     CHECK(fixture.executions == 1);
 }
 
-TEST_CASE("an HTTP response that differs from the committed response is replaced and counted") {
+TEST_CASE(
+    "a response that the upstream committed to the store replaces a different HTTP response and counts a mismatch") {
     const auto [response, mismatches] = GENERATE(
         table<std::string, std::string>({{"HTTP/1.1 201 Made\r\nServer: s\r\nContent-Length: 4\r\n\r\npaid", "0"},
                                          {"HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\nPAID", "1"},
@@ -84,7 +85,7 @@ TEST_CASE("an HTTP response that differs from the committed response is replaced
     fixture.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} " + mismatches);
 }
 
-TEST_CASE("a large response is compared with the record before its head is sent") {
+TEST_CASE("a large HTTP response is compared with the one the upstream committed before headers reach the client") {
     const std::string large(1'000'000, 'x');
     CommitFixture fixture(respond_with("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + large));
     check_recorded(fixture.proxy.send(pay("k")), false);
@@ -138,7 +139,7 @@ TEST_CASE("a committed response that cannot be read yields 503 and is replayed o
     CHECK(fixture.executions == 1);
 }
 
-TEST_CASE("a waiting duplicate gets the committed response", "[R59]") {
+TEST_CASE("a waiting duplicate gets the response that the upstream committed to the store", "[R59]") {
     test::Gate arrived;
     test::Gate resume;
     CommitFixture fixture(

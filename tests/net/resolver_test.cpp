@@ -171,7 +171,7 @@ TEST_CASE("a stale result is used if a lookup fails or times out") {
     CHECK(text(run(io, fresh.resolve("app", 10s))) == "failed");
 }
 
-TEST_CASE("refresh updates the cache in the background") {
+TEST_CASE("refresh() updates the DNS cache in the background") {
     asio::io_context io;
     FakeDns dns(io, {"127.0.0.1"});
     Resolver resolver(io.get_executor(), 1h, dns.lookup());

@@ -84,7 +84,7 @@ TEST_CASE("a batch respects the byte limit but always contains at least one oper
     CHECK(item_numbers(take_batch(queue, {}, bounds)) == Numbers{3});
 }
 
-TEST_CASE("smaller operations do not overtake one that exceeds the byte limit") {
+TEST_CASE("small queued operations are not batched ahead of an earlier one that exceeds the byte limit") {
     auto queue = make_queue({1, 2, 3}, 10);
     queue[1]->bytes = 100;
     BatchBounds bounds;

@@ -67,7 +67,7 @@ TEST_CASE("the batcher limits each batch by operation count and by size") {
     CHECK(database.batches() >= 3);
 }
 
-TEST_CASE("a full queue rejects operations immediately as not applied") {
+TEST_CASE("a full store queue rejects operations immediately and reports that they were not applied") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     SECTION("operations") { limits.queue_operations = 5; }
@@ -134,7 +134,7 @@ TEST_CASE("a store error affects only the operation that failed") {
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("reachable() is initially false and then follows the last database call") {
+TEST_CASE("reachable() is initially false and then reports whether the last call reached the database") {
     MemoryDatabase database;
     Client client(database);
     CHECK_FALSE(client.store->reachable());
@@ -149,7 +149,7 @@ TEST_CASE("reachable() is initially false and then follows the last database cal
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("a failed reap step does not mark the store as unreachable", "[R70]") {
+TEST_CASE("a failed cleanup of expired records does not mark the store as unreachable", "[R70]") {
     MemoryDatabase database;
     Client client(database);
     require_claimed(client.claim(make_claim(make_id(1))));
@@ -194,7 +194,7 @@ TEST_CASE("the timeout applies to both queued and running operations", "[R70]") 
     CHECK(database.records() == 3);
 }
 
-TEST_CASE("a release runs after the timed-out claim for the same record", "[R57]") {
+TEST_CASE("releasing a key runs after an earlier claim of that key even if the claim timed out", "[R57]") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 500ms;

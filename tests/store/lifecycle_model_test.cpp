@@ -45,7 +45,7 @@ TEST_CASE("the record invariants hold for every order of events", "[R62][R63][R6
     CHECK(result.states >= min_states);
 }
 
-TEST_CASE("the model detects a claim that takes over an unknown record under the hold policy") {
+TEST_CASE("the model checker detects a takeover of a record although unknown_outcome is 'hold'") {
     Rules rules;
     rules.decide_claim = [](const store::StoredRecord* row, const store::Claim& claim, std::string_view fingerprint,
                             std::int64_t now_ms) {
@@ -56,7 +56,7 @@ TEST_CASE("the model detects a claim that takes over an unknown record under the
     CHECK(find_violation(UnknownOutcome::hold, rules) == "a request is never executed twice");
 }
 
-TEST_CASE("the model detects a decision to retry under the hold policy") {
+TEST_CASE("the model checker detects a decision to resend a request although unknown_outcome is 'hold'") {
     Rules rules;
     rules.decide = [](const core::Policy& policy, const core::Record* existing, const core::DecisionInput& input) {
         const bool unknown = existing != nullptr && existing->state == State::unknown;
@@ -65,7 +65,7 @@ TEST_CASE("the model detects a decision to retry under the hold policy") {
     CHECK(find_violation(UnknownOutcome::hold, rules) == "a request is never executed twice");
 }
 
-TEST_CASE("the model reports the shortest trace to a duplicate execution") {
+TEST_CASE("the model checker reports the shortest trace to a duplicate execution") {
     Rules rules;
     rules.classify = [](const core::Policy& policy, const core::UpstreamOutcome& outcome, std::uint32_t attempt) {
         const bool failed = std::holds_alternative<core::Failure>(outcome);
@@ -83,7 +83,7 @@ TEST_CASE("the model reports the shortest trace to a duplicate execution") {
     CHECK(result.trace == shortest);
 }
 
-TEST_CASE("the model detects a key that is released after a takeover") {
+TEST_CASE("the model checker detects a key that is released after a takeover") {
     Rules rules;
     rules.classify = [](const core::Policy& policy, const core::UpstreamOutcome& outcome, std::uint32_t) {
         return core::classify(policy, outcome, 1);
@@ -91,13 +91,13 @@ TEST_CASE("the model detects a key that is released after a takeover") {
     CHECK(find_violation(UnknownOutcome::retry, rules) == "an attempt is never executed twice");
 }
 
-TEST_CASE("the model detects a missing lease check before sending") {
+TEST_CASE("the model checker detects a missing lease check before sending") {
     Rules rules;
     rules.renew = [](const store::Renew&, const store::StoredRecord*) { return store::Transition::repeat; };
     CHECK(find_violation(UnknownOutcome::ask, rules) == "a request is never executed twice");
 }
 
-TEST_CASE("the model detects a completion by a superseded owner") {
+TEST_CASE("the model checker detects a completion by a superseded owner") {
     Rules rules;
     rules.complete = [](const store::Complete&, const store::StoredRecord* row) {
         return row != nullptr ? store::Transition::write : store::Transition::stale;
@@ -105,7 +105,7 @@ TEST_CASE("the model detects a completion by a superseded owner") {
     CHECK(find_violation(UnknownOutcome::fail, rules) == "a completed record is never replaced");
 }
 
-TEST_CASE("the model detects a release of a record that another owner completed") {
+TEST_CASE("the model checker detects a release of a record that another owner completed") {
     Rules rules;
     rules.release = [](const store::Release&, const store::StoredRecord* row) {
         return row != nullptr ? store::Transition::write : store::Transition::repeat;
@@ -113,7 +113,7 @@ TEST_CASE("the model detects a release of a record that another owner completed"
     CHECK(find_violation(UnknownOutcome::retry, rules) == "a completed record is never replaced");
 }
 
-TEST_CASE("the model detects a stale completion that is reported as applied") {
+TEST_CASE("the model checker detects a stale completion that is reported as applied") {
     Rules rules;
     rules.complete = [](const store::Complete& complete, const store::StoredRecord* row) {
         const auto step = store::transition_for(complete, row);
@@ -122,7 +122,7 @@ TEST_CASE("the model detects a stale completion that is reported as applied") {
     CHECK(find_violation(UnknownOutcome::retry, rules) == "the recorded response of a key never changes");
 }
 
-TEST_CASE("the model detects a lease that never expires") {
+TEST_CASE("the model checker detects a lease that never expires") {
     Rules rules;
     rules.effective_state = [](const store::StoredRecord& row, std::int64_t) { return std::optional(row.state); };
     CHECK(find_violation(UnknownOutcome::hold, rules) == "an expired lease makes the outcome unknown");

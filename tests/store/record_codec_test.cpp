@@ -29,7 +29,7 @@ core::Fingerprint sample_fingerprint() {
     return fingerprint;
 }
 
-TEST_CASE("a decoded head preserves the order and case of its headers", "[R74]") {
+TEST_CASE("a decoded response head preserves the order and case of its headers", "[R74]") {
     const auto response = response_with({{"Set-Cookie", "a=1"},
                                          {"content-type", "text/plain"},
                                          {"set-cookie", "b=2"},
@@ -42,7 +42,7 @@ TEST_CASE("a decoded head preserves the order and case of its headers", "[R74]")
     CHECK(decoded->fields == response.fields);
 }
 
-TEST_CASE("an encrypted head round-trips without a plaintext status or headers", "[R94]") {
+TEST_CASE("an encrypted response head round-trips without a plaintext status or headers", "[R94]") {
     core::StoredResponse response;
     response.sealed_head = all_byte_values();
     const auto decoded = decode_head(encode_head(response));
@@ -53,7 +53,7 @@ TEST_CASE("an encrypted head round-trips without a plaintext status or headers",
     CHECK_FALSE(decode_head(std::string(1, 2)));
 }
 
-TEST_CASE("a head without a reason phrase or headers round-trips", "[R74]") {
+TEST_CASE("a response head without a reason phrase or headers round-trips", "[R74]") {
     core::StoredResponse response;
     response.status = 599;
     const auto decoded = decode_head(encode_head(response));
@@ -63,7 +63,7 @@ TEST_CASE("a head without a reason phrase or headers round-trips", "[R74]") {
     CHECK(decoded->fields.empty());
 }
 
-TEST_CASE("the encoding of a head is stable") {
+TEST_CASE("the storage format of a response's status and headers does not change") {
     core::StoredResponse response;
     response.status = 204;
     response.reason = "No";
@@ -75,7 +75,7 @@ TEST_CASE("the encoding of a head is stable") {
     CHECK(encode_head(response) == std::string(expected, sizeof expected - 1));
 }
 
-TEST_CASE("the span context is stored as a prefix of the encoded head", "[R74]") {
+TEST_CASE("the span context is stored as a prefix of the encoded response head", "[R74]") {
     auto response = response_with({{"A", "b"}});
     const auto untraced = encode_head(response);
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", {});  // not stored without a span ID
@@ -93,7 +93,7 @@ TEST_CASE("the span context is stored as a prefix of the encoded head", "[R74]")
     for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
 }
 
-TEST_CASE("a head whose span context is not lower-case hex is rejected") {
+TEST_CASE("a response head whose span context is not lower-case hex is rejected") {
     auto response = response_with({{"A", "b"}});
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
     const auto bytes = encode_head(response);
@@ -108,17 +108,17 @@ TEST_CASE("a head whose span context is not lower-case hex is rejected") {
     CHECK(read_trace("4bf92f3577b34da6a3ce929d0e0e473\"").trace().empty());
 }
 
-TEST_CASE("a head truncated at any position is rejected") {
+TEST_CASE("a response head truncated at any position is rejected") {
     const auto bytes = encode_head(response_with({{"A", "b"}, {"C", ""}}));
     for (std::size_t size = 0; size < bytes.size(); ++size)
         CHECK_FALSE(decode_head(std::string_view(bytes).substr(0, size)));
 }
 
-TEST_CASE("a head with trailing bytes is rejected") {
+TEST_CASE("a response head with trailing bytes is rejected") {
     CHECK_FALSE(decode_head(encode_head(response_with({{"A", "b"}})) + '\0'));
 }
 
-TEST_CASE("a head with the wrong version or an invalid status is rejected") {
+TEST_CASE("a response head with the wrong version or an invalid status is rejected") {
     auto bytes = encode_head(response_with({}));
     auto other = bytes;
     other[0] = 3;
@@ -129,7 +129,7 @@ TEST_CASE("a head with the wrong version or an invalid status is rejected") {
     CHECK_FALSE(decode_head(other));
 }
 
-TEST_CASE("counts that exceed the input are rejected before memory is allocated") {
+TEST_CASE("the record decoder rejects an element count larger than its input before allocating memory") {
     const std::string lines("\x01\x00\xC8\x00\x00\x00\x00\xFF\xFF\xFF\xFF", 11);
     CHECK_FALSE(decode_head(lines));
     const std::string reason("\x01\x00\xC8\xFF\xFF\xFF\xFF", 7);
@@ -162,7 +162,7 @@ TEST_CASE("a fingerprint that is truncated or has trailing bytes is rejected") {
     CHECK_FALSE(decode_fingerprint(bytes + 'x'));
 }
 
-TEST_CASE("a value with a flipped bit is rejected or decodes consistently") {
+TEST_CASE("encoded headers or fingerprints with a flipped bit are rejected or re-encode to the same bytes") {
     const auto head = encode_head(response_with({{"A", "b"}, {"Set-Cookie", "c"}}));
     const auto fingerprint = encode_fingerprint(sample_fingerprint());
     for (int bit = 0; bit < 8; ++bit) {

@@ -62,7 +62,7 @@ struct Fixture {
     Client client;
 };
 
-TEST_CASE("each reschedule replaces the delivery state", "[R62][R63]") {
+TEST_CASE("rescheduling a stored request overwrites its previous delivery state", "[R62][R63]") {
     Fixture db(GENERATE(values(every_store)));
     db.add_dead_letter(1, "404");
     Reschedule command{make_id(1), 0, std::nullopt, "502"};
@@ -78,7 +78,7 @@ TEST_CASE("each reschedule replaces the delivery state", "[R62][R63]") {
     CHECK(db.status(1).missing_route_count == 0);
 }
 
-TEST_CASE("state does not depend on the wording of the reason") {
+TEST_CASE("stored state does not depend on the wording of the 'reason' column") {
     Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
     const auto token = db.add_committed(1);
     db.add_dead_letter(2, "404");
@@ -113,7 +113,7 @@ TEST_CASE("an upgrade from version 4 migrates the state that was encoded in reas
     CHECK(record.response->body == "paid");
 }
 
-TEST_CASE("writes of a version 4 instance after the upgrade are read correctly") {
+TEST_CASE("rows written by an instance on schema version 4 are read correctly after the schema upgrade") {
     Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
     SECTION("the instance dead-letters a request that may have been executed") {
         db.add_dead_letter(1, "404");

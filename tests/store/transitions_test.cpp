@@ -41,7 +41,7 @@ struct StateCase {
     std::optional<State> effective;
 };
 
-TEST_CASE("the effective state follows from the stored state and the time", "[R66][R105][R106]") {
+TEST_CASE("a record's effective state is computed from its stored state and the current time", "[R66][R105][R106]") {
     const StateCase cases[] = {
         {State::in_flight, lease_until - 1, State::in_flight},
         {State::in_flight, lease_until, State::unknown},
@@ -105,11 +105,11 @@ TEST_CASE("a claim replaces a record only after expiry or by a permitted takeove
         CHECK(decision == ClaimDecision::existing);
 }
 
-TEST_CASE("a claim is fresh if the key has no record") {
+TEST_CASE("claiming a key that has no record is classified as a fresh claim") {
     CHECK(decide_claim(nullptr, make_claim(1), "x", created) == ClaimDecision::fresh);
 }
 
-TEST_CASE("a claim is a repeat only while the same owner's attempt is in flight") {
+TEST_CASE("a claim counts as a repeat of an earlier claim only while the same owner's attempt is in flight") {
     const auto row = make_row(State::in_flight);
     CHECK(decide_claim(&row, make_claim(1), "same", created) == ClaimDecision::repeat);
     CHECK(decide_claim(&row, make_claim(1), "same", lease_until) == ClaimDecision::existing);

@@ -163,7 +163,8 @@ class ProbeRequests(ProbeCase):
                 upstream.respond_with(FOUND)
                 self.assert_problem(proxy.post(key, BODY), "outcome-unknown")
                 self.assertEqual(len(self.probes(upstream)), 0)
-                wait_until(lambda: "the key is unsafe in a URL path" in proxy.stderr_text(), "the warning is logged")
+                wait_until(lambda: "the idempotency key is unsafe in a URL path" in proxy.stderr_text(),
+                           "the warning is logged")
         upstream, proxy = self.setup_unknown_outcome('"x/../y"',
                                                      policy={"ask": {**POLICY["ask"], "get": "/status?of={key}"}})
         upstream.respond_with(FOUND)

@@ -97,7 +97,7 @@ TEST_CASE("the writer's destructor returns even if the reader never resumes") {
     CHECK(text.size() < 200 * line(0).size());
 }
 
-TEST_CASE("a critical line is not dropped when the queue is full") {
+TEST_CASE("a critical log line is not dropped when the queue is full") {
     Pipe pipe;
     auto writer = std::make_unique<AsyncWriter>(pipe.output());
     for (int i = 0; i < 9'000; ++i) writer->write(line(i), AsyncWriter::Priority::immediate);
@@ -108,7 +108,7 @@ TEST_CASE("a critical line is not dropped when the queue is full") {
     CHECK(found);
 }
 
-TEST_CASE("a critical line reaches a ready sink before write returns") {
+TEST_CASE("a critical log line is written before write() returns if the output is not blocked") {
     const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(std::tmpfile(), std::fclose);
     AsyncWriter writer{LogSink(fileno(file.get()))};
     writer.write("audit\n", AsyncWriter::Priority::critical);

@@ -104,7 +104,7 @@ TEST_CASE("least_requests selects the server with the fewest active requests") {
     CHECK(ping_next_server(io, pool) == b.port());
 }
 
-TEST_CASE("least_requests counts the requests of all pools that share a Health") {
+TEST_CASE("least_requests counts the requests of all connection pools that share server health state") {
     ScriptedPeer a(serve_pings);
     ScriptedPeer b(serve_pings);
     asio::io_context io;

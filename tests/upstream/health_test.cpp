@@ -57,7 +57,7 @@ TEST_CASE("consecutive failures eject a server for the configured time") {
     CHECK(health.down_count(0) == 0);
 }
 
-TEST_CASE("a success resets the failure count") {
+TEST_CASE("a successful request resets a server's failure count") {
     Health health(2, Ejection{3, 10s});
     fail(health, 0, 2, start);
     health.report_success(0);
@@ -93,7 +93,7 @@ TEST_CASE("an ejected server gets one trial request when the ejection expires") 
     }
 }
 
-TEST_CASE("the ejection time doubles after each failed trial, up to a factor of ten") {
+TEST_CASE("a server's ejection time doubles after each failed trial request, up to ten times the initial value") {
     Health health(2, Ejection{1, 1s});
     auto now = start;
     fail(health, 0, 1, now);
@@ -109,14 +109,14 @@ TEST_CASE("the ejection time doubles after each failed trial, up to a factor of 
     CHECK(health.usable(0, now + 1s));
 }
 
-TEST_CASE("failures during an ejection do not extend it") {
+TEST_CASE("failures while a server is ejected do not extend the ejection") {
     Health health(2, Ejection{2, 10s});
     fail(health, 0, 2, start);
     fail(health, 0, 5, start + 9s);
     CHECK(health.usable(0, start + 10s));
 }
 
-TEST_CASE("a success during an ejection restores the server") {
+TEST_CASE("a successful request to an ejected server returns it to load balancing") {
     Health health(2, Ejection{2, 10s});
     fail(health, 0, 2, start);
     health.report_success(0);
@@ -166,7 +166,7 @@ TEST_CASE("marking a server up also ends its ejection") {
     CHECK(events[1].change == ServerChange::came_up);
 }
 
-TEST_CASE("only one of several threads is admitted for the trial request") {
+TEST_CASE("only one of several threads may send the trial request to an ejected server") {
     Health health(2, Ejection{1, 10s});
     fail(health, 0, 1, start);
     std::atomic<int> admitted = 0;

@@ -70,7 +70,7 @@ struct PendingAcquire {
 
 }  // namespace
 
-TEST_CASE("a released connection is reused with a new send state") {
+TEST_CASE("a connection returned to the pool is reused, and its next request starts as not yet sent") {
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
     Pool pool(io.get_executor(), loopback_upstream({peer.port()}));
@@ -262,7 +262,7 @@ TEST_CASE("the next server is tried after a refused connection", "[R61]") {
     }
 }
 
-TEST_CASE("acquire reports the cause and releases its permit if all servers fail", "[R61]") {
+TEST_CASE("if all servers fail, acquire() reports the cause and frees its slot in the connection pool", "[R61]") {
     asio::io_context io;
     const RefusingPort first;
     const RefusingPort second;
@@ -304,7 +304,7 @@ TEST_CASE("the next server is tried after a connect timeout", "[R61]") {
     CHECK(acquired->server().port == peer.port());
 }
 
-TEST_CASE("acquire calls queue in order while all connections are in use") {
+TEST_CASE("calls to acquire() wait in arrival order while all pooled connections are in use") {
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
     upstream::PoolOptions options = loopback_upstream({peer.port()});
@@ -334,7 +334,7 @@ TEST_CASE("acquire calls queue in order while all connections are in use") {
     CHECK(pool.in_use() == 1);
 }
 
-TEST_CASE("acquire fails with exhausted if no connection becomes available in time", "[R61]") {
+TEST_CASE("acquire() reports an exhausted pool if no connection becomes available in time", "[R61]") {
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
     upstream::PoolOptions options = loopback_upstream({peer.port()});
@@ -367,7 +367,7 @@ TEST_CASE("an idle connection to another server is closed to stay within max_con
     CHECK(b.connections() == 2);
 }
 
-TEST_CASE("cancelling acquire at any point does not leak a permit") {
+TEST_CASE("cancelling acquire() at any point does not leak a slot in the connection pool") {
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
     upstream::PoolOptions options = loopback_upstream({peer.port()});

@@ -54,7 +54,9 @@ AuditResult state_conflict(State state) {
                             "The request was executed, but its response was not stored. To let the next retry "
                             "execute the request again, release the record.");
         case State::tombstone:
-            return rejected(409, "state is tombstone", "The record has expired and only a tombstone remains.");
+            return rejected(
+                409, "state is tombstone",
+                "The record has expired. Only a tombstone remains, which marks the key as previously used.");
         case State::unknown: break;
     }
     return superseded();
@@ -81,7 +83,9 @@ Result<void, AuditResult> validate_release(State state, std::string_view name, s
         case State::completed: return needs_confirmation("The request is completed and retries receive its response");
         case State::not_replayable:
             return needs_confirmation("The request was executed, but its response was not stored");
-        case State::tombstone: return needs_confirmation("The key has expired and only a tombstone remains");
+        case State::tombstone:
+            return needs_confirmation(
+                "The key has expired and only a tombstone remains, which marks it as previously used");
         case State::unknown:
         case State::in_flight: break;
     }
@@ -241,7 +245,8 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return rejected(409, "no stored request",
-                           "This record has no stored request. Only the client can resend it.");
+                           "This record has no stored request. The proxy cannot redeliver the request, so the client "
+                           "must send it again.");
     }
     co_return audit_result(outcome, target, "due");
 }

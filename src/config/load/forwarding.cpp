@@ -100,7 +100,9 @@ http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void,
     std::set<std::string> seen;
     const auto accept = [&](const std::string& name, SourceLocation location, const std::string& path) {
         auto result = check(name);
-        if (!seen.insert(base::to_lower(name)).second) result = Error{"appears more than once in set and remove"};
+        if (!seen.insert(base::to_lower(name)).second)
+            result =
+                Error{"is listed more than once; a header can appear only once across the 'set' and 'remove' settings"};
         if (name.find('*') != std::string::npos)
             result = Error{"contains a wildcard, which is not supported; list each header by name"};
         if (!base::is_token(name)) result = Error{"is not a valid header name"};
@@ -172,7 +174,7 @@ void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
         }
     }
     if (contains_variable(*value)) {
-        return errors.add(node, "'{}' {}; use host: preserve to forward the client's Host header", *value,
+        return errors.add(node, "'{}' {}; use 'host: preserve' to forward the client's Host header", *value,
                           variables_unsupported);
     }
     if (has_invalid_port(*value))

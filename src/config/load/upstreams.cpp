@@ -51,7 +51,7 @@ void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& erro
     const Node* time = section.optional("time");
     if (time != nullptr) ejection.time = interval_range(*time, errors).value_or(ejection.time);
     if (time != nullptr && ejection.failures == 0) {
-        errors.add(*time, "has no effect because failures: 0 disables ejection");
+        errors.add(*time, "has no effect because 'failures: 0' disables the ejection of failing servers");
     }
     section.finish();
 }
@@ -78,7 +78,7 @@ void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid,
                                                  : "certificate is set but private_key is missing");
     }
     if (!tls.verify && !tls.ca.empty()) {
-        errors.add(*node.find("ca"), "has no effect because verify: false disables certificate verification");
+        errors.add(*node.find("ca"), "has no effect because 'verify: false' disables certificate verification");
     }
     if (tls != UpstreamTls{} && servers_valid && !upstream.has_https()) {
         errors.add(node, "has no effect because this upstream has no https:// servers");

@@ -156,13 +156,13 @@ void read_fingerprint(const Node& node, Diagnostics& errors, Policy& policy) {
     } else if (node.kind == Node::Kind::scalar && node.text == "off") {
         policy.fingerprint.off = true;
     } else {
-        errors.add(node, "must be 'off' or a mapping with the keys include, body, ignore or mismatch_status");
+        errors.add(node, "must be 'off' or a mapping with the keys 'include', 'body', 'ignore' or 'mismatch_status'");
     }
 }
 
 std::optional<std::vector<FingerprintPart>> read_include(const Node& node, Diagnostics& errors) {
     return read_parts<FingerprintPart>(node, errors, fingerprint_syntax,
-                                       "use fingerprint: off to disable fingerprinting");
+                                       "use 'fingerprint: off' to disable fingerprinting");
 }
 
 std::optional<std::vector<std::string>> read_ignore(const Node& node, Diagnostics& errors) {
@@ -172,7 +172,7 @@ std::optional<std::vector<std::string>> read_ignore(const Node& node, Diagnostic
         if (!pointer) continue;
         if (pointer->empty()) {
             errors.add(*item,
-                       "an empty pointer ignores the entire body; remove 'body' from fingerprint.include instead");
+                       "an empty JSON pointer ignores the entire body; remove 'body' from fingerprint.include instead");
         } else if (std::ranges::find(pointers, *pointer) != pointers.end()) {
             errors.add(*item, "'{}' is already in this list", item->text);
         }

@@ -57,7 +57,7 @@ void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
     section.read("not_done_after", rule.not_done_after, Duration{zero_duration, hours(24)});
     section.finish();
     if (errors.count() == errors_before && rule.done.overlaps(rule.not_done)) {
-        errors.add(node, "a status code cannot be in both done and not_done");
+        errors.add(node, "a status code cannot be in both ask.done and ask.not_done");
     }
     policy.ask = std::move(rule);
 }

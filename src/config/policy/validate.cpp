@@ -67,7 +67,7 @@ void check_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
     if (policy.after_ttl == core::AfterTtl::reject && policy.tombstone.count() == 0) {
         errors.add(resolved.node_for("after_ttl"),
-                   "'reject' requires a non-zero tombstone, which sets how long expired keys are retained");
+                   "'reject' requires a non-zero 'tombstone' duration, which sets how long expired keys are retained");
     }
 }
 
@@ -162,7 +162,8 @@ void check_async_replay_settings(const ResolvedPolicy& resolved, Diagnostics& er
         if (!affects_duplicates || !resolved.is_explicit(setting.path)) continue;
         if (setting.show(resolved.policy) == setting.show(defaults)) continue;
         errors.add(resolved.node_for(setting.path),
-                   "has no effect with delivery: async because every duplicate receives the 'accepted' response");
+                   "has no effect with delivery: async because every duplicate receives the response configured in "
+                   "'accepted'");
     }
 }
 
@@ -186,8 +187,8 @@ void check_async(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_async_replay_settings(resolved, errors);
     if (policy.order && policy.expose_token) {
         errors.add(resolved.node_for("expose_token", "order"),
-                   "expose_token cannot be combined with order because a response recorded by the upstream bypasses "
-                   "sequence tracking");
+                   "expose_token cannot be combined with the 'order' setting because a response that the upstream "
+                   "records itself does not update the last delivered sequence value");
     }
 }
 
@@ -198,8 +199,8 @@ void check_delivery(const ResolvedPolicy& resolved, Diagnostics& errors) {
     if (policy.delivery == Delivery::async) return check_async(resolved, errors);
     if (policy.completer && policy.unknown_outcome != UnknownOutcome::retry) {
         errors.add(resolved.node_for("completer"),
-                   "requires unknown_outcome: retry because the completer resends requests that may already have been "
-                   "executed");
+                   "requires unknown_outcome: retry because 'completer' enables background retries of requests that "
+                   "may already have been executed");
     }
     for (const auto* path : {"accepted", "order"}) {
         if (resolved.is_explicit(path)) errors.add(resolved.node_for(path), "has no effect unless delivery is 'async'");
@@ -230,7 +231,8 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
     if (policy.unknown_outcome == core::UnknownOutcome::ask && !resolved.is_explicit("ask")) {
         errors.add(resolved.node_for("unknown_outcome"),
-                   "'ask' requires an outcome probe; add ask: { get: \"/path/{key}\" }");
+                   "'ask' requires a path at which the proxy can query the upstream for a request's outcome; add ask: "
+                   "{ get: \"/path/{key}\" }");
     }
     check_ignore(resolved, errors);
     check_delivery(resolved, errors);

@@ -156,7 +156,8 @@ void DeliveryJob::log(DeliveryLabel result) {
 
 Task<void> requeue(Engine& engine, QueuedRequest message) {
     const auto claim = std::move(message.claim);
-    const store::MarkUnknown unsent{claim.token, "queued for delivery; this attempt was not sent"};
+    const store::MarkUnknown unsent{
+        claim.token, "the request was returned to the delivery queue before this attempt was sent to the upstream"};
     co_await engine.store.mark_unknown(unsent);  // If this fails, the lease expires with the same effect.
     auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
     command.tries = message.count_if_unsent;

@@ -183,7 +183,7 @@ Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds d
     command.id = due.id;
     command.created_ms = due.created_ms;
     command.after = delay;
-    command.reason = "deferred because another attempt was in progress";
+    command.reason = "delivery postponed because another attempt to send this request was in progress";
     command.tries = count_if_unsent(due);
     command.unless_dead_lettered = true;
     co_await engine_.store.execute(std::move(command));

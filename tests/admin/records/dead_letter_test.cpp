@@ -75,7 +75,7 @@ TEST_CASE("a request with a scheduled retry is listed as in_flight instead of un
         409);
 }
 
-TEST_CASE("redelivery makes a dead letter due immediately", "[R67]") {
+TEST_CASE("redelivering a dead letter schedules it for immediate delivery", "[R67]") {
     AdminFixture fixture;
     make_dead_letter(fixture, fixture.proxy.claim_with_request(1));
     fixture.proxy.mark_unknown(fixture.proxy.claim(2));

@@ -71,7 +71,7 @@ TEST_CASE("an invalid scope is rejected without echoing its values", "[R67]") {
     }
 }
 
-TEST_CASE("an optional scope part may be omitted for a lookup but not for an erase", "[R34][R67]") {
+TEST_CASE("an optional scope part may be omitted when looking up a record but not when erasing records", "[R34][R67]") {
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", true}});
     const auto absent = admin::read_scope(route, nullptr);
     REQUIRE(absent.has_value());

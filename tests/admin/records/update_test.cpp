@@ -26,7 +26,7 @@ std::string record_state(AdminFixture& fixture) {
 
 }  // namespace
 
-TEST_CASE("a response recorded during a release or resolve is preserved", "[R67][R68]") {
+TEST_CASE("a response that is recorded while an operator releases or resolves the record is preserved", "[R67][R68]") {
     const auto [action, body] =
         GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     AdminFixture fixture;
@@ -38,7 +38,7 @@ TEST_CASE("a response recorded during a release or resolve is preserved", "[R67]
     CHECK(fixture.get("/v1/records/" + hex_id(1)).at("body") == "bGF0ZQ==");
 }
 
-TEST_CASE("a release or resolve fails if a retry takes over the record first", "[R67]") {
+TEST_CASE("an operator cannot release or resolve a record that a retry has just taken over", "[R67]") {
     const auto [action, body] =
         GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     AdminFixture fixture;
@@ -49,7 +49,7 @@ TEST_CASE("a release or resolve fails if a retry takes over the record first", "
     CHECK(record_state(fixture) == "in_flight");
 }
 
-TEST_CASE("a late response cannot overwrite a resolved record", "[R67][R68]") {
+TEST_CASE("a late upstream response cannot overwrite a record that an operator resolved", "[R67][R68]") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim(1);
     fixture.proxy.mark_unknown(token);
@@ -71,7 +71,8 @@ TEST_CASE("resolving a concurrently released record returns 404 and leaves no re
     CHECK(record_state(fixture) == "none");
 }
 
-TEST_CASE("a store failure during resolve leaves the record unknown and allows a retry", "[R67]") {
+TEST_CASE("if the store fails while resolving a record, its outcome stays unknown and the operator can retry",
+          "[R67]") {
     const auto [operation, when] = GENERATE(
         table<const char*, test::MemoryDatabase::When>({{"claim", test::MemoryDatabase::When::before_applying},
                                                         {"claim", test::MemoryDatabase::When::after_applying},
@@ -85,7 +86,7 @@ TEST_CASE("a store failure during resolve leaves the record unknown and allows a
     CHECK(fixture.send("POST", "/v1/records/" + hex_id(1) + "/resolve", resolve).status == 200);
 }
 
-TEST_CASE("releasing an executed request requires its expected state", "[R67]") {
+TEST_CASE("releasing the record of an executed request requires the operator to specify its current state", "[R67]") {
     const auto [state, name] = GENERATE(table<core::State, const char*>(
         {{core::State::completed, "completed"}, {core::State::not_replayable, "not_replayable"}}));
     AdminFixture fixture;
@@ -115,7 +116,8 @@ TEST_CASE("releasing an in-flight record does not delete a concurrently recorded
     CHECK(record_state(fixture) == "completed");
 }
 
-TEST_CASE("release rejects in-flight records and resolve accepts only unknown records", "[R67]") {
+TEST_CASE("an in-flight record cannot be released, and only a record with an unknown outcome can be resolved",
+          "[R67]") {
     AdminFixture fixture;
     const auto path = "/v1/records/" + hex_id(1);
     const auto token = fixture.proxy.claim(1);

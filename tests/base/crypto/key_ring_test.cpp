@@ -23,7 +23,7 @@ std::string parse_status(std::string_view text) {
 
 std::string line(const std::string& id, const std::string& key) { return id + ":" + key + "\n"; }
 
-TEST_CASE("keys are loaded in file order", "[R94]") {
+TEST_CASE("encryption keys are loaded in the order of the key file", "[R94]") {
     const auto ring = base::KeyRing::parse(
         "# current keys\n\n  " + line("2026-01", key_a) + "\t\r\n" + line("a.B_9-z", key_b), "keys");
     REQUIRE(ring.has_value());

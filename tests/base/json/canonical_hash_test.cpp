@@ -110,7 +110,7 @@ TEST_CASE("different JSON values have different digests", "[R47][R48][R50]") {
     }
 }
 
-TEST_CASE("string boundaries affect the JSON digest", "[R54]") {
+TEST_CASE("moving characters between adjacent strings changes the JSON digest", "[R54]") {
     CHECK_FALSE(same_digest(R"(["a","b"])", R"(["a\",\"b"])"));
     CHECK_FALSE(same_digest(R"({"a":"b","c":"d"})", R"({"a":"b\",\"c\":\"d"})"));
     CHECK_FALSE(same_digest(R"(["a","b"])", R"(["a\"b"])"));
@@ -178,14 +178,14 @@ TEST_CASE("an ignored array element still counts towards the array length", "[R5
     CHECK_FALSE(same_digest(R"([{"id":1,"t":2},{"id":1,"t":2}])", R"([{"id":1,"t":2},{"id":1}])", {"/0/t"}));
 }
 
-TEST_CASE("ignored pointers may overlap and may be listed in any order", "[R50]") {
+TEST_CASE("JSON pointers that are excluded from a digest may overlap and may be listed in any order", "[R50]") {
     const std::string text = R"({"a":{"b":1,"c":2},"d":3})";
     CHECK(digest(text, {"/a/b", "/a"}) == digest(R"({"d":3})"));
     CHECK(digest(text, {"/a", "/a/b", "/a"}) == digest(R"({"d":3})"));
     CHECK(digest(text, {"/d", "/a/c"}) == digest(text, {"/a/c", "/d"}));
 }
 
-TEST_CASE("a nested value has the same digest as a standalone value unless it is ignored", "[R50]") {
+TEST_CASE("a JSON value has the same digest nested or standalone, unless an ignore rule applies to it", "[R50]") {
     const auto document = JsonDocument::read(R"({"a":{"b":[1.0,{"x":null,"y":2}]},"n":null})");
     REQUIRE(document);
     const JsonDigest unfiltered(*document, {});
@@ -277,7 +277,7 @@ TEST_CASE("very large objects are sorted and checked for duplicate names", "[R47
     CHECK(json_digest(large_object + "\"last\":0}"));
 }
 
-TEST_CASE("many elements of a large array can be ignored", "[R50]") {
+TEST_CASE("many elements of a large JSON array can be excluded from the digest", "[R50]") {
     std::string text = "[0";
     for (int i = 1; i < 20000; ++i) text.append(",").append(std::to_string(i));
     Pointers ignore;

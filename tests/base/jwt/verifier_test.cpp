@@ -230,7 +230,7 @@ TEST_CASE("issuer and audience are checked when configured", "[R36]") {
     CHECK(verify_claims(R"({"iss":"https://a.example"})") == "The token's audience is missing or not allowed");
 }
 
-TEST_CASE("kid selects the key, and all compatible keys are tried if it is absent", "[R36]") {
+TEST_CASE("a JWT's kid header selects the verification key, and all compatible keys are tried without it", "[R36]") {
     const Signer first("ES256");
     const Signer second("ES256");
     const auto rules = make_rules(jwks({first.jwk(R"(,"kid":"one")"), second.jwk(R"(,"kid":"two","use":"sig")")}));

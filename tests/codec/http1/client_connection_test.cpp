@@ -174,7 +174,8 @@ TEST_CASE_METHOD(Client, "a chunked response may arrive byte by byte") {
     CHECK(request->trailers().size() == 1);
 }
 
-TEST_CASE_METHOD(Client, "only an orderly close completes a body without framing", "[R87]") {
+TEST_CASE_METHOD(Client, "a body without Content-Length or chunking is complete only if the connection closes cleanly",
+                 "[R87]") {
     receive(until_close + "hello");
     CHECK(run(io, request->read(10s, 1))->data == "hello");
     SECTION("close") {

@@ -158,7 +158,7 @@ TEST_CASE("whitespace before the first header field is rejected", "[R119]") {
     CHECK(request_status("GET / HTTP/1.1\r\n\r\n") == 400);  // The Host header is missing.
 }
 
-TEST_CASE("a head ends at its empty line", "[R119]") {
+TEST_CASE("the parser stops at the empty line that ends the header section", "[R119]") {
     const std::string message = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     REQUIRE(request_status(message) == accepted);
     for (std::size_t length = 0; length < message.size(); ++length) {
@@ -183,7 +183,7 @@ TEST_CASE("an invalid partial head is rejected without waiting for more input", 
     CHECK(request_status(input) == 400);
 }
 
-TEST_CASE("a head over the limit gets 431 and a request line over it gets 414", "[R131]") {
+TEST_CASE("oversized request headers get 431 and an oversized request line gets 414", "[R131]") {
     const std::string filler(2000, 'x');
     CHECK(request_status("GET / HTTP/1.1\r\nHost: api\r\nX: " + filler, {1024}) == 431);
     CHECK(request_status("GET / HTTP/1.1\r\nHost: api\r\nX: " + filler + "\r\n\r\n", {1024}) == 431);
@@ -269,7 +269,7 @@ TEST_CASE("a Connection value that is not a token list is preserved", "[R74]") {
     CHECK(field_status("Connection: keep alive\r\n") == accepted);
 }
 
-TEST_CASE("an error message never contains input", "[R101]") {
+TEST_CASE("an HTTP parse error never quotes the received data", "[R101]") {
     for (const auto* raw :
          {"GET /zz9secret\x01 HTTP/1.1\r\n\r\n", "zz9secret(\r\n\r\n", "GET / HTTP/1.1\r\nzz9secret : a\r\n\r\n",
           "GET / HTTP/1.1\r\nHost: zz9secret zz9secret\r\n\r\n"}) {
@@ -280,7 +280,7 @@ TEST_CASE("an error message never contains input", "[R101]") {
     }
 }
 
-TEST_CASE("a byte inserted anywhere in a head is either rejected or preserved", "[R119]") {
+TEST_CASE("a byte inserted anywhere in a header section causes a parse error or is preserved in the result", "[R119]") {
     const std::string message = "POST /p HTTP/1.1\r\nHost: a\r\nX-Y: z\r\n\r\n";
     for (std::size_t pos = 0; pos < message.size(); ++pos) {
         for (int byte = 0; byte < 256; ++byte) {
@@ -407,7 +407,7 @@ TEST_CASE("chunk extensions, leading zeros and trailers are limited per line and
     CHECK(decode(trailers + "\r\n").state == ParseState::bad_body);
 }
 
-TEST_CASE("small chunks without extensions do not count towards the overhead limit") {
+TEST_CASE("small chunks without extensions do not count towards the size limit for chunk metadata") {
     std::string chunks;
     for (int i = 0; i < 50000; ++i) chunks += "1\r\nx\r\n";
     const auto decoded = parse_in_segments<true>(chunked_head + chunks + "0\r\n\r\n", 4096);
@@ -432,7 +432,7 @@ TEST_CASE("a Connection trailer does not become a header field", "[R78]") {
     CHECK(!message.fields.contains("Connection"));
 }
 
-TEST_CASE("a chunk line may use the whole overhead limit", "[R117]") {
+TEST_CASE("a single chunk-size line may be as long as the size limit for chunk metadata", "[R117]") {
     const std::string zeros(Parser<true>::max_overhead + 15, '0');
     CHECK(decode(zeros + "1\r\nx\r\n0\r\n\r\n").state == ParseState::complete);
     CHECK(decode(zeros + "01\r\nx\r\n0\r\n\r\n").state == ParseState::bad_body);

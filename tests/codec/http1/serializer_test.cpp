@@ -44,7 +44,8 @@ TEST_CASE("a request is always sent as HTTP/1.1", "[R127]") {
     CHECK(head_text(http::RequestHead{"GET", "/", HttpVersion::http10, {}}) == "GET / HTTP/1.1\r\n\r\n");
 }
 
-TEST_CASE("framing is declared once and Content-Length keeps its position and spelling", "[R76][R114]") {
+TEST_CASE("a serialized message has one framing header, and Content-Length keeps its position and spelling",
+          "[R76][R114]") {
     const http::Fields fields{
         {"content-length", "999"}, {"X", "y"}, {"TRANSFER-ENCODING", "chunked"}, {"Content-Length", "9"}};
     CHECK(head_text(http::RequestHead{"POST", "/", HttpVersion::http11, fields}, {5}) ==
@@ -90,14 +91,14 @@ TEST_CASE("a body part that is too large to copy is still framed as a chunk") {
     CHECK(encode(serializer, {data, true}, {{"X", "y"}}) == "2000\r\n" + data + "\r\n0\r\nX: y\r\n\r\n");
 }
 
-TEST_CASE("an empty part sends only the head and does not end the body") {
+TEST_CASE("writing an empty body part sends only the headers and does not end the body") {
     Serializer<false> serializer(ok, chunked);
     CHECK(encode(serializer, {}) == chunked_head);
     CHECK(encode(serializer, {}).empty());
     CHECK(encode(serializer, {"", true}) == "0\r\n\r\n");
 }
 
-TEST_CASE("an empty last part sends a message without a body") {
+TEST_CASE("writing only an empty final body part sends a message without a body") {
     Serializer<false> serializer(ok, {});
     CHECK(encode(serializer, {"", true}) == "HTTP/1.1 200 OK\r\n\r\n");
 }

@@ -70,7 +70,7 @@ struct Server : codec::RequestHandler {
 
 }  // namespace
 
-TEST_CASE_METHOD(Server, "the handler gets the head as it was received") {
+TEST_CASE_METHOD(Server, "the request handler receives the request line and headers unchanged") {
     configured.keep_alive = 1ms;
     SECTION("whole") { exchange(payment); }
     SECTION("byte by byte") {
@@ -130,7 +130,7 @@ TEST_CASE_METHOD(Server, "a timeout gets 408 only if the request has started") {
     }
 }
 
-TEST_CASE_METHOD(Server, "slow input does not extend the head timeout") {
+TEST_CASE_METHOD(Server, "sending request headers slowly does not extend the timeout for reading them") {
     configured.head = 200ms;
     Trickle sender(io, peer, "POST /" + std::string(5000, 'x'), 1ms);
     serve();
@@ -155,7 +155,8 @@ TEST_CASE_METHOD(Server, "an invalid head is rejected and ends the connection", 
     CHECK(requests.empty());
 }
 
-TEST_CASE_METHOD(Server, "a response declares the framing and persistence that the client supports", "[R76][R127]") {
+TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive behaviour that the client supports",
+                 "[R76][R127]") {
     struct Row {
         std::string version, connection;
         codec::BodyLength length;
@@ -176,7 +177,7 @@ TEST_CASE_METHOD(Server, "a response declares the framing and persistence that t
     CHECK(exchange(request + request) == (row.served == 2 ? response + response : response));
 }
 
-TEST_CASE_METHOD(Server, "a response without a body declares only a known length", "[R76]") {
+TEST_CASE_METHOD(Server, "a response without a body has Content-Length only if the length is known", "[R76]") {
     length = GENERATE(codec::BodyLength(5), codec::BodyLength());
     const std::string framing = length ? "Content-Length: 5\r\n\r\n" : "\r\n";
     SECTION("HEAD") { CHECK(exchange("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n") == "HTTP/1.1 200 OK\r\n" + framing); }
@@ -190,7 +191,7 @@ TEST_CASE_METHOD(Server, "a response without a body declares only a known length
     }
 }
 
-TEST_CASE_METHOD(Server, "other work runs between pipelined requests") {
+TEST_CASE_METHOD(Server, "pipelined requests do not starve other tasks on the same thread") {
     std::set<std::size_t> observed;
     std::function<void()> observe = [&] {
         observed.insert(requests.size());

@@ -70,7 +70,7 @@ TEST_CASE("inherited settings are dropped when the route disables their feature"
     CHECK(policy.in_flight.retry_after == 7s);
 }
 
-TEST_CASE("settings in a group are inherited individually") {
+TEST_CASE("nested policy settings are inherited individually rather than as a whole block") {
     const auto config = load_valid(with_policy("{ policy: a, scope: [route], key: { syntax: any } }",
                                                "{ a: { key: { max_length: 40, required: false } } }"));
     CHECK(config.routes[0].policy->key.syntax == KeySyntax::any);
@@ -140,7 +140,7 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy_value(config.routes[0], "key.from").value == "{any: [header:X-Id, {all: [header:A, header:B]}]}");
 }
 
-TEST_CASE("a blank replay.marker disables the marker") {
+TEST_CASE("a blank replay.marker disables the header that marks replayed responses") {
     CHECK(load_valid(with_policy("{ scope: [route], replay: { marker: } }")).routes[0].policy->replay.marker.empty());
 }
 
@@ -173,7 +173,7 @@ TEST_CASE("ttl accepts values from one second to ten years", "[R108]") {
     CHECK_FALSE(load_errors(with_policy("{ scope: [route], ttl: 999ms, lease: 1s }")).empty());
 }
 
-TEST_CASE("asynchronous delivery adds a default completer and exposes its effective settings") {
+TEST_CASE("delivery: async enables background retries by default and reports their effective settings") {
     const auto config = load_valid(with_policy("{ preset: webhook, scope: [route], delivery: async }"));
     const auto& policy = *config.routes[0].policy;
     CHECK(policy.stores_requests());

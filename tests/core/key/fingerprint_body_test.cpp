@@ -108,7 +108,7 @@ TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]
     CHECK(original.spec != compute(body_rule(BodyComparison::json), "{}").spec);
 }
 
-TEST_CASE("json: parts compare only the selected members", "[R50]") {
+TEST_CASE("a fingerprint that includes json:/POINTER compares only the selected JSON members", "[R50]") {
     const auto rule = pointer_rule({"/amount", "/to/iban"});
     const auto original = compute(rule, R"({"amount":5,"to":{"iban":"DE1","name":"A"},"note":"x"})");
     CHECK(compute(rule, R"({"to":{"name":"B","iban":"DE1"},"amount":5.00})") == original);
@@ -132,7 +132,7 @@ TEST_CASE("an absent member, null and invalid JSON have different fingerprints",
     CHECK(compute(rule, R"([1])") == compute(rule, R"({})"));
 }
 
-TEST_CASE("ignored pointers also apply within json: parts", "[R50]") {
+TEST_CASE("fingerprint.ignore also applies inside members selected with json:/POINTER", "[R50]") {
     auto rule = pointer_rule({"/order"});
     rule.body = BodyComparison::json;
     rule.ignore = {"/order/sent_at"};
@@ -170,7 +170,7 @@ TEST_CASE("form comparison falls back to bytes if the body is not a valid form",
           "body");
 }
 
-TEST_CASE("only fingerprint rules that parse the body need its bytes", "[R42]") {
+TEST_CASE("the full request body is needed only for fingerprint rules that parse it", "[R42]") {
     CHECK_FALSE(reads_body(FingerprintRule{}));
     CHECK(reads_body(body_rule(BodyComparison::json)));
     CHECK(reads_body(body_rule(BodyComparison::form)));
@@ -187,7 +187,7 @@ TEST_CASE("only fingerprint rules that parse the body need its bytes", "[R42]") 
     CHECK(fingerprint(bytes, post(), BodyView{hash("x"), {}}) == compute(bytes, "x"));
 }
 
-TEST_CASE("specs with JSON, form and pointer settings round-trip", "[R51]") {
+TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged by encoding and decoding", "[R51]") {
     auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at", "/a b/100%/~0~1", "/\xC3\xA9\n\t", "/", "/%20"});
     rule.include = {{Kind::method, {}, false}, {Kind::json, "/to/iban", false}, {Kind::json, "/x y", false}};
     const auto spec = fingerprint_spec(rule);
@@ -207,7 +207,7 @@ TEST_CASE("specs with JSON, form and pointer settings round-trip", "[R51]") {
     CHECK(form->body == BodyComparison::form);
 }
 
-TEST_CASE("a stored JSON spec reproduces the recorded fingerprint", "[R51]") {
+TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fingerprint", "[R51]") {
     const auto recorded = compute(body_rule(BodyComparison::json, {"/t"}), R"({"a":1,"t":1})");
     const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
@@ -228,7 +228,7 @@ TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
     CHECK(actual.digest == expected.finish());
 }
 
-TEST_CASE("a mismatch reports the name of the part but not its value", "[R41][R55]") {
+TEST_CASE("a fingerprint mismatch reports which part of the request differs but not its value", "[R41][R55]") {
     const auto rule = body_rule(BodyComparison::json);
     const auto original = compute(rule, R"({"card":"4242"})");
     for (const std::string body : {R"({"card":"4000"})", "4000", ""}) {

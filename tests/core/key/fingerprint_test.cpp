@@ -33,7 +33,7 @@ Fingerprint compute(const RequestHead& head, std::string_view body = "{}") {
 
 }  // namespace
 
-TEST_CASE("the hash is SHA-256", "[R54]") {
+TEST_CASE("fingerprints are hashed with SHA-256", "[R54]") {
     CHECK(to_hex(hash("")) == "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     CHECK(to_hex(hash("abc")) == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
 }
@@ -89,7 +89,7 @@ TEST_CASE("a fingerprint spec round-trips", "[R51]") {
     CHECK(parse_fingerprint_spec(fingerprint_spec(rule))->off);
 }
 
-TEST_CASE("a spec with an unknown version or part is rejected", "[R51]") {
+TEST_CASE("a fingerprint spec with an unknown version or request part is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec("2 bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("2 json body"));
     CHECK_FALSE(parse_fingerprint_spec("1 xml body"));
@@ -99,7 +99,7 @@ TEST_CASE("a spec with an unknown version or part is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec(""));
 }
 
-TEST_CASE("a non-canonical spec is rejected", "[R51]") {
+TEST_CASE("a fingerprint spec that is not in canonical form is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec("1  bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("1 bytes header:Content-Type"));
     CHECK_FALSE(parse_fingerprint_spec("1 bytes header:x%41"));
@@ -108,7 +108,7 @@ TEST_CASE("a non-canonical spec is rejected", "[R51]") {
     CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2"));
 }
 
-TEST_CASE("a retry matches under the spec stored in the record", "[R51]") {
+TEST_CASE("a retry is compared using the fingerprint settings stored with the original record", "[R51]") {
     FingerprintRule old_rule;
     old_rule.include = {{FingerprintPart::Kind::body, {}, false}};
     const auto recorded = fingerprint(old_rule, post("/old"), BodyView{hash("body"), "body"});

@@ -61,7 +61,7 @@ std::string random_uuid(std::mt19937& random) {
 
 }  // namespace
 
-TEST_CASE("string syntax returns the unescaped value of a Structured Field String", "[R11][R18][R21]") {
+TEST_CASE("key.syntax 'string' returns the unescaped value of a Structured Field String", "[R11][R18][R21]") {
     CHECK(try_parse(KeySyntax::string, "\"8e03978e-40d5-43e8-bc93-6894a57f9324\"") ==
           "8e03978e-40d5-43e8-bc93-6894a57f9324");
     CHECK(try_parse(KeySyntax::string, R"("a\"b")") == "a\"b");
@@ -70,7 +70,8 @@ TEST_CASE("string syntax returns the unescaped value of a Structured Field Strin
     CHECK(try_parse(KeySyntax::string, "\"a, b\"") == "a, b");
 }
 
-TEST_CASE("string syntax rejects anything but a single String", "[R15][R16][R17][R18][R19][R22]") {
+TEST_CASE("key.syntax 'string' rejects anything but a single Structured Field String",
+          "[R15][R16][R17][R18][R19][R22]") {
     const auto value = GENERATE(values<std::string_view>({
         "8e03978e-40d5-43e8-bc93-6894a57f9324",
         "a8e03978-40d5-43e8-bc93-6894a57f9324",
@@ -152,17 +153,17 @@ TEST_CASE("bare keys must be printable ASCII without commas, double quotes or ba
     CHECK(try_parse(syntax, value) == std::nullopt);
 }
 
-TEST_CASE("bare syntax rejects a quoted key", "[R142]") {
+TEST_CASE("key.syntax 'bare' rejects a quoted key", "[R142]") {
     CHECK(try_parse(KeySyntax::bare, "\"abc\"") == std::nullopt);
 }
 
-TEST_CASE("syntax 'any' treats quoted and bare keys as equal", "[R30]") {
+TEST_CASE("key.syntax 'any' treats quoted and unquoted keys as equal", "[R30]") {
     CHECK(try_parse(KeySyntax::any, "\"abc\"") == "abc");
     CHECK(try_parse(KeySyntax::any, "abc") == "abc");
     CHECK(try_parse(KeySyntax::any, "\"abc\";v=1") == "abc");
 }
 
-TEST_CASE("syntax 'any' rejects a malformed quoted key", "[R31]") {
+TEST_CASE("key.syntax 'any' rejects a malformed quoted key", "[R31]") {
     const auto value = GENERATE(values<std::string_view>({"\"abc", "\"a\"b", "\"a\", \"b\"", "\"a\nb\"", " \"abc"}));
     INFO(value);
     CHECK(try_parse(KeySyntax::any, value) == std::nullopt);
@@ -219,7 +220,7 @@ TEST_CASE("length limits count the characters of the parsed key", "[R25][R26]") 
     CHECK(contains(too_short.error().detail, "key.min_length"));
 }
 
-TEST_CASE("a pattern must match the whole key", "[R26]") {
+TEST_CASE("key.pattern must match the whole idempotency key", "[R26]") {
     auto rule = rule_with(KeySyntax::any);
     rule.pattern_text = "[0-9a-f]{8}";
     rule.pattern = KeyPattern::compile(rule.pattern_text).value();
@@ -235,7 +236,7 @@ TEST_CASE("a pattern must match the whole key", "[R26]") {
     }
 }
 
-TEST_CASE("an alternation in a pattern is anchored as a whole", "[R26]") {
+TEST_CASE("every alternative in key.pattern is matched against the whole key", "[R26]") {
     const auto pattern = KeyPattern::compile("ab|cd").value();
     REQUIRE(pattern);
     CHECK(pattern->matches("ab"));
@@ -286,7 +287,7 @@ TEST_CASE("a key error shows the expected format and the setting but not the key
     CHECK(!contains(detail, "zz9secret"));
 }
 
-TEST_CASE("the error for a bare key in string syntax suggests quoting it", "[R16][R141]") {
+TEST_CASE("with key.syntax 'string', the error for an unquoted key suggests quoting it", "[R16][R141]") {
     const auto digit =
         error_detail(rule_with(KeySyntax::string), keyed_request("8e03978e-40d5-43e8-bc93-6894a57f9324"));
     const auto letter =
@@ -318,7 +319,7 @@ TEST_CASE("a compound key requires all parts and preserves their boundaries", "[
     CHECK(empty_part.error().kind == KeyError::Kind::invalid);
 }
 
-TEST_CASE("the key is read from the first location whose parts are all present", "[R8]") {
+TEST_CASE("the idempotency key is read from the first key.from source that is fully present in the request", "[R8]") {
     auto rule = rule_with(KeySyntax::bare);
     const KeyLocation source{KeyLocation::Kind::header, "ce-source"};
     const KeyLocation id{KeyLocation::Kind::header, "ce-id"};

@@ -155,7 +155,7 @@ TEST_CASE("key length limits count characters instead of bytes", "[R25][R26]") {
     CHECK(outcome(read_from_json(rule, R"({"id":"abcd"})")) == "invalid");
 }
 
-TEST_CASE("a key has the same value in every location", "[R8][R30]") {
+TEST_CASE("an idempotency key has the same value regardless of where in the request it is sent", "[R8][R30]") {
     const auto rule = rule_from({{KeyLocation{Kind::header, "Idempotency-Key"}},
                                  {KeyLocation{Kind::query, "key"}},
                                  {KeyLocation{Kind::json, "/key"}}},
@@ -170,7 +170,7 @@ TEST_CASE("a key has the same value in every location", "[R8][R30]") {
     CHECK(outcome(read_key(rule, request("/?key=8e03978e-40d5-43e8-bc93-6894a57f9324", quoted), body)) == expected);
 }
 
-TEST_CASE("the first location that is present takes precedence", "[R8]") {
+TEST_CASE("the first key.from source that is present in the request takes precedence", "[R8]") {
     const auto rule = rule_from({{KeyLocation{Kind::query, "ClientToken"}}, {KeyLocation{Kind::form, "ClientToken"}}});
     const auto read = [&](const char* target, const char* body) {
         return read_key(rule, request(target, {{"Content-Type", "application/x-www-form-urlencoded"}}), body);
@@ -182,7 +182,7 @@ TEST_CASE("the first location that is present takes precedence", "[R8]") {
     CHECK(outcome(read("/?ClientToken=a", "ClientToken=b&ClientToken=c")) == "[a]");
 }
 
-TEST_CASE("an invalid key does not fall back to the next location", "[R8]") {
+TEST_CASE("an invalid idempotency key is rejected without trying the next key.from source", "[R8]") {
     const auto rule = rule_from({{KeyLocation{Kind::header, "Idempotency-Key"}}, {KeyLocation{Kind::query, "key"}}});
     CHECK(outcome(read_key(rule, request("/?key=a", {{"Idempotency-Key", "a,b"}}))) == "invalid");
     CHECK(outcome(read_key(rule, request("/?key=a", {{"Idempotency-Key", "a"}, {"Idempotency-Key", "a"}}))) ==
@@ -226,7 +226,7 @@ TEST_CASE("CloudEvents headers that violate the HTTP binding are rejected", "[R8
     CHECK(outcome(read_key(cloudevents(), binary_event("/s", id))) == "invalid");
 }
 
-TEST_CASE("the data of an event in binary mode is not searched for a key", "[R8]") {
+TEST_CASE("the body of a CloudEvent in binary mode is not searched for an idempotency key", "[R8]") {
     const std::string data = R"({"id":"ch_1","source":"card"})";
     const auto key = read_key(cloudevents(), binary_event("/pay", "1"), data);
     REQUIRE(key.has_value());
@@ -236,7 +236,7 @@ TEST_CASE("the data of an event in binary mode is not searched for a key", "[R8]
     CHECK(outcome(read_key(cloudevents(), both, R"({"id":"2","source":"/pay"})")) == outcome(key));
 }
 
-TEST_CASE("a batch of events has no key", "[R8]") {
+TEST_CASE("no idempotency key is extracted from a batch of CloudEvents", "[R8]") {
     const auto batch = request("/", {{"Content-Type", "application/cloudevents-batch+json"}});
     CHECK(outcome(read_key(cloudevents(), batch, R"([{"id":"1","source":"/pay"}])")) == "missing");
 }

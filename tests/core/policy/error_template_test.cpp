@@ -46,7 +46,7 @@ TEST_CASE("the detail placeholder defaults to the standard explanation", "[R95]"
     CHECK(render_template("text/plain", "{detail}").body == explanation(ProblemKind::key_reused));
 }
 
-TEST_CASE("a template changes no header except Content-Type", "[R96][R99]") {
+TEST_CASE("an error template changes no response header except Content-Type", "[R96][R99]") {
     const auto response = render_template("application/vnd.api+json", "{\"errors\": [{\"code\": \"{code}\"}]}");
     CHECK(response.fields ==
           Fields{{"Content-Type", "application/vnd.api+json"},
@@ -56,7 +56,7 @@ TEST_CASE("a template changes no header except Content-Type", "[R96][R99]") {
                  {"WWW-Authenticate", "Bearer"}});
 }
 
-TEST_CASE("a problem without a template is rendered as a problem document", "[R95]") {
+TEST_CASE("an error without a custom template is rendered as RFC 9457 problem details", "[R95]") {
     Problem problem;
     problem.kind = ProblemKind::in_flight;
     const ErrorTemplates templates{{ProblemKind::key_reused, ErrorTemplate{"text/plain", "x"}}};
@@ -91,7 +91,7 @@ TEST_CASE("placeholders are not expanded recursively", "[R95]") {
     CHECK(render_template("text/plain", "{detail}", "{status}").body == "{status}");
 }
 
-TEST_CASE("valid templates pass validation") {
+TEST_CASE("valid error templates pass validation") {
     CHECK(validation_error("application/json", "{\"error\": \"{code}\", \"text\": \"{detail}\", \"status\": {status}}")
               .empty());
     CHECK(validation_error("application/json", "{\"a\":{\"b\":{}}}").empty());
@@ -107,7 +107,7 @@ TEST_CASE("the error for an unknown placeholder lists the valid ones") {
     CHECK(!validation_error("text/plain", "{Code}").empty());
 }
 
-TEST_CASE("a JSON template must expand to valid JSON", "[R143]") {
+TEST_CASE("a JSON error template must expand to valid JSON", "[R143]") {
     CHECK(!validation_error("application/json", "{\"detail\": {detail}}").empty());
     CHECK(!validation_error("application/json", "{\"detail\": \"{detail}\"").empty());
     CHECK(!validation_error("application/vnd.api+json", "{detail}").empty());
@@ -115,7 +115,7 @@ TEST_CASE("a JSON template must expand to valid JSON", "[R143]") {
     CHECK(validation_error("text/plain", "{\"detail\": {detail}").empty());
 }
 
-TEST_CASE("an empty template is rejected", "[R143]") { CHECK(!validation_error("text/plain", "").empty()); }
+TEST_CASE("an empty error template is rejected", "[R143]") { CHECK(!validation_error("text/plain", "").empty()); }
 
 TEST_CASE("a media type requires a type and a subtype") {
     for (const auto good : {"application/json", "text/html; charset=utf-8", "application/vnd.api+json"}) {
@@ -127,7 +127,7 @@ TEST_CASE("a media type requires a type and a subtype") {
     }
 }
 
-TEST_CASE("problems that occur before routing cannot have a template") {
+TEST_CASE("errors that occur before routing cannot have a custom template") {
     for (const auto kind : all_problem_kinds()) {
         const bool before_routing = kind == ProblemKind::no_route || kind == ProblemKind::head_too_large;
         CHECK(has_route(kind) == !before_routing);

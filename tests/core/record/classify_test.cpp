@@ -44,7 +44,7 @@ TEST_CASE("any failure before the request is sent releases the key", "[R61]") {
     }
 }
 
-TEST_CASE("a failure after the first byte leaves the outcome unknown", "[R62]") {
+TEST_CASE("a failure after the first request byte is sent upstream leaves the outcome unknown", "[R62]") {
     for (const auto cause : {Failure::Cause::broken, Failure::Cause::timeout}) {
         CHECK(classify_first(make_policy(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) ==
               Disposition::unknown);
@@ -55,7 +55,8 @@ TEST_CASE("a failure after the first byte leaves the outcome unknown", "[R62]") 
     }
 }
 
-TEST_CASE("by default a status is recorded unless it releases the key or means an unknown outcome", "[R91][R144]") {
+TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses",
+          "[R91][R144]") {
     const Policy policy;
     const std::vector<int> free_statuses{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
     const std::vector<int> unknown_statuses{502, 504};
@@ -73,14 +74,14 @@ TEST_CASE("unknown_outcome: fail records an upstream 502 or 504", "[R63]") {
     CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(504)) == Disposition::complete);
 }
 
-TEST_CASE("only the first attempt can release the key", "[R62]") {
+TEST_CASE("a failed attempt releases the idempotency key only if it is the first attempt", "[R62]") {
     const auto policy = make_policy(UnknownOutcome::retry);
     CHECK(classify(policy, make_response(429), 2) == Disposition::unknown);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 2) == Disposition::unknown);
     CHECK(classify(policy, make_response(201), 2) == Disposition::complete);
 }
 
-TEST_CASE("a checkpoint lookup is needed only if the token was sent and the key would be released", "[R61][R62]") {
+TEST_CASE("a checkpoint is looked up only before releasing a key whose attempt token was sent upstream", "[R61][R62]") {
     Policy policy;
     const UpstreamOutcome unsent = Failure{Failure::Cause::unreachable, SendState::not_sent};
     CHECK_FALSE(may_have_checkpoint(policy, make_response(503), Disposition::release));
@@ -102,7 +103,7 @@ TEST_CASE("a response that cannot be stored completes the record as not replayab
     CHECK(classify_first(Policy(), response) == Disposition::release);
 }
 
-TEST_CASE("the key is percent-encoded in the probe target", "[R62]") {
+TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.get)", "[R62]") {
     AskRule rule;
     rule.get = "/payments/by-key/{key}/status?full=1";
     CHECK(probe_target(rule, "a b;c?\xC3\xA9") == "/payments/by-key/a%20b%3Bc%3F%C3%A9/status?full=1");
@@ -115,7 +116,7 @@ TEST_CASE("the key is percent-encoded in the probe target", "[R62]") {
     CHECK(probe_target(rule, "..") == "/by?key=..");
 }
 
-TEST_CASE("a key that could allow path traversal is not inserted into a probe path", "[R62]") {
+TEST_CASE("a key that could allow path traversal is not inserted into an outcome probe path", "[R62]") {
     using namespace std::string_view_literals;
     AskRule rule;
     for (const auto key : {"x/../../admin"sv, "a/b"sv, "..\\admin"sv, "..%2Fadmin"sv, "%2e%2e"sv, "a\0b"sv}) {
@@ -128,7 +129,7 @@ TEST_CASE("a key that could allow path traversal is not inserted into a probe pa
     CHECK(probe_target(rule, "x/..") == "/receipts?full=1&key=x%2F..");
 }
 
-TEST_CASE("a probe response is classified by its status and the age of the record", "[R62]") {
+TEST_CASE("an outcome probe response is classified by its status and the age of the record", "[R62]") {
     AskRule rule;
     rule.done = {200, 204};
     rule.not_done = {404};
@@ -149,7 +150,7 @@ TEST_CASE("each unknown outcome has a human-readable reason", "[R62]") {
     CHECK(reason_text(make_response(502)) == "the upstream returned status 502");
 }
 
-TEST_CASE("Idempotency-Outcome overrides the status lists only with upstream_decides", "[R91]") {
+TEST_CASE("the Idempotency-Outcome header overrides the status code rules only if upstream_decides is set", "[R91]") {
     Policy policy;
     CHECK(classify_first(policy, make_response(200, "free")) == Disposition::complete);
     policy.record.upstream_decides = true;
@@ -160,7 +161,7 @@ TEST_CASE("Idempotency-Outcome overrides the status lists only with upstream_dec
     CHECK(classify(policy, make_response(200, "free"), 2) == Disposition::unknown);
 }
 
-TEST_CASE("a refused stream counts as not sent", "[R61]") {
+TEST_CASE("a request that the upstream refused before processing it is treated as never sent", "[R61]") {
     const auto cause = GENERATE(Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout);
     auto policy =
         make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));

@@ -58,12 +58,13 @@ void for_every_case(Check check) {
 
 }  // namespace
 
-TEST_CASE("a request is forwarded after a successful claim", "[R57]") {
+TEST_CASE("a request is forwarded after its idempotency key is claimed in the store", "[R57]") {
     const Policy policy;
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
-TEST_CASE("a takeover or probe requires an unknown record with a matching fingerprint", "[R62][R63]") {
+TEST_CASE("a retry takes over a key or probes the upstream only if it matches a record with an unknown outcome",
+          "[R62][R63]") {
     for_every_case([](const Policy& policy, const Record& record, const DecisionInput& input, const Action& action) {
         const bool expired = record.state == State::tombstone && policy.after_ttl == AfterTtl::execute;
         CHECK(std::holds_alternative<Forward>(action) == expired);
@@ -75,7 +76,7 @@ TEST_CASE("a takeover or probe requires an unknown record with a matching finger
     });
 }
 
-TEST_CASE("a fingerprint mismatch is rejected in every live state", "[R41][R53]") {
+TEST_CASE("a fingerprint mismatch is rejected in every state of an unexpired record", "[R41][R53]") {
     for_every_case([](const Policy&, const Record& record, const DecisionInput& input, const Action& action) {
         if (input.fingerprint_matches || record.state == State::tombstone) return;
         CHECK(is_rejected_as(action, ProblemKind::key_reused));
@@ -97,14 +98,15 @@ TEST_CASE("a duplicate waits only if the policy allows it and time remains", "[R
     });
 }
 
-TEST_CASE("fingerprint: off ignores a mismatch", "[R50]") {
+TEST_CASE("a different request with the same key is not a mismatch if fingerprinting is off", "[R50]") {
     Policy policy;
     policy.fingerprint.off = true;
     const auto record = make_record(State::completed);
     CHECK(std::holds_alternative<Replay>(decide(policy, &record, {.fingerprint_matches = false})));
 }
 
-TEST_CASE("unknown_outcome selects the action for an unknown record", "[R62][R63]") {
+TEST_CASE("the unknown_outcome setting decides how a retry is handled when the original outcome is unknown",
+          "[R62][R63]") {
     const auto record = make_record(State::unknown);
     const auto decide_with = [&](UnknownOutcome rule) {
         Policy policy;

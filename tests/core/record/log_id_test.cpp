@@ -48,7 +48,7 @@ TEST_CASE("a log ID decodes to its record only with the same secret", "[R40]") {
         CHECK_FALSE(codec.decode(invalid));
 }
 
-TEST_CASE("the shared secret can be set only once", "[R40]") {
+TEST_CASE("the shared secret for log IDs can be set only once", "[R40]") {
     LogIdCodec codec("random at first");
     const auto id = make_id(3);
     codec.set_shared_secret("shared");

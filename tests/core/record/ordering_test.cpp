@@ -99,12 +99,12 @@ TEST_CASE("invalid RFC 3339 timestamps have no timestamp sort key") {
     }
 }
 
-TEST_CASE("other strings sort bytewise") {
+TEST_CASE("sequence values that are neither numbers nor timestamps sort bytewise") {
     check_ascending({R"("01ARZ3NDEKTSV4RRFFQ69G5FAV")", R"("01ARZ3NDEKTSV4RRFFQ69G5FAW")", R"("10")", R"("9")",
                      R"("v1")", R"("v10")", R"("v2")"});
 }
 
-TEST_CASE("sequence values of different types belong to different entities") {
+TEST_CASE("messages whose sequence values have different types are ordered independently") {
     const auto number = sequence_key("1", "1700000000").entity;
     CHECK(sequence_key("1", "1800000000").entity == number);
     CHECK(sequence_key("1", R"("1700000000")").entity != number);
@@ -112,7 +112,7 @@ TEST_CASE("sequence values of different types belong to different entities") {
     CHECK(sequence_key("1", R"("2024-02-29T10:00:00Z")").entity != sequence_key("1", R"("1700000000")").entity);
 }
 
-TEST_CASE("an entity ID depends on the route, scope and entity value", "[R34]") {
+TEST_CASE("the entity ID used for message ordering depends on the route, scope and entity value", "[R34]") {
     const auto baseline = sequence_key(R"("a")", "1").entity;
     CHECK(sequence_key(R"("a")", "2").entity == baseline);
     CHECK(sequence_key(R"("b")", "1").entity != baseline);
@@ -125,7 +125,7 @@ TEST_CASE("an entity ID depends on the route, scope and entity value", "[R34]") 
     CHECK(shop_entity("one") != shop_entity("two"));
 }
 
-TEST_CASE("a missing or invalid entity or sequence value is reported") {
+TEST_CASE("message ordering reports a missing or invalid entity or sequence value in the body") {
     CHECK(error_message("id=1") == "the request body is not valid JSON");
     CHECK(error_message("{}") == "the request body has no string or number at /data/id");
     CHECK(error_message(message("1", "null")) == "the request body has no string or number at /created");

@@ -10,7 +10,8 @@ using namespace oncegate::http;
 constexpr std::string_view now = "Mon, 30 Nov 2026 18:00:00 GMT";
 constexpr std::string_view original_date = "Mon, 30 Nov 2026 12:00:00 GMT";
 
-TEST_CASE("a replay contains the stored headers followed by the marker", "[R74][R79][R80][R81][R82]") {
+TEST_CASE("a replayed response has the stored headers followed by the header that marks it as a replay",
+          "[R74][R79][R80][R81][R82]") {
     const Fields stored{{"Set-Cookie", "a=1"}, {"Date", original_date}, {"content-TYPE", "x"},
                         {"set-cookie", "b=2"}, {"Link", "<a>"},         {"link", "<b>"}};
     CHECK(for_replay(stored, ReplayRule{}, now) == Fields{{"Set-Cookie", "a=1"},

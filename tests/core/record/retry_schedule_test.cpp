@@ -47,7 +47,7 @@ RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
 
 }  // namespace
 
-TEST_CASE("a duplicate asynchronous request is acknowledged in every live state") {
+TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an unexpired record") {
     const auto policy = async_policy(UnknownOutcome::retry);
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
         const auto record = make_record(state);
@@ -92,7 +92,7 @@ TEST_CASE("a due request is sent, deferred or dropped according to the state of 
     CHECK(due_action(&replaced_record, created_ms + 1).kind == DueAction::Kind::drop);
 }
 
-TEST_CASE("an in-flight record is checked at lease expiry and at least once a minute") {
+TEST_CASE("the delivery scheduler rechecks an in-flight record at lease expiry and at least once a minute") {
     auto record = make_record(State::in_flight);
     CHECK(due_action(&record, created_ms).pause == milliseconds(5'000));
     record.lease_until_ms = record.now_ms + 3'600'000;

@@ -64,7 +64,7 @@ TEST_CASE("a host scope requires a Host header unless it is optional", "[R37]") 
     CHECK(read_scope({{Kind::host, {}, true}}, {"r", request({})}).has_value());
 }
 
-TEST_CASE("requests without an optional part share a separate scope", "[R37]") {
+TEST_CASE("requests that omit an optional scope value share one scope, separate from all others", "[R37]") {
     const std::vector<ScopePart> parts{{Kind::header, "X-Tenant", true}};
     const auto absent = record_id(parts, request());
     CHECK(absent == record_id(parts, request({{"X-Tenant", ""}})));
@@ -162,7 +162,7 @@ TEST_CASE("an auth scope uses the authorization response and ignores client head
     CHECK(read_scope({{Kind::auth, "X-Other", false}}, source).has_error());
 }
 
-TEST_CASE("an auth scope matches only while its authorization headers are unchanged", "[R35]") {
+TEST_CASE("an auth:HEADER scope matches only while the authorization service returns the same header values", "[R35]") {
     const std::vector<ScopePart> parts{
         {Kind::route, {}, false}, {Kind::auth, "X-Tenant", false}, {Kind::auth, "X-Team", true}};
     const auto head = request();

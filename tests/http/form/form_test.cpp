@@ -140,7 +140,7 @@ TEST_CASE("backslash and percent escapes of a quote in a field name are equivale
     CHECK(form_values(multipart("b"), crlf(field("a%22b", "1") + "--b--"), "a\"b") == Values{"1"});
 }
 
-TEST_CASE("a part may contain any bytes except the delimiter", "[R46]") {
+TEST_CASE("a multipart form part may contain any bytes except the boundary delimiter", "[R46]") {
     const std::string body =
         "--b\r\nContent-Disposition: form-data; name=\"f\"\r\n\r\n"
         "\r\n--a\r\n--\r\n-b\r--b\n--b" +

@@ -67,7 +67,7 @@ TEST_CASE("the upgrade option is detected among other connection options", "[R13
     CHECK_FALSE(ConnectionOptions(Fields{}).upgrade());
 }
 
-TEST_CASE("lookup scales to ten thousand connection options", "[R121]") {
+TEST_CASE("header lookup scales to a Connection header with ten thousand options", "[R121]") {
     std::string list;
     Fields fields;
     for (int i = 0; i < 10'000; ++i) list.append(i == 0 ? "" : ",").append("x-").append(std::to_string(i));

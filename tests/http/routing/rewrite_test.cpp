@@ -207,7 +207,7 @@ TEST_CASE("a forwarding rule can preserve, replace or omit Host") {
     CHECK_FALSE(for_upstream(request(Fields{}), peer, pseudonym, {"", Upgrade::drop}).fields.contains("Host"));
 }
 
-TEST_CASE("one element is appended to Forwarded", "[R134]") {
+TEST_CASE("the proxy appends exactly one element to the Forwarded header", "[R134]") {
     struct Row {
         Peer sender;
         std::string_view host;

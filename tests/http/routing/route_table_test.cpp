@@ -194,7 +194,7 @@ TEST_CASE("equivalent encodings of a path select the same route", "[R126]") {
     }
 }
 
-TEST_CASE("an encoded separator is rejected if and only if decoding it would select another route", "[R126]") {
+TEST_CASE("an encoded path separator is rejected if and only if decoding it would select another route", "[R126]") {
     const RouteTable table(
         {route("/v1/payments", {"POST"}), route("/files/**"), route("/v1/{id}"), route("/open/{id}/x")});
     struct Row {
@@ -228,7 +228,7 @@ TEST_CASE("an encoded separator is rejected if and only if decoding it would sel
     CHECK(find_route(table, request("POST", row.target)) == row.route);
 }
 
-TEST_CASE("a separator in the query is never ambiguous", "[R126]") {
+TEST_CASE("a path separator in the query string never makes the route ambiguous", "[R126]") {
     const RouteTable table({route("/v1/payments"), route("/**")});
     CHECK(find_route(table, request("POST", "/v1/payments?next=%2Fx%5C%00\\")) == 0);
 }

@@ -173,7 +173,7 @@ TEST_CASE("a message becomes a dead letter after a permanent failure or the last
     CHECK(upstream.received().size() == attempts);
 }
 
-TEST_CASE("unknown_outcome hold does not resend a message that may have been processed", "[R62]") {
+TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been processed", "[R62]") {
     Receiver upstream({0});
     ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
@@ -183,7 +183,7 @@ TEST_CASE("unknown_outcome hold does not resend a message that may have been pro
     CHECK(upstream.received().size() == 1);
 }
 
-TEST_CASE("unknown_outcome hold resends a message after a retryable status", "[R61]") {
+TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status", "[R61]") {
     Receiver upstream({503, 200});
     ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
@@ -221,7 +221,8 @@ TEST_CASE("a store failure at any step does not lose an acknowledged message", "
     CHECK(upstream.received().size() == 2);
 }
 
-TEST_CASE("unknown_outcome hold resends after a retryable status even if rescheduling fails repeatedly", "[R61][R72]") {
+TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if rescheduling fails repeatedly",
+          "[R61][R72]") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Gate arrived;
     Gate resume;
@@ -251,7 +252,8 @@ TEST_CASE("unknown_outcome hold resends after a retryable status even if resched
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("a message with an unconfirmed claim is retained because a duplicate may have been acknowledged", "[R57]") {
+TEST_CASE("a message stays queued if its store write is unconfirmed, since a duplicate may have been acknowledged",
+          "[R57]") {
     Gate resume;
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {

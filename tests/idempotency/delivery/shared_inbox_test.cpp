@@ -101,7 +101,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
 
 }  // namespace
 
-TEST_CASE("an instance that lost its claim does not cause a second delivery", "[R62][R68]") {
+TEST_CASE("a proxy instance that no longer owns a message's key does not cause a second delivery", "[R62][R68]") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
                              policy.unknown_outcome = core::UnknownOutcome::hold;
@@ -121,7 +121,7 @@ TEST_CASE("an instance that lost its claim does not cause a second delivery", "[
     CHECK(upstream.messages == 1);
 }
 
-TEST_CASE("a message whose lease expired reacquires the entity lock before it is sent", "[R66]") {
+TEST_CASE("an ordered message whose lease expired reacquires its entity's ordering lock before it is sent", "[R66]") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
                              policy.lease = milliseconds(1000);  // The lease must expire only when renewals fail.

@@ -88,7 +88,7 @@ TEST_CASE("a TLS peer that has half-closed can still receive a response", "[R64]
     CHECK(pair.peer.read(6) == "result");
 }
 
-TEST_CASE("close sends close_notify and reset does not", "[R147]") {
+TEST_CASE("closing a TLS stream sends close_notify, but resetting it does not", "[R147]") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TlsFixture fixture;
@@ -130,7 +130,7 @@ TEST_CASE("a close_notify that is blocked by a full send buffer is sent by the n
     CHECK(end.get() == TlsPeer::End::close_notify);
 }
 
-TEST_CASE("a completely blocked TLS record does not count as written", "[R61]") {
+TEST_CASE("a TLS record is not counted as written if the socket accepted none of its bytes", "[R61]") {
     asio::io_context io;
     const TlsFixture fixture;
     bool full = false;

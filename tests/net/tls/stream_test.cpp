@@ -169,7 +169,7 @@ TEST_CASE("TLS key updates do not disrupt bidirectional transfers") {
     CHECK(received == upload);
 }
 
-TEST_CASE("a connection with unread session tickets is idle", "[R130]") {
+TEST_CASE("a TLS connection counts as idle even if it has unread session tickets", "[R130]") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TlsFixture fixture;

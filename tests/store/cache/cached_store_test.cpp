@@ -117,7 +117,7 @@ TEST_CASE("a failed delete invalidates the cache entry only if it may have been 
     CHECK(cached == (error.certainty == store::StoreError::Certainty::not_applied));
 }
 
-TEST_CASE("another replica drops a deleted record at its next poll") {
+TEST_CASE("another instance evicts a deleted record from its cache when it next polls for invalidations") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica local(sut->database());
     Replica remote(sut->database());

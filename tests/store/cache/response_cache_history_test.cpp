@@ -83,7 +83,7 @@ std::uint32_t pick(std::mt19937& random, std::uint32_t limit) {
     return std::uniform_int_distribution<std::uint32_t>(0, limit - 1)(random);
 }
 
-TEST_CASE("the staleness bound holds for every interleaving of fills, polls and a deletion") {
+TEST_CASE("the cache staleness limit holds for every order of insertions, invalidation polls and a deletion") {
     const auto [tick, max_age] = GENERATE(table<milliseconds, milliseconds>({
         {1ms, 2'000ms},
         {300ms, 2'000ms},
@@ -134,7 +134,7 @@ TEST_CASE("the staleness bound holds for every interleaving of fills, polls and 
 
 /// Each seed simulates ten minutes with process pauses, slow queries, repeated deletions, and either delayed commits or
 /// jumps of the store's clock.
-TEST_CASE("the staleness bound holds in long histories with random delays") {
+TEST_CASE("the cache staleness limit holds in long operation sequences with random delays") {
     constexpr milliseconds max_age = 2s;
     int hits = 0;
     for (unsigned seed = 1; seed <= 300; ++seed) {

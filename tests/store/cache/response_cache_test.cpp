@@ -96,7 +96,7 @@ TEST_CASE("only finished records with a known remaining lifetime are cached") {
     CHECK(cache.counts().bytes == 0);
 }
 
-TEST_CASE("an entry's lifetime is measured from the start of the store query", "[R73][R105]") {
+TEST_CASE("a cache entry's lifetime is measured from the start of the store query", "[R73][R105]") {
     CacheFixture fixture(64U << 20, 1h);
     auto& cache = fixture.cache;
     const auto remaining_ttl = GENERATE(1ms, 500ms, 29s);
@@ -110,7 +110,7 @@ TEST_CASE("an entry's lifetime is measured from the start of the store query", "
     CHECK(cache.counts().records == 0);
 }
 
-TEST_CASE("an entry expires after 30 seconds regardless of the record's TTL") {
+TEST_CASE("a cache entry expires after 30 seconds regardless of the record's TTL") {
     CacheFixture fixture(64U << 20, 1h);
     auto& cache = fixture.cache;
     cache.insert(shared(completed_record(1)), start, start);
@@ -118,7 +118,7 @@ TEST_CASE("an entry expires after 30 seconds regardless of the record's TTL") {
     CHECK(cache.find(make_id(1), start + 30s) == nullptr);
 }
 
-TEST_CASE("the cache serves nothing before the first poll or when the last poll is too old") {
+TEST_CASE("the cache serves records only if the store was recently polled for invalidations") {
     ResponseCache cache({64U << 20, 2s});
     cache.insert(shared(completed_record(1)), start, start);
     CHECK(cache.find(make_id(1), start) == nullptr);
@@ -134,7 +134,7 @@ TEST_CASE("the cache serves nothing before the first poll or when the last poll 
     CHECK(cache.find(make_id(1), start + 3s) != nullptr);
 }
 
-TEST_CASE("an invalidation removes the entry and rejects fills that started before it") {
+TEST_CASE("an invalidation removes the cache entry and prevents earlier store reads from being cached") {
     CacheFixture fixture;
     auto& cache = fixture.cache;
     cache.insert(shared(completed_record(1)), start, start);
@@ -155,7 +155,7 @@ TEST_CASE("an invalidation removes the entry and rejects fills that started befo
     CHECK(cache.find(make_id(1), start + 700ms) == nullptr);
 }
 
-TEST_CASE("a fill that predates an invalidation is rejected for the maximum entry lifetime") {
+TEST_CASE("a store read that predates an invalidation stays uncacheable for the maximum cache entry lifetime") {
     CacheFixture fixture(64U << 20, 1h);
     auto& cache = fixture.cache;
     cache.apply_invalidations(invalidations(1, 5), start + 1s, start + 1s);
@@ -165,7 +165,7 @@ TEST_CASE("a fill that predates an invalidation is rejected for the maximum entr
     CHECK(cache.counts().records == 0);
 }
 
-TEST_CASE("a repeated invalidation does not remove an entry that was read after it") {
+TEST_CASE("receiving an invalidation again does not evict a record that was read after that invalidation") {
     CacheFixture fixture;
     auto& cache = fixture.cache;
     cache.apply_invalidations(invalidations(1, 5), start, start + 1ms);
@@ -176,7 +176,7 @@ TEST_CASE("a repeated invalidation does not remove an entry that was read after 
     }
 }
 
-TEST_CASE("the cache is cleared if a poll may have missed a change") {
+TEST_CASE("the cache is cleared if polling the store may have missed an invalidation") {
     CacheFixture fixture;
     auto& cache = fixture.cache;
     cache.insert(shared(completed_record(1)), start, start);
@@ -194,7 +194,7 @@ TEST_CASE("the cache is cleared if a poll may have missed a change") {
     CHECK(cache.find(make_id(1), start + 2s) != nullptr);
 }
 
-TEST_CASE("a local invalidation takes effect immediately") {
+TEST_CASE("a cache invalidation by the same instance takes effect immediately") {
     CacheFixture fixture;
     auto& cache = fixture.cache;
     cache.insert(shared(completed_record(1)), start, start);

@@ -60,7 +60,7 @@ TEST_CASE("binary fields preserve all byte values", "[R74]") {
     CHECK(record.response->body == response->body);
 }
 
-TEST_CASE("a reason with arbitrary bytes and a non-ASCII route name are accepted") {
+TEST_CASE("the store accepts arbitrary bytes in a record's reason text and a non-ASCII route name") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -147,7 +147,7 @@ TEST_CASE("a 10 MiB body can be stored in chunks", "[R74]") {
     CHECK_FALSE(chunk_data(client.get_chunk(another_incarnation, 0)));
 }
 
-TEST_CASE("writing a chunk again overwrites it") {
+TEST_CASE("writing a body chunk again overwrites it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -159,7 +159,7 @@ TEST_CASE("writing a chunk again overwrites it") {
           std::optional<std::string>("again"));
 }
 
-TEST_CASE("only the chunks of the completed attempt can be read", "[R68]") {
+TEST_CASE("only the body chunks of the completed attempt can be read", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -182,7 +182,7 @@ TEST_CASE("only the chunks of the completed attempt can be read", "[R68]") {
     CHECK(sut->chunks() == 1);
 }
 
-TEST_CASE("reusing an expired key deletes its old chunks", "[R106]") {
+TEST_CASE("reusing an expired key deletes its old body chunks", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto first = make_claim(make_id(1));
@@ -199,7 +199,7 @@ TEST_CASE("reusing an expired key deletes its old chunks", "[R106]") {
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("a reader of an expired record does not receive chunks of the key's new record", "[R74][R106]") {
+TEST_CASE("a reader of an expired record does not receive body chunks of the key's new record", "[R74][R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto record_body = [&](const std::string& body) {
@@ -227,7 +227,7 @@ TEST_CASE("a reader of an expired record does not receive chunks of the key's ne
     CHECK(chunk_data(client.get_chunk(second, 1)) == std::optional<std::string>("second ends"));
 }
 
-TEST_CASE("releasing a record deletes its chunks", "[R92]") {
+TEST_CASE("releasing a record deletes its body chunks", "[R92]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));

@@ -122,7 +122,7 @@ TEST_CASE("an expired lease makes the outcome unknown and does not free the key"
     CHECK(record.reason == "lease expired");
 }
 
-TEST_CASE("take_over_unknown lets an identical request take over an unknown record", "[R63]") {
+TEST_CASE("take_over_unknown lets an identical request take over a record with an unknown outcome", "[R63]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -150,7 +150,7 @@ TEST_CASE("take_over_unknown lets an identical request take over an unknown reco
     CHECK(record.reason.empty());
 }
 
-TEST_CASE("a request with a different fingerprint cannot take over an unknown record", "[R63][R41]") {
+TEST_CASE("a request with a different fingerprint cannot take over a record with an unknown outcome", "[R63][R41]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     require_claimed(client.claim(make_claim(make_id(1))));

@@ -123,14 +123,14 @@ TEST_CASE("unless_delivery_pending protects a record whose request awaits delive
     CHECK(delete_record(2) == WriteResult::applied);  // the record does not exist
 }
 
-TEST_CASE("deleting a missing record still writes an invalidation") {
+TEST_CASE("deleting a missing record still publishes a cache invalidation") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     CHECK(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
     CHECK(invalidation_time(read_invalidations(client), make_id(1)));
 }
 
-TEST_CASE("deleting a record also deletes its chunks") {
+TEST_CASE("deleting a record also deletes its body chunks") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -148,7 +148,7 @@ TEST_CASE("deleting a record also deletes its chunks") {
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("an invalidation is visible to other clients for one minute") {
+TEST_CASE("a cache invalidation is visible to other store clients for one minute") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Client other(sut->database());
@@ -176,7 +176,7 @@ TEST_CASE("an invalidation is visible to other clients for one minute") {
     CHECK(invalidation_time(read_invalidations(other), make_id(2)));
 }
 
-TEST_CASE("invalidation times for the same ID increase strictly") {
+TEST_CASE("successive cache invalidations of the same record have strictly increasing timestamps") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::int64_t last = 0;
@@ -217,7 +217,7 @@ TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond th
     CHECK(over_limit.listed.empty());
 }
 
-TEST_CASE("a returned record includes the store's time of the read", "[R73]") {
+TEST_CASE("a returned record includes the time at which it was read, according to the store's clock", "[R73]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1));

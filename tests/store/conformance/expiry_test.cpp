@@ -67,7 +67,7 @@ TEST_CASE("lookups and unsuccessful claims do not extend the TTL", "[R104][R52]"
     CHECK(require_record(client.lookup(make_id(1))).expires_ms == expires_ms);
 }
 
-TEST_CASE("a tombstone blocks a claim only if reject_tombstone is set", "[R106]") {
+TEST_CASE("an expired key's tombstone prevents reuse of the key only if reject_tombstone is set", "[R106]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 24h);
@@ -188,7 +188,7 @@ TEST_CASE("a response recorded in the first half of the TTL does not extend it",
     CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("an unknown record blocks its key for the full TTL", "[R107]") {
+TEST_CASE("a record with an unknown outcome blocks its key for the full TTL", "[R107]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -207,7 +207,7 @@ TEST_CASE("an unknown record blocks its key for the full TTL", "[R107]") {
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a record that becomes unknown after its TTL is retained for another full TTL", "[R107]") {
+TEST_CASE("a record whose outcome becomes unknown after its TTL is retained for another full TTL", "[R107]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -236,7 +236,7 @@ TEST_CASE("a record that becomes unknown after its TTL is retained for another f
     }
 }
 
-TEST_CASE("a record that becomes unknown after its TTL can be taken over", "[R63][R107]") {
+TEST_CASE("a record whose outcome becomes unknown after its TTL can be taken over", "[R63][R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -253,7 +253,7 @@ TEST_CASE("a record that becomes unknown after its TTL can be taken over", "[R63
     CHECK(claimed.created_ms == original.created_ms);
 }
 
-TEST_CASE("a reap step respects its limit and deletes only expired records", "[R107]") {
+TEST_CASE("an expiry cleanup step respects its limit and deletes only expired records", "[R107]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 7; ++number) claim_and_complete(client, make_id(number), 1h, 0ms);
@@ -298,7 +298,8 @@ TEST_CASE("the reaper converts a record to a tombstone without a body and later 
     CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
 }
 
-TEST_CASE("a record with many chunks is reaped in several steps between claims", "[R107]") {
+TEST_CASE("an expired record with many body chunks is deleted in several steps so that claims can run in between",
+          "[R107]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -331,7 +332,7 @@ TEST_CASE("a record with many chunks is reaped in several steps between claims",
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry == (claim.tombstone > 0ms));
 }
 
-TEST_CASE("a reap step stops after reap_bytes_max bytes of response bodies", "[R107]") {
+TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response bodies", "[R107]") {
     const auto sut = make_store(GENERATE(values(row_deleting_stores)));
     Client client(sut->database());
     const std::string body(store::reap_bytes_max / 2, 'x');

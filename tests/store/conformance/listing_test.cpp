@@ -108,7 +108,7 @@ TEST_CASE("listing an empty store returns no records") {
     CHECK(list_all(client, by_scope).empty());
 }
 
-TEST_CASE("a listing filters by effective state", "[R66][R105]") {
+TEST_CASE("a record listing filters by current state, taking expiry into account", "[R66][R105]") {
     const auto sut = make_store(GENERATE(values(non_rotating_stores)));
     Client client(sut->database());
     const RecordsInEveryState records(*sut, client);

@@ -43,7 +43,7 @@ class Message {
     std::string sequence_;
 };
 
-TEST_CASE("only one message holds an entity lock at a time") {
+TEST_CASE("only one message at a time holds the ordering lock of an entity") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message first(client, 1, "1");
@@ -68,7 +68,7 @@ TEST_CASE("only one message holds an entity lock at a time") {
     CHECK(first.lock_entity() == LockStatus::busy);
 }
 
-TEST_CASE("an entity lock is held while the holder's lease is valid") {
+TEST_CASE("a message keeps its entity's ordering lock while its lease is valid") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message first(client, 1, "1");
@@ -96,7 +96,7 @@ TEST_CASE("a message older than the last delivered one is superseded") {
     CHECK(Message(client, 6, "14").lock_entity(make_id(1'000'001)) == LockStatus::acquired);
 }
 
-TEST_CASE("sequences are compared as unsigned bytes") {
+TEST_CASE("sequence values for message ordering are compared as unsigned bytes") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message high(client, 1, "\xff");
@@ -107,7 +107,7 @@ TEST_CASE("sequences are compared as unsigned bytes") {
     CHECK(Message(client, 3, std::string("\xff\0", 2)).lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("an entity's sequence never moves backwards") {
+TEST_CASE("the last delivered sequence value of an entity never decreases") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message older(client, 1, "1");
@@ -117,7 +117,7 @@ TEST_CASE("an entity's sequence never moves backwards") {
     CHECK(Message(client, 3, "2").lock_entity() == LockStatus::superseded);
 }
 
-TEST_CASE("an entity's sequence survives a crash between delivery and completion", "[R66]") {
+TEST_CASE("the last delivered sequence value survives a crash between delivery and completion of the record", "[R66]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     {
         Client client(sut->database());
@@ -137,7 +137,7 @@ TEST_CASE("an entity's sequence survives a crash between delivery and completion
     CHECK(Message(next, 3, "3").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("an entity's sequence expires after its retention period", "[R107]") {
+TEST_CASE("the last delivered sequence value of an entity expires after its retention period", "[R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message(client, 1, "2").advance_sequence(24h);

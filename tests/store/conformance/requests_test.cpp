@@ -66,7 +66,7 @@ TEST_CASE("a stored request becomes due after its delay and is returned unchange
     CHECK(dequeued[0].request.sequence == request->sequence);
 }
 
-TEST_CASE("an unsuccessful claim does not store its request", "[R57]") {
+TEST_CASE("a request is not stored for delivery if claiming its key is unsuccessful", "[R57]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));

@@ -55,7 +55,7 @@ TEST_CASE("a late response completes the unknown record of the same attempt", "[
     CHECK(record.reason.empty());
 }
 
-TEST_CASE("an attempt restored after an inconclusive probe can still complete the record", "[R68]") {
+TEST_CASE("the original attempt can still record its response after an inconclusive outcome probe", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
@@ -71,7 +71,7 @@ TEST_CASE("an attempt restored after an inconclusive probe can still complete th
     CHECK(require_record(client.lookup(key.first.id)).response->body == "late");
 }
 
-TEST_CASE("all writes by a superseded owner are stale", "[R68]") {
+TEST_CASE("all writes by a previous owner are rejected as stale after another attempt takes over the record", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
@@ -91,7 +91,7 @@ TEST_CASE("all writes by a superseded owner are stale", "[R68]") {
     CHECK(require_record(client.lookup(make_id(1))).response->body == "second");
 }
 
-TEST_CASE("a write with the right owner but the wrong attempt number is stale", "[R68]") {
+TEST_CASE("a write with the right owner but the wrong attempt number is rejected as stale", "[R68]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -153,7 +153,7 @@ TEST_CASE("a released key can be claimed by a different request", "[R92]") {
     CHECK(require_record(client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("an unknown record can be released by its owner", "[R92]") {
+TEST_CASE("a record with an unknown outcome can be released by its owner", "[R92]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -191,7 +191,7 @@ TEST_CASE("a renewed lease keeps the attempt in flight", "[R66]") {
     CHECK(require_record(client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("a token with attempt 0 matches any attempt of the same owner", "[R68][R92]") {
+TEST_CASE("a fencing token with attempt number 0 matches any attempt of the same owner", "[R68][R92]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
@@ -213,7 +213,7 @@ TEST_CASE("a token with attempt 0 matches any attempt of the same owner", "[R68]
     CHECK(write_status(client.release(current_token)) == WriteResult::applied);
 }
 
-TEST_CASE("all writes to a missing record are stale except a release") {
+TEST_CASE("every write to a missing record is rejected as stale, except releasing it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto token = make_token(make_claim(make_id(1)));

@@ -107,7 +107,7 @@ TEST_CASE("a response is stored encrypted and read back unchanged", "[R94][R74]"
     }
 }
 
-TEST_CASE("empty bodies and binary chunks round-trip through encryption", "[R94][R74]") {
+TEST_CASE("empty bodies and binary body chunks round-trip through encryption", "[R94][R74]") {
     EncryptionFixture fixture(GENERATE(values(store_kinds)));
     fixture.set_keys(key_1);
     fixture.record(1, "");
@@ -148,7 +148,7 @@ TEST_CASE("plaintext records remain readable after encryption is enabled", "[R94
     CHECK(chunk_data(fixture.encrypted.get_chunk(require_record(fixture.encrypted.lookup(make_id(2))), 0)) == secret);
 }
 
-TEST_CASE("a plaintext chunk that resembles ciphertext is read back unchanged", "[R94][R74]") {
+TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchanged", "[R94][R74]") {
     EncryptionFixture fixture(GENERATE(values(store_kinds)));
     fixture.set_keys(key_1);
     fixture.record_chunks(1, {secret});
@@ -275,7 +275,7 @@ std::vector<std::string> encrypt_chunks(EncryptionFixture& fixture, std::uint32_
     return ciphertexts;
 }
 
-TEST_CASE("encrypted chunks that were copied to another record are unreadable", "[R94]") {
+TEST_CASE("encrypted body chunks that were copied to another record are unreadable", "[R94]") {
     EncryptionFixture fixture(GENERATE(values(store_kinds)));
     fixture.set_keys(key_1);
     const auto ciphertexts = encrypt_chunks(fixture, 1, {secret, "another chunk"});
@@ -290,7 +290,7 @@ TEST_CASE("encrypted chunks that were copied to another record are unreadable", 
 }
 
 // All in-memory stores start with the same clock, so the record has the same creation time in both fixtures.
-TEST_CASE("chunks that are reordered or belong to another attempt are unreadable", "[R94]") {
+TEST_CASE("body chunks that are reordered or belong to another attempt are unreadable", "[R94]") {
     EncryptionFixture fixture(Kind::memory);
     EncryptionFixture source(Kind::memory);
     fixture.set_keys(key_1);
@@ -335,7 +335,7 @@ TEST_CASE("a response with a tampered body or length is unreadable", "[R94]") {
     require_unreadable(fixture.encrypted.lookup(make_id(1)));
 }
 
-TEST_CASE("encrypted writes are rejected if the token has no creation time", "[R94]") {
+TEST_CASE("encrypted writes are rejected if the fencing token lacks the record's creation time", "[R94]") {
     EncryptionFixture fixture(Kind::memory);
     fixture.set_keys(key_1);
     const auto claim = make_claim(make_id(1));

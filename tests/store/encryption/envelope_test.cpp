@@ -102,7 +102,7 @@ TEST_CASE("decryption fails if any part of the associated data differs", "[R94]"
     }
 }
 
-TEST_CASE("the first key encrypts and any listed key decrypts", "[R94]") {
+TEST_CASE("the first key in the key ring is used for encryption and any key in it can decrypt", "[R94]") {
     RecordCipher before(make_key_ring({key_1}));
     const auto old_value = encrypt_value(before, sample_aad(), "old");
     RecordCipher rotated(make_key_ring({key_2, key_1}));

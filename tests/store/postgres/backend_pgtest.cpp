@@ -292,7 +292,7 @@ TEST_CASE("the second host is used if the first is unreachable", "[R70]") {
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("claims fail as not applied while the server is read-only", "[R70]") {
+TEST_CASE("claims fail and are reported as not applied while PostgreSQL is read-only", "[R70]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 5s, schema, server.url() + "?target_session_attrs=read-write");
@@ -389,7 +389,7 @@ TEST_CASE("in a retry storm, a batch needs one round trip and new keys can still
     CHECK(round_trips == 1);  // the strategy is insert_first again
 }
 
-TEST_CASE("a reap step that times out does not cause claims to fail", "[R70]") {
+TEST_CASE("an expiry cleanup step that times out does not cause claims to fail", "[R70]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 4s, schema);
@@ -408,7 +408,7 @@ TEST_CASE("a reap step that times out does not cause claims to fail", "[R70]") {
     CHECK(require_claimed(client.claim(make_claim(make_id(2)))).attempt == 1);
 }
 
-TEST_CASE("a late chunk cleanup by a superseded attempt preserves the current attempt's chunks", "[R68]") {
+TEST_CASE("a late body chunk cleanup by a superseded attempt preserves the current attempt's chunks", "[R68]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);

@@ -147,7 +147,7 @@ TEST_CASE("claims and completions share a transaction and are separated if it fa
     CHECK(require_error(results, 2).certainty == StoreError::Certainty::not_applied);
 }
 
-TEST_CASE("a batch of successful claims needs one round") {
+TEST_CASE("a batch of successful claims needs one database round trip") {
     const Batch batch = {make_claim(1), make_claim(2)};
     PgBatch run(batch, snapshot());
     run.next_round();
@@ -167,7 +167,7 @@ TEST_CASE("a claim that inserts no row looks up the existing record") {
     CHECK(queries[0].sql == &statements().lookup);
 }
 
-TEST_CASE("after a batch of retries, claims look up first and insert only missing keys") {
+TEST_CASE("after a batch of already used keys, the next batch looks keys up first and inserts only missing ones") {
     const Batch batch = {make_claim(1), make_claim(2), make_claim(3), make_claim(4)};
     PgBatch retries(batch, snapshot());
     CHECK(retries.next_round()[0].sql == &statements().claim);
@@ -195,7 +195,7 @@ TEST_CASE("after a batch of retries, claims look up first and insert only missin
         CHECK(std::holds_alternative<Claimed>(std::get<ClaimOutcome>(results[index])));
 }
 
-TEST_CASE("a few retries do not change the claim strategy") {
+TEST_CASE("a few already used keys in a batch do not switch claims from insert-first to lookup-first") {
     const auto strategy = GENERATE(ClaimStrategy::insert_first, ClaimStrategy::lookup_first);
     const Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
     PgBatch run(batch, snapshot(), strategy);
@@ -224,7 +224,7 @@ TEST_CASE("a claim fails eventually if its record is repeatedly created and dele
     CHECK(require_error(results, 0).certainty == StoreError::Certainty::not_applied);
 }
 
-TEST_CASE("a takeover deletes old chunks and succeeds even if that cleanup fails") {
+TEST_CASE("a takeover deletes old body chunks and succeeds even if that cleanup fails") {
     Batch batch = {make_claim(1)};
     std::get<Claim>(batch[0]).take_over_unknown = true;
     PgBatch run(batch, snapshot());
@@ -253,7 +253,8 @@ TEST_CASE("a takeover deletes old chunks and succeeds even if that cleanup fails
     CHECK(std::get<Claimed>(std::get<ClaimOutcome>(results[0])).took_over);
 }
 
-TEST_CASE("a write that matches no row is classified as repeated or stale by reading the record", "[R68]") {
+TEST_CASE("if a write matches no row, the record is read to decide whether the write was already applied or is stale",
+          "[R68]") {
     const Batch batch = {Complete{fencing_token(1), State::completed, nullptr, {}},
                          Complete{fencing_token(2), State::completed, nullptr, {}},
                          Complete{fencing_token(3), State::completed, nullptr, {}}, Release{fencing_token(4)}};
@@ -286,7 +287,7 @@ TEST_CASE("a write is retried against the older partition that contains its reco
     CHECK(std::get<WriteResult>(run.results()[0]) == WriteResult::applied);
 }
 
-TEST_CASE("operations are retried with a new snapshot after a rotation", "[R56]") {
+TEST_CASE("operations are retried with an updated partition list after the partitions rotate", "[R56]") {
     const Batch batch = {make_claim(1), Renew{fencing_token(2)}, Lookup{make_id(3)}};
     PgBatch run(batch, snapshot());
     REQUIRE(run.next_round().size() == 3);
@@ -312,7 +313,7 @@ TEST_CASE("operations are retried with a new snapshot after a rotation", "[R56]"
     CHECK_FALSE(run.has_work());
 }
 
-TEST_CASE("an operation fails as not applied if its snapshot is always stale") {
+TEST_CASE("an operation fails and is reported as not applied if its partition list is outdated on every retry") {
     const Batch batch = {Lookup{make_id(1)}};
     PgBatch run(batch, snapshot());
     int rounds = 0;
@@ -362,7 +363,7 @@ TEST_CASE("a read-only error causes a reconnect") {
     CHECK(require_error(run.results(), 0).certainty == StoreError::Certainty::not_applied);
 }
 
-TEST_CASE("all operations fail as not applied if there is no connection") {
+TEST_CASE("without a database connection, all operations fail and are reported as not applied") {
     const Batch batch = {make_claim(1), Release{fencing_token(2)}};
     PgBatch run(batch, snapshot());
     auto error = connection_lost();
@@ -374,7 +375,7 @@ TEST_CASE("all operations fail as not applied if there is no connection") {
     CHECK(require_error(results, 1).certainty == StoreError::Certainty::not_applied);
 }
 
-TEST_CASE("a lost connection makes only the writes without a reply uncertain", "[R57]") {
+TEST_CASE("after a lost database connection, only writes without a reply are reported as possibly applied", "[R57]") {
     const Batch batch = {make_claim(1), Release{fencing_token(2)}, Renew{fencing_token(3)}, Lookup{make_id(4)}};
     const std::size_t reply_count = GENERATE(0U, 1U, 2U, 3U);
     PgBatch run(batch, snapshot());
@@ -399,7 +400,7 @@ TEST_CASE("a lost connection makes only the writes without a reply uncertain", "
     CHECK(require_error(results, 3).certainty == StoreError::Certainty::not_applied);  // a lookup does not write
 }
 
-TEST_CASE("a claim fails as not applied if the connection is lost during its follow-up lookup", "[R57]") {
+TEST_CASE("a claim is reported as not applied if the connection is lost while reading the existing record", "[R57]") {
     const Batch batch = {make_claim(1)};
     PgBatch run(batch, snapshot());
     run.next_round();

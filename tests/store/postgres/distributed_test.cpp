@@ -107,7 +107,7 @@ TEST_CASE("no write applies interval arithmetic to a timestamp column") {
     }
 }
 
-TEST_CASE("only the reap statement modifies the same table twice") {
+TEST_CASE("only the statement that cleans up expired records modifies the same table twice") {
     // CockroachDB allows this only with a setting (deploy/distributed/cockroachdb.sql).
     for (const auto& [name, query, access] : statements()) {
         std::vector<std::string> tables;

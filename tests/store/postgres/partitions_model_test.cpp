@@ -393,7 +393,7 @@ std::string find_violation(Omitted omitted, std::size_t partition_count, std::si
     return violation;
 }
 
-TEST_CASE("a key has one record and one owner for every interleaving of claims and rotations", "[R56][R57]") {
+TEST_CASE("a key has one record and one owner for every interleaving of claims and partition rotations", "[R56][R57]") {
     std::size_t states = 0;
     CHECK(find_violation(Omitted::none, 2, states) == "");
     CHECK(states > 10'000);

@@ -40,7 +40,7 @@ struct PartitionFixture {
     }
 };
 
-TEST_CASE("a record claimed before a rotation is completed in the current partition", "[R57]") {
+TEST_CASE("a record claimed before a partition rotation is completed in the current partition", "[R57]") {
     PartitionFixture fixture;
     auto& client = fixture.client;
     const auto claim = make_claim(make_id(1));
@@ -102,7 +102,7 @@ TEST_CASE("updating a record in an older partition moves it to the current parti
     CHECK(fixture.partitions_containing(make_id(1)) == "1");
 }
 
-TEST_CASE("chunks written before and after a rotation form one body") {
+TEST_CASE("chunks written before and after a partition rotation form one body") {
     PartitionFixture fixture;
     auto& client = fixture.client;
     const auto claim = make_claim(make_id(1));
@@ -146,7 +146,7 @@ TEST_CASE("release and delete remove records from older partitions", "[R66]") {
     CHECK(fixture.count("withdrawn") == 1);
 }
 
-TEST_CASE("a rotation waits for running claims and times out instead of blocking new ones", "[R56]") {
+TEST_CASE("a partition rotation waits for running claims and times out instead of blocking new ones", "[R56]") {
     PartitionFixture fixture;
     auto& server = PostgresServer::shared();
     const store::PgConn other(PQconnectdb(server.url().c_str()));
@@ -243,7 +243,7 @@ TEST_CASE("an expired partition is truncated after its live records are moved", 
     CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
 }
 
-TEST_CASE("continued rotation keeps the number of records bounded", "[R107]") {
+TEST_CASE("continued partition rotation keeps the number of records bounded", "[R107]") {
     PartitionFixture fixture;
     auto& client = fixture.client;
     std::size_t removed = 0;
@@ -262,7 +262,7 @@ TEST_CASE("continued rotation keeps the number of records bounded", "[R107]") {
     CHECK(std::stoul(fixture.query("SELECT max(number) FROM " + fixture.table("generations"))) >= 50);
 }
 
-TEST_CASE("the chunks of an expired record are deleted in bounded steps", "[R107]") {
+TEST_CASE("the body chunks of an expired record are deleted in bounded steps", "[R107]") {
     PartitionFixture fixture;
     auto& client = fixture.client;
     auto claim = make_claim(make_id(1));

@@ -40,7 +40,7 @@ TEST_CASE("the partition with the highest sequence number is current, and free o
     CHECK_FALSE(make_partition_set({{0, 1}})->rotates());
 }
 
-TEST_CASE("rotation is due after a quarter of the record TTL") {
+TEST_CASE("partition rotation is due after a quarter of the record TTL") {
     CHECK(is_idle(next_maintenance_step({make_sample(1, 6 * hour_ms - 1, 100, 0)}, partition_count)));
     CHECK(is_rotation(next_maintenance_step({make_sample(1, 6 * hour_ms, 100, 0)}, partition_count)));
     CHECK(is_idle(
@@ -68,7 +68,7 @@ TEST_CASE("a large partition rotates early if enough partitions are free") {
     CHECK(is_idle(next_maintenance_step(samples, partition_count)));
 }
 
-TEST_CASE("the oldest partition with at most 10% live records is scanned first") {
+TEST_CASE("partition cleanup starts with the oldest partition that has at most 10% unexpired records") {
     const auto current = make_sample(9, hour_ms, 100, 0);
     CHECK(is_idle(next_maintenance_step({current, make_sample(8, 30 * hour_ms, 11, 89)}, partition_count)));
     const auto step = next_maintenance_step(
@@ -81,7 +81,7 @@ TEST_CASE("the oldest partition with at most 10% live records is scanned first")
         next_maintenance_step({make_sample(9, hour_ms, 0, 100)}, partition_count)));
 }
 
-TEST_CASE("if no partition is free and rotation is overdue, a half-expired partition is scanned") {
+TEST_CASE("a half-expired partition is scanned for cleanup if no partition is free and rotation is overdue") {
     std::vector<PartitionSample> samples = {make_sample(8, 7 * hour_ms, 100, 0)};
     for (std::int64_t number = 7; number > 0; --number) samples.push_back(make_sample(number, 20 * hour_ms, 60, 40));
     CHECK(is_idle(next_maintenance_step(samples, partition_count)));
@@ -93,14 +93,14 @@ TEST_CASE("if no partition is free and rotation is overdue, a half-expired parti
     CHECK(std::get<ScanPartition>(step).number == samples[3].number);
 }
 
-TEST_CASE("a few long-lived records do not prevent a partition from being scanned") {
+TEST_CASE("a few long-lived records do not prevent a partition from being scanned for cleanup") {
     // ttl_ms is the 90th percentile, so the five long-lived records do not affect it.
     auto older = make_sample(8, 40 * hour_ms, 5, 95);
     CHECK(std::holds_alternative<ScanPartition>(
         next_maintenance_step({make_sample(9, hour_ms, 100, 0), older}, partition_count)));
 }
 
-TEST_CASE("the sample interval follows the shortest TTL and is at most 30 seconds") {
+TEST_CASE("the partition sampling interval depends on the shortest TTL and is at most 30 seconds") {
     CHECK(sample_interval({}) == 30s);
     CHECK(sample_interval({make_sample(1, 0, 100, 0)}) == 30s);
     auto short_lived = make_sample(2, 0, 100, 0);
@@ -108,7 +108,7 @@ TEST_CASE("the sample interval follows the shortest TTL and is at most 30 second
     CHECK(sample_interval({make_sample(1, 0, 100, 0), short_lived}) == 100ms);
 }
 
-TEST_CASE("record counts extrapolate the samples but use exact numbers for unfinished records") {
+TEST_CASE("record counts are estimated from samples, except that unfinished records are counted exactly") {
     auto large = make_sample(2, 0, 100, 7);
     large.pages = 10 * sample_pages;
     large.sampled.in_flight = 3;
@@ -119,7 +119,7 @@ TEST_CASE("record counts extrapolate the samples but use exact numbers for unfin
     CHECK(counts.tombstones == 0);
 }
 
-TEST_CASE("counting is throttled to 1% of the elapsed time") {
+TEST_CASE("counting records is throttled to use 1% of the elapsed time") {
     CHECK(count_pause(30s) == 50min);
     CHECK(count_pause(1us) == 1ms);
 }

@@ -64,7 +64,8 @@ TEST_CASE("a few unknown records among many completed ones are counted exactly")
     CHECK(counts->completed < completed_count * 2);
 }
 
-TEST_CASE("a new maintenance leader recounts, and the previous leader stops reporting counts") {
+TEST_CASE(
+    "the instance that takes over maintenance recounts the records, and the previous one stops reporting counts") {
     const auto sut = make_store(Kind::postgres);
     Client client(sut->database());
     const auto other_database = sut->open();

@@ -128,7 +128,7 @@ TEST_CASE("rolling back the upstream's transaction leaves the record in flight")
           WriteResult::applied);
 }
 
-TEST_CASE("a superseded attempt cannot commit its transaction", "[R66][R68]") {
+TEST_CASE("the upstream cannot commit its transaction after another attempt has taken over the record", "[R66][R68]") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -151,7 +151,7 @@ TEST_CASE("a superseded attempt cannot commit its transaction", "[R66][R68]") {
     CHECK(require_record(fixture.client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("a second transaction with the same token is rejected") {
+TEST_CASE("a second upstream transaction with the same attempt token is rejected") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -165,7 +165,7 @@ TEST_CASE("a second transaction with the same token is rejected") {
     CHECK(fixture.payments() == "1");
 }
 
-TEST_CASE("an open upstream transaction does not block renewals, claims or rotation") {
+TEST_CASE("an open upstream transaction does not block renewals, claims or partition rotation") {
     SharedDatabase fixture;
     auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -185,7 +185,7 @@ TEST_CASE("an open upstream transaction does not block renewals, claims or rotat
                       base::to_hex(claim.id) + "'") == "1");
 }
 
-TEST_CASE("a rotation causes a retryable serialization failure at higher isolation levels") {
+TEST_CASE("a partition rotation causes a retryable serialization failure at higher isolation levels") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -268,7 +268,7 @@ TEST_CASE("a large body committed by the upstream is stored in chunks") {
     CHECK(body.substr(chunk_bytes - 4, 10) == "0123456789");
 }
 
-TEST_CASE("an attempt's checkpoint is the recovery point of the next attempt") {
+TEST_CASE("a checkpoint that the upstream saves in one attempt is passed to the next attempt") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     const auto created_ms = require_claimed(fixture.client.claim(claim)).created_ms;

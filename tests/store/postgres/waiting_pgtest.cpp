@@ -36,7 +36,7 @@ void wait_until_available(Client& client, std::uint32_t number) {
     while (!client.claim(make_claim(make_id(number)))) REQUIRE(Clock::now() < deadline);
 }
 
-TEST_CASE("a claim is uncertain if its wait for the standby is cancelled", "[R57]") {
+TEST_CASE("a claim is reported as possibly applied if the wait for the synchronous standby is cancelled", "[R57]") {
     PostgresServer server;
     const auto database = open(server.url(), 20s);
     REQUIRE(database->migrate().has_value());
@@ -57,7 +57,7 @@ TEST_CASE("a claim is uncertain if its wait for the standby is cancelled", "[R57
     wait_until_available(client, 3);
 }
 
-TEST_CASE("the number of sessions left waiting on the server is limited", "[R70]") {
+TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL is limited", "[R70]") {
     PostgresServer server;
     const auto database = open(server.url(), 500ms);  // Each session must connect and reach its commit in this time.
     REQUIRE(open(server.url(), 5s)->migrate().has_value());

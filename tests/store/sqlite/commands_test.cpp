@@ -120,7 +120,7 @@ TEST_CASE("stored requests and checkpoints are always deleted with their record"
     CHECK(dependent_rows(*sut) == 0);
 }
 
-TEST_CASE("stored requests count towards the byte limit of a reap step", "[R107]") {
+TEST_CASE("stored requests count towards the byte limit of an expiry cleanup step", "[R107]") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 3; ++number) {
@@ -135,7 +135,7 @@ TEST_CASE("stored requests count towards the byte limit of a reap step", "[R107]
     CHECK(reaped_count(client.reap(100)) == 1);
 }
 
-TEST_CASE("large due requests are split across several dequeues") {
+TEST_CASE("large stored requests that are due for delivery are returned over several dequeue calls") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 3; ++number)
