@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "store/postgres/client/connection.hpp"
+#include "store/postgres/sql/partitions.hpp"
 #include "store/transitions.hpp"
 
 namespace oncegate::test {
