@@ -116,8 +116,7 @@ TEST_CASE("releasing an in-flight record does not delete a concurrently recorded
     CHECK(record_state(fixture) == "completed");
 }
 
-TEST_CASE("an in-flight record cannot be released, and only a record with an unknown outcome can be resolved",
-          "[R67]") {
+TEST_CASE("the record of a running request cannot be released, and only an unknown outcome can be resolved", "[R67]") {
     AdminFixture fixture;
     const auto path = "/v1/records/" + hex_id(1);
     const auto token = fixture.proxy.claim(1);

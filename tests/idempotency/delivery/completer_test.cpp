@@ -151,7 +151,7 @@ TEST_CASE("a retryable status does not release the key if the checkpoint cannot 
     CHECK(second_attempts == (store_fails ? 1 : 0));
 }
 
-TEST_CASE("a retry carries the previous attempt's checkpoint and is not sent if that cannot be read", "[R62]") {
+TEST_CASE("a retry carries the name of the last checkpoint and is not sent if that cannot be read", "[R62]") {
     const bool store_fails = GENERATE(false, true);
     std::atomic<int> attempts = 0;
     std::function<void(std::string_view)> put_checkpoint;

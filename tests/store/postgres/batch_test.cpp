@@ -195,7 +195,7 @@ TEST_CASE("after a batch of already used keys, the next batch looks keys up firs
         CHECK(std::holds_alternative<Claimed>(std::get<ClaimOutcome>(results[index])));
 }
 
-TEST_CASE("a few already used keys in a batch do not switch claims from insert-first to lookup-first") {
+TEST_CASE("a few already used keys in a batch do not switch claims between insert-first and lookup-first") {
     const auto strategy = GENERATE(ClaimStrategy::insert_first, ClaimStrategy::lookup_first);
     const Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
     PgBatch run(batch, snapshot(), strategy);
