@@ -9,7 +9,8 @@ namespace oncegate::admin {
 
 /// Returns the current settings as `{ "level", "route", "duration" }`, where `duration` is the remaining time.
 Task<Response> show_log(const Request& request);
-/// Replaces the override. All members are optional: `duration` defaults to ten minutes, and `{}` ends the override.
+/// Temporarily overrides the log settings with `level` and `route` from the JSON body, for `duration` (ten minutes by
+/// default). All members are optional. An empty object restores the configured settings.
 Task<Response> change_log(const Request& request);
 
 }  // namespace oncegate::admin

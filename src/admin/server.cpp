@@ -63,7 +63,7 @@ Task<Response> AdminServer::read_and_respond(codec::ServerStream& stream) {
     const auto& head = stream.request();
     async::Reservation memory(body_bytes_);
     Result<std::string, Response> body;
-    // An unauthorized request must not consume memory.
+    // Check access before reading the body, so that unauthorized clients cannot make the server buffer data.
     if (!is_read(head.method) && route_request(head, services_.status.config()->admin))
         body = co_await read_request_body(stream, memory);
     if (!body) co_return body.error();
@@ -77,7 +77,7 @@ Task<Response> AdminServer::respond(http::RequestHead head, std::string body, st
             services_.log.warn_throttled("admin", "missing or invalid admin token in a request from " + peer);
         co_return match.error();
     }
-    // A shutdown must not leave an operator's change half done.
+    // Disable cancellation while the handler runs, so that a shutdown cannot leave an operator's change half done.
     co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
     const Request request{services_, head, match->path_parameter, body, peer};
     Response response;

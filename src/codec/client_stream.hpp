@@ -10,8 +10,8 @@ using HeadResult = Result<http::ResponseHead, StreamError>;
 /// Sends one request to a server and reads its response.
 class ClientStream : public Stream {
  public:
-    /// Sets the request head; the next write() sends it. A length of zero is declared only if `head` has a
-    /// Content-Length field. `head` must stay valid until that write has started.
+    /// Sets the request line and headers, which the next write() sends. If `length` is zero, `Content-Length: 0` is
+    /// sent only if `head` already has a Content-Length field. `head` must stay valid until that write has started.
     virtual void start_request(const http::RequestHead& head, BodyLength length) = 0;
     /// Reads the next response head, which may be informational (1xx). `timeout` is measured from when the request was
     /// fully sent, not from this call. After a timeout, the caller may call again with a larger value.

@@ -1,6 +1,6 @@
 #pragma once
-// Stores a large response body in chunks, in bounded memory. If the store fails, the rest goes to a temporary file and
-// is stored later, so that the client does not wait.
+// Writes a large response body to the store in chunks, using bounded memory. If a write fails, the rest of the body is
+// saved in a temporary file and written to the store later, so that the client does not wait for the store to recover.
 
 #include "net/spool.hpp"
 #include "proxy/request_context.hpp"
@@ -13,8 +13,9 @@ inline constexpr std::size_t chunk_bytes = 256U << 10;
 /// The part of a response body that has not been stored yet.
 struct PendingBody {
     net::Spool bytes{0};
-    std::uint64_t offset = 0;      ///< The position of the next chunk in `bytes`.
-    std::uint32_t next_chunk = 0;  ///< The index of that chunk in the whole body.
+    std::uint64_t offset = 0;  ///< The position of the next chunk in `bytes`.
+    /// The index of the next chunk to store, counted from the start of the response body.
+    std::uint32_t next_chunk = 0;
 };
 
 /// Stores the remaining chunks of `body`. After an error, another call resumes at the chunk that failed.
@@ -30,7 +31,8 @@ class ChunkWriter {
     Task<void> add(std::string_view data);
     /// Stores the last chunk.
     Task<void> flush();
-    /// Stops storing the body. Called automatically if the body exceeds `record.body_limit` or the claim is superseded.
+    /// Stops storing the response body and drops any buffered data. The writer calls this itself if the body exceeds
+    /// `record.body_limit` or this attempt no longer owns the idempotency key.
     void discard();
 
     bool is_discarded() const { return discarded_; }

@@ -1,5 +1,5 @@
 #pragma once
-// A claim that this process owns.
+// A claim that this process owns. A claim is the exclusive right to execute the request for one idempotency key.
 
 #include "idempotency/lease_renewer.hpp"
 #include "idempotency/single_flight.hpp"
@@ -7,12 +7,14 @@
 
 namespace oncegate::idempotency {
 
-/// While this object exists, the lease is renewed and the request remains the single-flight leader for its key.
+/// A claim that the store has granted. While this object exists, the claim's lease is renewed, and other requests in
+/// this process with the same key do not query the store (see SingleFlight).
 struct ActiveClaim {
     store::FencingToken token;
     SingleFlight::Leader leader;
     LeaseRenewer::Guard lease;
-    /// For an ordered message, the entity's new sequence number. It is written before the record completes.
+    /// Set only for ordered delivery (the `order` setting). This command saves the message's sequence value as the
+    /// latest one delivered for its entity. It runs just before the record is marked as completed.
     std::optional<store::AdvanceSequence> sequence = std::nullopt;
 };
 

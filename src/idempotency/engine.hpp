@@ -12,7 +12,7 @@ struct SharedState {
     DuplicateDetector duplicates;
 };
 
-/// A stored request with the claim under which it will be delivered.
+/// A stored request that is ready for background delivery, together with the claim on its idempotency key.
 struct QueuedRequest {
     std::string route;
     core::Fingerprint fingerprint;
@@ -26,7 +26,8 @@ struct QueuedRequest {
 class DeliveryQueue {
  public:
     virtual ~DeliveryQueue() = default;
-    /// Delivers an acknowledged message in the background, or leaves it in the store if the upstream is saturated.
+    /// Starts the background delivery of a request accepted on a `delivery: async` route. If too many deliveries to the
+    /// upstream are already pending, the request stays in the store and is delivered later.
     virtual void enqueue(QueuedRequest message) = 0;
 };
 
@@ -41,8 +42,8 @@ struct Engine {
     DeliveryQueue* deliveries = nullptr;
 };
 
-/// A claim with a new owner token that the store has not granted yet. Construct it immediately before the store call,
-/// because the local lease deadline is measured from construction.
+/// A claim on an idempotency key that the store has not granted yet. Construct it immediately before calling the store,
+/// because this process counts the lease duration from the time of construction.
 class PendingClaim {
  public:
     PendingClaim(const config::Route& route, const core::RecordId& id);

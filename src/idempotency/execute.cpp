@@ -13,7 +13,7 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// A body up to this size is stored in the record itself.
+/// A response body up to this size is stored in the record itself. A larger body is stored in separate chunks.
 constexpr std::uint64_t max_inline_body = 256U << 10;
 
 core::Storability response_storability(const core::Policy& policy, const http::Fields& fields) {
@@ -32,7 +32,8 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
     if (policy_.expose_token)
         head.fields.set("Idempotency-Token", core::attempt_token(token_.id, token_.owner, token_.attempt));
     if (policy_.expose_token && token_.attempt > 1) {
-        // Without its recovery point, the upstream would repeat the steps of the earlier attempt.
+        // Send the upstream the name of the last checkpoint that it saved, so that it can skip the steps that an
+        // earlier attempt completed.
         const auto checkpoint = co_await get_checkpoint(request_, store_, token_);
         if (!checkpoint)
             co_return co_await record_unsent("cannot read the previous attempt's checkpoint from the store");
@@ -41,7 +42,8 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
 
     const auto connected = co_await upstream_.connect();
     if (!connected) co_return co_await record_failure(connected.error());
-    // Check the lease immediately before the first write: the process may have been paused or lost access to the store.
+    // Check the lease immediately before sending. If this process was paused or could not reach the store, the lease
+    // may have expired and another instance may now own the key.
     const bool owns_claim = co_await confirm_lease();
     if (!owns_claim) co_return co_await record_unsent("lease expired before forwarding");
     const auto response =
@@ -52,7 +54,8 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
 
 Task<bool> Execution::confirm_lease() {
     const auto& claim = recorder_.claim();
-    // An entity lock expires with the lease. Even a brief expiry may have let a newer message be delivered first.
+    // With ordered delivery, the lock on the message's entity is valid only while the lease is. If the lease expired
+    // even briefly, a newer message may have been delivered, so renewing the lease is not enough.
     if (claim.sequence) co_return claim.lease.never_expired();
     if (claim.lease.is_valid()) co_return true;
     const store::Renew renewal{token_, policy_.lease};
@@ -188,7 +191,8 @@ Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamRes
     co_return StreamEnd{std::move(withheld)};
 }
 
-/// Returns the response that the upstream committed to the store. It overrides `received`, because retries replay it.
+/// Builds the reply from the response that the upstream wrote to the store with its attempt token (`expose_token`). The
+/// HTTP response in `received` is not sent, because the client must get the same response as later retries.
 Task<Reply> Execution::committed_reply(const core::StoredResponse* received) {
     auto committed = co_await recorder_.find_committed();
     if (!committed) {
@@ -200,8 +204,9 @@ Task<Reply> Execution::committed_reply(const core::StoredResponse* received) {
     co_return Committed{std::move(committed)};
 }
 
-/// Returns true if the received response matches the committed response, and logs a mismatch. Compares the status, the
-/// length and any in-memory bodies. Headers are not compared, because web servers add their own.
+/// Returns true if the upstream's HTTP response matches the response that the upstream wrote to the store, and logs a
+/// warning otherwise. Compares the status and the body length, and also the bodies if both are in memory. Headers are
+/// not compared, because web servers add their own.
 bool Execution::matches_committed(const core::StoredResponse& received, const core::Record* committed) const {
     if (committed != nullptr) {
         const auto& stored = *committed->response;

@@ -12,8 +12,8 @@
 
 namespace oncegate::idempotency {
 
-/// One attempt to execute a claimed request. Each public function records a result, which ends the claim, and returns
-/// the reply that the caller must send to the client.
+/// One attempt to execute a request whose idempotency key is claimed. Call exactly one public function. Each writes the
+/// attempt's result to the store, gives up the claim, and returns the reply that the caller must send to the client.
 class Execution {
  public:
     Execution(store::Store& store, proxy::RequestContext& request, Recorder& recorder)
@@ -23,9 +23,11 @@ class Execution {
     Task<Reply> forward(http::RequestHead head, proxy::RequestBody body) {
         return upstream_.run(send(std::move(head), std::move(body)));
     }
-    /// Records `failure` as the policy requires, without forwarding.
+    /// Updates the record for an attempt that got no complete response. Depending on `failure` and the policy, this
+    /// releases the key, marks the outcome as unknown, or stores a 502 or 504 error. Sends nothing to the upstream.
     Task<Reply> record_failure(core::Failure failure);
-    /// Records the response to an outcome probe as the result of the original request.
+    /// Stores `response` as the result of the original request. The response comes from an outcome probe: a GET of the
+    /// `ask.get` URL, which confirmed that the upstream executed the request.
     Task<Reply> record_probe_response(codec::BufferedResponse response);
 
  private:

@@ -1,5 +1,5 @@
 #pragma once
-// Retries the last write of an attempt in the background when the store was unavailable.
+// If the store is unavailable when an attempt ends, the finalizer keeps trying to save the result in the background.
 
 #include <variant>
 
@@ -10,21 +10,23 @@
 
 namespace oncegate::idempotency {
 
-/// The write that ends a claim.
+/// The store write that ends an attempt: it completes the record, releases the key, or marks the outcome as unknown.
 using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
 
-/// Applies `write`. For a completion, writes `claim.sequence` first. The arguments must stay valid until the task ends.
+/// Sends `write` to the store. If it completes the record of an ordered message, the message's sequence value
+/// (`claim.sequence`) is saved first. The arguments must stay valid until the task ends.
 Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
                                                          const ActiveClaim& claim);
 
-/// Counts and logs a response whose claim was superseded. The request may have been executed twice.
+/// Counts and logs an upstream response that could not be recorded because its attempt no longer owns the idempotency
+/// key. If another attempt took over the key, the request may have been executed twice.
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id);
 
 struct PendingWrite {
     FinalWrite write;
     ActiveClaim claim;
     telemetry::Metrics::Route& route;
-    std::unique_ptr<PendingBody> body;  ///< The chunks to store first, or null.
+    std::unique_ptr<PendingBody> body;  ///< Response body chunks that must be stored before `write`, or null.
 };
 
 /// Retries failed store writes for up to an hour. If too many are pending, a new write is dropped; the record's lease
@@ -36,8 +38,9 @@ class Finalizer {
 
     void retry(PendingWrite pending) { tasks_.spawn(retry_write(std::move(pending))); }
     void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
-    /// Undoes a claim that the store may have applied without confirming it. A first attempt is released, because
-    /// nothing was sent. A takeover returns to the unknown state.
+    /// Undoes a claim whose store call failed but may still have taken effect. If the claim created the record, the key
+    /// is released, because the request was never forwarded. If the claim took over an earlier attempt's record, that
+    /// record returns to the `unknown` state.
     void abandon_claim(const core::RecordId& id, const core::OwnerToken& owner) {
         tasks_.spawn(retry_release(id, owner));
     }

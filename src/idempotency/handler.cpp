@@ -25,12 +25,13 @@ constexpr milliseconds min_poll_interval{10};
 constexpr milliseconds max_poll_interval{40};
 /// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
 constexpr milliseconds held_retry_after{30'000};
-/// Limits consecutive decisions without a wait. If the key's state changes more often, the client gets 409 (in-flight).
+/// The maximum number of times in a row that a request re-evaluates its key without waiting. This prevents a busy loop
+/// if the record keeps changing. At the limit, the client gets a 409 `in-flight` error.
 constexpr int max_rounds = 100;
 
 /// The state of the key has changed, and the handler must decide again.
 struct DecideAgain {};
-/// The request is forwarded without a record.
+/// Tells the caller to forward the request without duplicate protection and without recording the response.
 struct Bypass {};
 using Next = std::variant<DecideAgain, Bypass, Reply>;
 
@@ -79,8 +80,9 @@ class Handler {
         co_return reject(ProblemKind::in_flight);
     }
 
-    /// Leaves the single-flight group. A leader passes a finished record to its followers; if there is no such record,
-    /// they query the store themselves.
+    /// Stops coordinating with other requests in this process that have the same key (see SingleFlight). If this
+    /// request is the leader and has read a finished record, the waiting duplicates receive that record. Otherwise they
+    /// wake up and try to claim the key themselves.
     void leave_single_flight() {
         const bool finished = existing_ && (existing_->state == core::State::completed ||
                                             existing_->state == core::State::not_replayable);
@@ -120,8 +122,9 @@ class Handler {
         co_return Result<void, Next>();
     }
 
-    /// Claims the key, or takes over `existing_` if it is set. Sets `claim_` if the store grants the claim, and
-    /// otherwise sets `existing_` to the current record.
+    /// Asks the store for a claim on the key. If `existing_` is set, it is a record with an unknown outcome, and the
+    /// claim starts a new attempt on that record. Sets `claim_` if the store grants the claim, and otherwise sets
+    /// `existing_` to the current record.
     Task<Result<void, Next>> claim(http::SpanContext trace) {
         base::require(leader_.has_value(), "only the leader may claim a key");
         if (policy_.stores_requests() && !stored_request_) {
@@ -130,7 +133,8 @@ class Handler {
             stored_request_ = std::move(*stored);
         }
         const PendingClaim pending(request_.route, identity_.id);
-        // The store compares fingerprints as bytes, and the existing record may use an older fingerprint spec.
+        // To take over a record, send its stored fingerprint. The store compares fingerprints as bytes, and the stored
+        // one may have been computed with older `fingerprint` settings.
         auto operation = pending.operation(existing_ ? existing_->fingerprint : fingerprint_);
         operation.trace = trace;
         operation.request = stored_request_;
@@ -151,7 +155,9 @@ class Handler {
     }
 
     Next claim_failed(const store::StoreError& error, const core::OwnerToken& owner) {
-        // An asynchronous message is never released here, because a duplicate may already have been acknowledged.
+        // The claim may have taken effect despite the error, so undo it. The exception is `delivery: async`: a
+        // duplicate may have seen the record and told its client that the request was accepted, so it must be
+        // delivered.
         if (error.certainty == store::StoreError::Certainty::uncertain && !is_async())
             engine_.finalizer.abandon_claim(identity_.id, owner);
         const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
@@ -165,7 +171,8 @@ class Handler {
     Result<core::DecisionInput, proxy::Rejection> decision_input() {
         core::DecisionInput input;
         if (!existing_) return input;
-        // Use the record's fingerprint spec, so that a retry still matches after a policy change.
+        // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
+        // route's `fingerprint` settings change.
         const auto& stored = existing_->fingerprint;
         if (comparable_fingerprint().spec != stored.spec) {
             if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
@@ -232,7 +239,8 @@ class Handler {
         co_return co_await execution.record_failure(failure);
     }
 
-    /// Probes the upstream while holding a claim, so that no other request probes or forwards at the same time.
+    /// Asks the upstream whether it executed the earlier attempt (`unknown_outcome: ask`). The key is claimed first, so
+    /// that no other request with this key queries the upstream or is forwarded at the same time.
     Task<Next> on(core::Probe) {
         if (shadow_) co_return shadow(telemetry::Outcome::outcome_unknown);
         const auto unknown = existing_;
@@ -249,7 +257,8 @@ class Handler {
         const bool not_done = probe.result == core::ProbeResult::not_done;
         FinalWrite write = store::Release{recorder.claim().token};
         if (!not_done) {
-            // Restore the previous owner, whose attempt may still complete the record.
+            // The outcome is still unknown. Return the record to the earlier attempt, so that a late response to that
+            // attempt can still be recorded.
             const auto* reason =
                 probe.result == core::ProbeResult::not_yet
                     ? "outcome probe found no result, but the upstream may still be processing the request"
@@ -278,7 +287,8 @@ class Handler {
             auto found = co_await lookup(request_, engine_.store, identity_.id);
             if (!found) co_return reject(ProblemKind::store_unavailable);
             if (*found && (*found)->state == core::State::in_flight && remaining_wait() > milliseconds(0)) continue;
-            // A free key and an unknown outcome both need a new claim.
+            // If the record is gone or its outcome is unknown, clear `existing_` so that run() tries to claim the key
+            // again.
             const bool can_decide = *found && (*found)->state != core::State::unknown;
             existing_ = can_decide ? std::make_shared<const core::Record>(std::move(**found)) : nullptr;
             co_return DecideAgain();
@@ -288,7 +298,8 @@ class Handler {
     /// Repeats authorization after a wait, during which access may have been revoked or the identity may have changed.
     Task<Result<void, proxy::Rejection>> reauthorize() {
         auto authorized = co_await proxy::authorize(request_);
-        stored_request_.reset();  // The stored request contains outdated authorization headers.
+        // Discard the copy of the request that was prepared for storage, because it has the old authorization headers.
+        stored_request_.reset();
         if (!authorized || !request_.authorization ||
             core::auth_scope_matches(policy_.scope, identity_.scope, *request_.authorization))
             co_return authorized;
@@ -318,7 +329,8 @@ class Handler {
         return reject(std::move(error));
     }
 
-    /// Rejects the request. In shadow mode, a request that only violates the policy is forwarded instead.
+    /// Returns an error reply. In shadow mode, idempotency errors such as a reused key are only logged and counted, and
+    /// the request is forwarded. General errors, such as an oversized body, still reject the request.
     Next reject(proxy::Rejection error) {
         const auto outcome = proxy::outcome_of(error.problem.kind);
         if (shadow_ && outcome != telemetry::Outcome::rejected) return shadow(outcome);
@@ -366,7 +378,8 @@ class Handler {
         return {engine_, request_, fingerprint_, std::move(active_claim)};
     }
 
-    /// Returns the remaining wait time. It is zero during a drain, so that clients retry on another instance.
+    /// Returns how much longer this duplicate may wait for the original request. Returns zero during a graceful
+    /// shutdown, so that the client retries on another instance.
     milliseconds remaining_wait() const {
         if (engine_.draining.is_set()) return milliseconds(0);
         return std::max(std::chrono::floor<milliseconds>(wait_until_ - steady_clock::now()), milliseconds(0));
@@ -382,7 +395,8 @@ class Handler {
     proxy::BufferedBody body_;
     RequestIdentity identity_;
     core::Fingerprint fingerprint_;
-    std::optional<core::Fingerprint> recomputed_;  ///< The fingerprint computed with the spec of `existing_`.
+    /// This request's fingerprint, recomputed with the settings saved in `existing_` if they differ from the route's.
+    std::optional<core::Fingerprint> recomputed_;
     std::shared_ptr<const store::StoredRequest> stored_request_;
     steady_clock::time_point wait_until_{};
     bool waited_ = false;
@@ -401,7 +415,8 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request) {
     request.info.outcome = telemetry::Outcome::rejected;  // The outcome to log if a drain aborts the request.
     Handler handler(engine, request);
     auto next = co_await handler.run();
-    handler.leave_single_flight();  // Duplicates must not wait for a slow client.
+    // Wake any waiting duplicates before sending the response, so that a slow client cannot delay them.
+    handler.leave_single_flight();
     auto* reply = std::get_if<Reply>(&next);
     auto response = reply != nullptr ? send_reply(request, engine.store, *reply) : handler.bypass();
     co_await std::move(response);

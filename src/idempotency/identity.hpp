@@ -13,8 +13,8 @@ struct RequestIdentity {
     std::vector<core::ScopeValue> scope;
 };
 
-/// Returns the identity and adds it to the request's log fields. Returns nullopt if the key is optional and missing.
-/// Reads `body` only if `key.from` refers to the request body.
+/// Returns the request's idempotency key, scope and record ID, and sets `key_hash` for the logs. Returns nullopt if the
+/// key is optional and missing. Reads `body` only if the `key.from` setting refers to the request body.
 Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(proxy::RequestContext& request,
                                                                         proxy::BufferedBody& body);
 

@@ -80,7 +80,7 @@ Task<void> LeaseRenewer::renew_one(std::uint64_t id) {
         entry->second.started_at = requested_at;
         schedule(id, Clock::now() + renewal.lease / 3);
     } else {
-        remove(id);  // The record was taken over or finalized.
+        remove(id);  // This attempt no longer owns the key, so stop renewing its lease.
     }
 }
 

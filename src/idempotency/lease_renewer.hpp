@@ -40,8 +40,8 @@ class LeaseRenewer {
         /// paused or could not reach the store, another instance may have taken over the key.
         bool is_valid() const { return renewer_ != nullptr && renewer_->is_valid(id_); }
 
-        /// Returns true if the lease has been valid continuously since the claim. Only then is the attempt certain to
-        /// still hold its entity lock, which other messages can acquire while the lease is expired.
+        /// Returns true if the lease has been valid continuously since the key was claimed. Ordered delivery needs this
+        /// stronger check, because a newer message for the same entity can be delivered while the lease is expired.
         bool never_expired() const { return is_valid() && !renewer_->entries_.at(id_).may_have_expired; }
 
      private:

@@ -1,5 +1,6 @@
 #pragma once
-// `unknown_outcome: ask`: queries the upstream for the outcome of an earlier attempt.
+// Implements the outcome probe of `unknown_outcome: ask`: a GET request to the `ask.get` URL, which asks the upstream
+// whether it executed an earlier attempt.
 
 #include "core/record/classify.hpp"
 #include "proxy/request_context.hpp"
@@ -11,7 +12,8 @@ struct ProbeResponse {
     codec::BufferedResponse response;
 };
 
-/// Sends the outcome probe for `key`. `age` is the age of its record. Logs the cause of an inconclusive result.
+/// Requests the `ask.get` URL to find out whether the upstream executed the request with `key`. `age` is the time since
+/// the key's record was created. If the result is inconclusive, logs the cause.
 Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
                                   std::chrono::milliseconds age);
 

@@ -1,5 +1,6 @@
 #pragma once
-// Ends a claim by writing the result of its attempt to the store. It never writes to the client.
+// Writes the result of a forwarding attempt to the store and gives up the claim on the idempotency key. Sending the
+// response to the client is the caller's responsibility.
 
 #include "core/record/classify.hpp"
 #include "idempotency/engine.hpp"
@@ -12,15 +13,17 @@ struct AttemptResult {
         applied,
         deferred,    ///< The store failed, and the finalizer retries the write.
         superseded,  ///< Another attempt or an operator has taken over the record.
-        committed,   ///< The upstream has completed the record in its own transaction.
+        committed,   ///< The upstream already wrote its response to the store, using the attempt token.
     };
     Write write = Write::applied;
     core::Disposition disposition = core::Disposition::unknown;
-    std::string reason;                   ///< A human-readable cause, unless the attempt completed.
+    /// Describes the upstream's status or failure for operators. Empty if the response was recorded normally.
+    std::string reason;
     std::chrono::seconds retry_after{0};  ///< The upstream's Retry-After.
 };
 
-/// Owns a claim and writes the result of its attempt. Call either record() or finalize() once to end the claim.
+/// Holds the claim on an idempotency key during one attempt, and writes the attempt's result to the store. Call either
+/// record() or finalize() once, when the attempt ends.
 class Recorder {
  public:
     /// All references must outlive the recorder.
@@ -34,10 +37,13 @@ class Recorder {
     Task<void> record(core::Disposition disposition, core::UpstreamOutcome outcome,
                       std::shared_ptr<const core::StoredResponse> response,
                       std::unique_ptr<PendingBody> pending = nullptr);
-    /// Applies `write` and notifies waiting duplicates in this process. On a store error, the finalizer retries it.
+    /// Sends `write` to the store and wakes any requests in this process that are waiting for the same key. If the
+    /// store fails, the Finalizer retries the write in the background.
     Task<void> finalize(FinalWrite write, std::unique_ptr<PendingBody> pending = nullptr);
-    /// Returns the record if the upstream has completed this attempt itself, which also ends the claim. Returns null if
-    /// it has not or if the store fails.
+    /// Checks whether the upstream has written this attempt's response directly to the store, using the attempt token
+    /// that it received in the Idempotency-Token header (`expose_token`). If so, this function stops renewing the
+    /// lease, wakes any waiting duplicate requests, and returns the completed record. Returns null if the upstream has
+    /// not written a response or the lookup fails.
     Task<std::shared_ptr<const core::Record>> find_committed();
 
  private:

@@ -43,7 +43,9 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     }
     auto& head = response->head;
     head = http::for_client(head, proxy::http_date_now());
-    if (&get->route != &request.route) get->edit_response(head);  // The caller applies the edits of its own route.
+    // If the GET matched a different route, apply that route's `response_headers` settings. The caller applies those of
+    // the original request's route.
+    if (&get->route != &request.route) get->edit_response(head);
     head.status = record.response->status;
     head.reason = core::recorded_reason(record);
     head.fields.set("Location", *record.response->fields.find("Location"));

@@ -8,9 +8,10 @@
 
 namespace oncegate::idempotency {
 
-/// The response of this attempt.
+/// A response that the current attempt produced, as opposed to a replay of an earlier response.
 struct FirstResponse {
-    http::ResponseHead head;                             ///< Includes headers excluded from the record.
+    /// The head to send. Unlike `stored`, it includes the headers listed in `record.exclude_headers`.
+    http::ResponseHead head;
     std::shared_ptr<const core::StoredResponse> stored;  ///< Owns the response body.
     telemetry::Outcome outcome = telemetry::Outcome::forwarded;
 };
@@ -18,11 +19,12 @@ struct FirstResponse {
 struct StreamEnd {
     std::optional<std::string> last_part;
 };
-/// The response of an earlier request.
+/// The recorded response of an earlier request with the same idempotency key.
 struct Replayed {
     std::shared_ptr<const core::Record> record;
 };
-/// The response that the upstream committed to the store during this attempt. It gets no replay marker.
+/// The response that the upstream wrote directly to the store during this attempt (`expose_token`). It is not a replay,
+/// so it is sent without the replay header (by default, Idempotent-Replayed).
 struct Committed {
     std::shared_ptr<const core::Record> record;
 };

@@ -33,7 +33,8 @@ class SingleFlight {
         Leader(Leader&& other) noexcept : shard_(std::exchange(other.shard_, nullptr)), id_(other.id_) {}
         ~Leader() { finish(nullptr); }
 
-        /// Enters the running phase and wakes the current followers.
+        /// Signals that a request with this key is now in flight, and wakes the duplicates that were waiting for the
+        /// result of the store query.
         void mark_running();
         bool has_followers() const;
         /// Ends leadership and passes the finished `record`, or null, to the followers. Later calls have no effect.
@@ -52,11 +53,11 @@ class SingleFlight {
         Follower(Follower&&) noexcept = default;
         ~Follower();
 
-        /// Returns the leader's phase at the time of joining.
+        /// Returns the phase that the leader was in when this follower called join().
         Phase phase() const { return waiter_->phase; }
         /// Returns the fingerprint of the leader's request.
         const core::Fingerprint& fingerprint() const { return waiter_->fingerprint; }
-        /// Counts this follower as a waiting request. Returns false if `limit` others are already counted.
+        /// Reserves one of the `limit` slots for requests that wait on this key. Returns false if all are taken.
         bool reserve(std::size_t limit);
         /// Waits until the leader changes phase or finishes. Returns the finished record, or null if the caller must
         /// call join() again.
@@ -68,7 +69,8 @@ class SingleFlight {
         std::shared_ptr<Waiter> waiter_;
     };
 
-    /// Makes the caller the leader of `id` if there is none. A follower is notified on `executor`.
+    /// Registers a request for the record `id`. Returns a Leader if no other request in this process is handling that
+    /// record. Otherwise returns a Follower, which receives the leader's result on `executor`.
     std::variant<Leader, Follower> join(const core::RecordId& id, const core::Fingerprint& fingerprint,
                                         const Executor& executor);
     /// Returns the number of keys that have a leader.

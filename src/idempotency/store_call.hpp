@@ -1,5 +1,6 @@
 #pragma once
-// Every store call that a request waits for goes through timed(), so that `store_ms` and the spans are complete.
+// Helpers for calling the store during a request. Wrap every such call in timed(), so that the call is included in the
+// access log's `store_ms` field and in the request's trace.
 
 #include "proxy/request_context.hpp"
 #include "store/store.hpp"

@@ -28,7 +28,8 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {
-        // Do not reject the message: other event types may share the route, and senders disable failing endpoints.
+        // The body has no usable entity or sequence value. Deliver the message anyway: the route may also receive event
+        // types without these values, and webhook senders disable endpoints that keep returning errors.
         request.warn("message ordering on route", "delivering the message without ordering: " + key.error().message);
     }
     return stored;

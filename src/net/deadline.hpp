@@ -15,8 +15,9 @@ namespace oncegate::net {
 /// Cancels the pending operations of a stream on expiry. It must be used on the stream's thread.
 class Deadline {
  public:
-    /// `made_progress` is called on expiry. It returns true if a blocked write has made progress since it blocked or
-    /// since the previous call. The deadline is then extended for both reads and writes.
+    /// Creates a deadline for `stream`. When the deadline expires, it calls `made_progress`, which must return whether
+    /// the peer has accepted more data from a blocked write since the last check. If so, the timeout restarts and no
+    /// read or write is cancelled.
     Deadline(Stream& stream, const Executor& executor, std::function<bool()> made_progress);
     /// It is safe to destroy the deadline while its timer handler is queued.
     ~Deadline();
@@ -28,7 +29,7 @@ class Deadline {
     void extend();
     void clear();
 
-    /// Returns true if the deadline has expired according to the coarse clock.
+    /// Returns true if the deadline has expired. The check uses a low-resolution clock, so it can lag slightly.
     bool expired() const;
 
     /// Returns how often the deadline has fired. The stream uses this to distinguish timeouts from other cancellations.

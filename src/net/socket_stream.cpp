@@ -198,8 +198,8 @@ class SocketStream final : public Stream {
     Task<error_code> wait_writable() override { return wait_for_send_space(); }
 
  private:
-    /// Returns true if the send queue has shrunk while a write is blocked. A slow peer can keep reading for longer than
-    /// the timeout before the socket becomes writable. Neither the write nor a concurrent read should time out then.
+    /// Returns true if the kernel's send queue has shrunk while a write is blocked. The deadline is extended in that
+    /// case, because a slow peer may be reading steadily even though the socket does not become writable in time.
     bool write_made_progress() {
         if (blocked_writers_ == 0) return false;
         const int before = std::exchange(unsent_, unsent_bytes());

@@ -1,6 +1,6 @@
 #pragma once
-// The body of a keyed request. It is read completely before the claim, so that an incomplete request is never
-// forwarded.
+// Buffers the body of a request that has an idempotency key. The whole body is read before the key is claimed, so that
+// an incomplete request is never forwarded.
 
 #include "async/reservation.hpp"
 #include "core/key/fingerprint.hpp"
@@ -25,7 +25,8 @@ class BufferedBody {
     /// Returns the whole body. A spooled body is mapped into memory for as long as `mapping` exists.
     Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
     Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
-    /// Returns the body to forward. Fingerprints do not cover trailers, so only shadow mode forwards them.
+    /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
+    /// retry with the original request does not cover them. Shadow mode keeps them, because it must not alter requests.
     RequestBody to_forward() const;
 
  private:

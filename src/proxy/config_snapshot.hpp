@@ -66,7 +66,8 @@ class ConfigSnapshot {
     Result<void, Error> read_token_keys(const config::Route& route);
     Result<void, Error> read_encryption_keys();
     Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
-    /// Reuses the health state of unchanged upstreams and detaches the reporters of changed or removed ones.
+    /// Carries over the server health state of upstreams that a reload did not change. For changed or removed
+    /// upstreams, stops the old state from being reported in logs and metrics.
     void inherit_health(const ConfigSnapshot& previous);
     void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous);
 

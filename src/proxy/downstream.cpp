@@ -26,7 +26,8 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
         if (bytes_received_ <= limit) co_return **part;
     }
     stream_.close_after_response();
-    // The default error message says that the request was not processed, which is certain only before the first read.
+    // An empty `detail` selects the default message, which says that the request was not processed. Use it only if no
+    // body data has been read, because data that was read may already have been forwarded.
     const std::string_view detail = bytes_received_ == 0 ? "" : "The request body is larger than this server accepts.";
     co_return rejection(core::ProblemKind::body_too_large, detail);
 }
@@ -39,7 +40,8 @@ void Downstream::start_response(http::ResponseHead head, codec::BodyLength lengt
 
 Task<void> Downstream::send(http::ResponseHead head, std::string_view body) {
     if (!head.fields.contains("Date")) head.fields.add("Date", http_date_now());
-    // The length in a 304 would describe the omitted representation (RFC 9110, section 8.6).
+    // Do not send Content-Length: 0 with a 304. In that response, the header would state the size of the cached
+    // resource (RFC 9110, section 8.6).
     const auto length = head.status == 304 ? codec::BodyLength() : body.size();
     start_response(std::move(head), length);
     return finish(body);

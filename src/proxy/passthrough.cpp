@@ -13,7 +13,8 @@ bool is_safe(std::string_view method) {
     return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
 }
 
-/// Relays the response. It returns an error only if nothing has been sent to the client.
+/// Relays the upstream's response to the client. Returns an error if the upstream fails before anything was sent to the
+/// client. A later failure resets the client's stream instead.
 Task<Result<void, core::Failure>> relay_response(RequestContext& request, UpstreamRequest& upstream,
                                                  const http::ResponseHead& received) {
     auto& client = request.client;
@@ -89,7 +90,7 @@ Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
         UpstreamRequest upstream(request);
         const auto result = co_await upstream.run(forward_once(request, upstream, body, options));
         if (result || request.client.disconnected()) co_return;
-        // After a failure to connect, the pool has already tried every server.
+        // Do not retry a failure to connect, because the connection pool has already tried every server.
         const bool retryable =
             result.error().cause != core::Failure::Cause::unreachable && !upstream.response_started();
         if (retryable && attempt < options.retries) continue;

@@ -5,8 +5,9 @@
 
 namespace oncegate::proxy {
 
-/// Forwards the request and relays the response. `buffered` is the request body if the caller has already read it. Such
-/// a request is never retried, upgraded or cancelled.
+/// Forwards the request and relays the response. If the caller has already read the request body, it passes the body in
+/// `buffered`. In that case, the proxy does not retry the request, allow a protocol upgrade, or cancel the request when
+/// the client disconnects.
 Task<void> passthrough(RequestContext& request, const RequestBody* buffered = nullptr);
 
 }  // namespace oncegate::proxy

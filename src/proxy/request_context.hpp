@@ -25,21 +25,25 @@ struct RequestContext {
     const config::Upstream& upstream() const { return config().upstreams[route.upstream]; }
     telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
 
-    /// Sends `rejection` and records it as the outcome.
+    /// Sends the error response for `rejection` and sets the request's outcome for logs and metrics.
     Task<void> reject(Rejection rejection) const;
     /// Logs a rate-limited warning that starts with `subject` and the route name.
     void warn(std::string_view subject, std::string_view message) const;
 
     enum class Origin : std::uint8_t { client, subrequest };
-    /// Returns the request head to forward, with forwarding, trace and authorization headers and the route's edits.
-    /// With `host: upstream`, Host is omitted until a server is selected. A subrequest may target another route, so
-    /// client-supplied values are removed for the authorization headers of all routes.
+    /// Returns the request head to send to the upstream. Adds forwarding, trace and authorization headers and applies
+    /// the route's `request_headers` settings. With `host: upstream`, Host is omitted until a server is selected.
+    ///
+    /// With Origin::subrequest, also removes the client's values for headers that any route lists in
+    /// `authorize.forward`. The subrequest may match another route, and the client must not be able to forge that
+    /// route's identity headers.
     http::RequestHead upstream_head(http::Upgrade upgrade = http::Upgrade::drop, Origin origin = Origin::client) const;
     /// Returns the request trailers that may be forwarded. The body must have been read.
     http::Fields upstream_trailers() const;
-    /// Replaces the fields that the route's authorization service manages with the values that it returned.
+    /// Replaces the headers listed in `authorize.forward` with the values that the authorization service returned.
     void add_auth_headers(http::Fields& fields) const;
-    /// Applies the route's response header edits and adds `response_fields`. These changes are not recorded.
+    /// Applies the route's `response_headers` settings and adds `response_fields`. The changes affect only the response
+    /// sent to the client, not the copy that is stored for replays.
     void edit_response(http::ResponseHead& head) const;
 };
 

@@ -9,7 +9,8 @@ namespace oncegate::proxy {
 /// Logs the start of a request on a route with debug logging.
 void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info);
 
-/// Completes `info` from `client`, writes the access log, and writes spans and the slow and debug logs if they apply.
+/// Copies the final status and byte counts from `client` into `info` and writes the access log line. Where enabled,
+/// also emits the request's trace spans, a slow-request warning and a debug summary.
 void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
                      telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start);
 

@@ -1,5 +1,6 @@
 #pragma once
-// GET requests that the proxy makes on behalf of a client: authorization, outcome probes and refreshed replays.
+// Additional GET requests that the proxy makes on behalf of a client: to authorize a request (`authorize`), to find out
+// whether an earlier attempt was executed (`ask.get`), or to fetch a resource's current state (`replay.mode: refresh`).
 
 #include "proxy/request_context.hpp"
 #include "upstream/fetch.hpp"

@@ -11,7 +11,8 @@ namespace {
 
 using ErrorKind = codec::StreamError::Kind;
 
-/// The delay before monitoring for a client disconnect. It saves fast responses a system call and two coroutines.
+/// How long to wait for the upstream's response before also watching for a client disconnect. Watching costs a system
+/// call and two coroutines, which requests with a fast response avoid.
 constexpr codec::Timeout watch_client_after{500};
 
 }  // namespace
@@ -132,7 +133,8 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     sending_ = false;
 }
 
-/// Cancels the wait for a response after pump_body() throws. The response timeout only starts once the request is sent.
+/// Cancels the upstream request after pump_body() throws. Otherwise send() could wait forever, because the response
+/// timeout does not start until the whole request has been sent.
 Task<void> UpstreamRequest::abort_request() { co_return stream().cancel(); }
 
 Task<void> UpstreamRequest::stop_pump() {
@@ -151,9 +153,12 @@ Task<void> UpstreamRequest::finish() {
 Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError error) {
     request_.info.upstream.current().error = span_error(error.kind);
     timer_.reset();
-    if (pump_) co_await stop_pump();  // The send state is not final while a write is in progress.
+    // Stop the body upload first. While a write is in progress, the stream cannot report reliably whether the upstream
+    // may have received the request.
+    if (pump_) co_await stop_pump();
     if (error.kind == ErrorKind::malformed) response_started_ = true;
-    // A pooled connection may simply have reached the server's idle timeout.
+    // If the server closed a reused connection, the cause may just be its idle timeout, so do not count the error
+    // against the server's health.
     const bool stale = connection_->reused() && (error.kind == ErrorKind::closed || error.kind == ErrorKind::truncated);
     if (!stale && !cancelled_by_client_ && !request_.process.draining) connection_->report_failure();
     co_return fail(error);
@@ -173,7 +178,8 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
 
 Result<codec::BodyPart, core::Failure> UpstreamRequest::checked(const codec::ReadResult& part) {
     if (!part) return fail(part.error());
-    // Update the server's active request count now: the client may send its next request before finish() runs.
+    // Decrement the server's active request count now instead of in finish(). The client may send its next request
+    // before finish() runs, and the load balancer would then see an outdated count.
     if (part->last) connection_->end_active_request();
     return *part;
 }

@@ -29,7 +29,8 @@ class UpstreamRequest {
 
     explicit UpstreamRequest(RequestContext& request) : request_(request) {}
 
-    /// Awaits `work`, which uses this object and ends by calling finish(). If `work` throws, this calls finish().
+    /// Awaits `work`, the coroutine that uses this object. `work` must call finish() before it returns. If `work`
+    /// throws, run() calls finish() instead.
     template <class T>
     Task<T> run(Task<T> work) {
         return async::on_exception(std::move(work), [this] { return finish(); });

@@ -152,7 +152,8 @@ Task<void> ConfigReloader::watch_files() {
     for (;;) {
         timer.expires_after(file_poll_interval);
         co_await timer.async_wait(use_task);
-        // A certificate and its key are replaced separately. If they do not match yet, the next change causes a retry.
+        // A certificate file and its key file are not replaced atomically. If only one has changed so far, this reload
+        // fails, and the change to the other file triggers another reload.
         const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
         if (stamps_ != previous) apply(snapshot_->config(), "certificates and keys reloaded after a file change");
     }

@@ -59,7 +59,8 @@ class ActiveRequest {
         return request.route.authorize ? authorize_and_handle() : handle();
     }
 
-    /// Rejects a request before it is routed. A matching route still determines the error format and the CORS fields.
+    /// Rejects a request that has not been passed to a route's handler. If the request matches a route, the response
+    /// still uses that route's error format and CORS headers.
     Task<void> reject(proxy::Rejection error) {
         info_.outcome = telemetry::Outcome::rejected;
         const auto index = routes().find(head_);

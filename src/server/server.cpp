@@ -31,7 +31,8 @@ std::size_t thread_count(const config::Config& config) {
     return std::max(1U, std::thread::hardware_concurrency());
 }
 
-/// Calls `listen` with the parsed address. Throws StartupError on failure; `label` follows the address in the message.
+/// Parses the address `bind` and passes it to `listen`. Throws StartupError on failure. `label`, such as " (admin)",
+/// identifies the listener in the error message.
 void listen_on(const std::string& bind, std::string_view label, const auto& listen) {
     const auto address = net::parse_bind(bind);
     if (!address) throw StartupError(fmt::format("invalid listen address '{}'", bind));

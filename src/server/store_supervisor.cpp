@@ -102,7 +102,8 @@ Task<void> StoreSupervisor::reap_expired(store::Store& store) {
                 counted_at = std::chrono::steady_clock::now();
             }
         }
-        // Only one instance counts records, and another instance may have taken over that role.
+        // Stop exporting record counts that are out of date. Only one proxy instance counts records at a time, and
+        // another instance may be doing so now.
         if (std::chrono::steady_clock::now() - counted_at > record_counts_max_age) metrics_.set_records(std::nullopt);
     }
 }

@@ -1,5 +1,6 @@
 #pragma once
-// The process-wide part of the store: the database, its schema, encryption keys, replay cache, availability and expiry.
+// Manages the parts of the store that all threads share: the database and its schema, the encryption keys and the
+// response cache. Also monitors the database's availability and removes expired records.
 
 #include <memory>
 #include <mutex>

@@ -9,7 +9,8 @@ WorkerThread::WorkerThread(telemetry::Logger& log)
       drain_task_(executor(), [&log](const std::exception_ptr&) { log.error("failed to drain a worker thread"); }) {}
 
 void WorkerThread::start() {
-    // Sending a 503 to connections over the limit also takes resources. Beyond this many, they stay in the backlog.
+    // Connections over `limits.connections` are accepted only to send a 503, but they still use resources. While this
+    // many are open, the listener stops accepting, and new connections wait in the kernel's listen backlog.
     constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
         auto accept = [this, index](std::unique_ptr<net::Stream> stream) {
@@ -52,7 +53,8 @@ Task<void> WorkerThread::run_drain(std::chrono::milliseconds timeout) {
         worker_->tasks.cancel_all();
     });
     co_await worker_->tasks.wait_empty();
-    worker_->tasks.cancel_all();  // The services must not start any more tasks.
+    // The set is already empty. Cancelling it prevents the background loops in `services_` from starting new tasks.
+    worker_->tasks.cancel_all();
     worker_->config->retire(nullptr);
     services_.cancel_all();
     co_await services_.wait_empty();

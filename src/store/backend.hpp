@@ -19,8 +19,9 @@ namespace oncegate::store {
 /// A list of operations with at most one per record, as selected by take_batch().
 using Batch = std::vector<Operation>;
 
-/// Limits for one reap() step: the number of chunks, and the total bytes of inline bodies. The last body may exceed the
-/// byte limit. Claims wait for the step, so it must finish well within store.timeout even on a slow database.
+/// Limits on what one Backend::reap() call deletes: the number of body chunks, and the total bytes of bodies that are
+/// not split into chunks. The last body may exceed the byte limit. Claims queue behind reap(), so it must finish well
+/// within store.timeout even on a slow database.
 inline constexpr std::size_t reap_chunks_max = 64;
 inline constexpr std::size_t reap_bytes_max = 16U << 20;
 
@@ -48,12 +49,15 @@ class Backend {
     /// Checks that the database is usable, connecting first if necessary.
     virtual Task<StoreResult<void>> probe() = 0;
 
-    /// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max. A record with a tombstone
-    /// period first becomes a tombstone, which counts as a deletion. A record's chunks are deleted before the record,
-    /// possibly over several steps. In-flight records, and `unknown` records within their TTL, are never deleted.
+    /// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max. In-flight records, and
+    /// `unknown` records within their TTL, are never deleted.
+    ///
+    /// A record with a tombstone period is first reduced to a tombstone (a marker that its key was used), which counts
+    /// towards `limit`. Body chunks are deleted before their record, which can take several calls.
     virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
 
-    /// Returns the schema version and all invalidations from the last invalidation_window that were committed before
+    /// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache
+    /// uses to drop outdated entries. The list covers deletions that were committed within invalidation_window before
     /// this call. reap() deletes older invalidations.
     virtual Task<StoreResult<Invalidations>> invalidations() = 0;
 };

@@ -4,7 +4,8 @@ namespace oncegate::store {
 namespace {
 
 struct SizeEstimator {
-    static constexpr std::size_t overhead = 128;  // IDs, numeric columns and the row header
+    /// The estimated fixed size of an operation in bytes, which covers its IDs, numeric columns and row header.
+    static constexpr std::size_t overhead = 128;
 
     std::size_t operator()(const Claim& operation) const {
         const auto* request = operation.request.get();

@@ -134,7 +134,8 @@ void expire(Core& core) {
     pop_finished(core);
 }
 
-/// Arms the timer for the oldest operation. The timer holds only a weak reference to the core.
+/// Arms the timer to fire when the oldest unfinished operation times out. The handler holds a weak reference, so a
+/// pending timer does not keep `core` alive.
 void arm_timeout(const std::shared_ptr<Core>& core) {
     if (core->timer_armed || core->outstanding.empty()) return;
     core->timer_armed = true;

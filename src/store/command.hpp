@@ -37,17 +37,19 @@ struct DequeueDue {
     using Output = std::vector<DueRequest>;
 };
 
-/// Skips `offset` requests in due order, starting at `from_ms`, and returns the due time of the next one. Returns
-/// nullopt if there is no such request or it is not due yet.
+/// Finds a value for DequeueDue::until_ms that limits how many stored requests a dequeue scans. Skips `offset` requests
+/// in order of due time, starting at `from_ms`, and returns the due time of the next one. Returns nullopt if there is
+/// no such request or it is not due yet.
 struct FindScanBound {
     std::int64_t from_ms = 0;
     std::size_t offset = 1000;
     using Output = std::optional<std::int64_t>;
 };
 
-/// Makes a stored request due again after the delay `after`. Without a delay, the request becomes a dead letter and
-/// remains available to the operator until it expires. The result is stale if no request matches `created_ms` and
-/// `attempt`. A redelivery by the operator resets `tries`.
+/// Schedules the next delivery of a stored request after the delay `after`. If `after` is nullopt, the request becomes
+/// a dead letter, which the operator can redeliver until it expires. Such a redelivery resets the retry count.
+///
+/// Returns WriteResult::stale if no request matches `created_ms` and `attempt`.
 struct Reschedule {
     enum class RetryCount : std::uint8_t { keep, reset };
     RecordId id{};
@@ -55,14 +57,15 @@ struct Reschedule {
     std::optional<milliseconds> after;
     std::string reason;  ///< a human-readable result of the last delivery attempt
     RetryCount tries = RetryCount::keep;
-    /// The attempt that the record must still have. 0 matches any attempt.
+    /// The command applies only if this is still the record's attempt number. 0 disables the check.
     std::uint32_t attempt = 0;
-    /// Leaves a dead letter unchanged and returns stale. A caller that does not own the claim sets this, because the
-    /// owner may have marked the request as a dead letter after a failure or before a send that must not be repeated.
+    /// If true and the request is already a dead letter, the command changes nothing and returns WriteResult::stale. A
+    /// caller that does not own the claim sets this flag so that it cannot revive a request that the owner
+    /// dead-lettered, either after a failure or to prevent a second send.
     bool unless_dead_lettered = false;
     /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
     bool maybe_executed = false;
-    /// The number of consecutive times that the request was due while its route was missing.
+    /// The number of consecutive times that the request became due but its route was not in the configuration.
     std::uint32_t missing_route_count = 0;
     using Output = WriteResult;
 };
@@ -100,12 +103,14 @@ struct ListDeadLetters {
     using Output = std::vector<DeliveryStatus>;
 };
 
-/// Acquires the delivery lock of an entity (the `order` option). The lock allows one delivery per entity at a time and
-/// rejects messages older than the last one delivered. It is released when the holder's record is no longer in flight.
+/// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
+/// in sequence. The lock allows one delivery per entity at a time and rejects messages older than the last one
+/// delivered. It is released when the record that holds it is no longer in flight.
 struct LockEntity {
     RecordId entity{};
-    std::string sequence;  ///< compared byte by byte (core/record/ordering)
-    RecordId id{};         ///< the in-flight record that requests the lock
+    /// The message's sort key within its entity. Keys are compared byte by byte (see core/record/ordering).
+    std::string sequence;
+    RecordId id{};  ///< the in-flight record that requests the lock
     milliseconds retention{86'400'000};
     enum class Status : std::uint8_t {
         acquired,
@@ -115,8 +120,9 @@ struct LockEntity {
     using Output = Status;
 };
 
-/// Records a successful delivery, so that older messages for the entity are superseded for the duration of `retention`.
-/// Run it before completing the record, so that a crash cannot lose the update.
+/// Stores the sort key of a delivered message, so that LockEntity rejects older messages of the same entity for the
+/// duration of `retention`. Run this command before completing the record, so that a crash cannot leave a completed
+/// delivery whose sort key was not stored.
 struct AdvanceSequence {
     RecordId entity{};
     std::string sequence;
@@ -130,7 +136,8 @@ struct Checkpoint {
     std::string state;  ///< JSON
 };
 
-/// Replaces the record's checkpoint. The result is stale if the attempt was taken over or has completed.
+/// Replaces the record's checkpoint, the progress that the upstream last reported. Returns WriteResult::stale if the
+/// attempt in `token` has completed or a newer attempt has taken over the record.
 struct PutCheckpoint {
     FencingToken token;
     Checkpoint checkpoint;
@@ -147,10 +154,11 @@ struct GetCheckpoint {
 /// is not a snapshot, so a record that changes between pages may be missed or repeated. Each call scans a limited
 /// number of records, so even an empty page can be followed by another.
 struct ListRecords {
-    std::vector<core::State> states;      ///< empty matches any state
-    std::string route;                    ///< empty matches any route
-    std::vector<std::uint8_t> id_prefix;  ///< a core::ScopePrefix, or the prefix decoded from a log ID
-    std::string cursor;                   ///< Page::next of the previous page, or empty for the first page
+    std::vector<core::State> states;  ///< empty matches any state
+    std::string route;                ///< empty matches any route
+    /// Lists only records whose ID starts with these bytes: a core::ScopePrefix, or the prefix decoded from a log ID.
+    std::vector<std::uint8_t> id_prefix;
+    std::string cursor;  ///< Page::next of the previous page, or empty for the first page
     std::size_t limit = 100;
 
     bool matches_state(core::State state) const {

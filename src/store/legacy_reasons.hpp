@@ -19,7 +19,8 @@ namespace oncegate::store {
 inline constexpr std::string_view legacy_committed_reason = "committed by the upstream";
 inline constexpr std::string_view legacy_maybe_executed_prefix = "perhaps executed: ";
 
-/// Returns the value for the `reason` column of a record.
+/// Returns the value for the `reason` column of a record. If the upstream completed the record, this is the fixed
+/// marker by which instances on schema version 4 recognize that case.
 inline std::string_view stored_reason(const Complete& operation) {
     return operation.by == Complete::By::upstream ? legacy_committed_reason : std::string_view(operation.reason);
 }

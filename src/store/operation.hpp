@@ -29,11 +29,12 @@ using std::chrono::milliseconds;
 struct FencingToken {
     RecordId id{};
     OwnerToken owner{};
-    /// 0 matches any attempt of this owner, which lets the caller release a claim whose result never arrived. This is
-    /// safe because an owner token is unguessable and is used for only one claim.
+    /// The attempt number that the record must have. 0 matches any attempt of `owner`, which lets the caller release a
+    /// claim whose result never arrived. This is safe because an owner token is unguessable and used for only one
+    /// claim.
     std::uint32_t attempt = 1;
-    /// The value of Claimed::created_ms. The encryption layer needs it for complete() and put_chunk(). Backends ignore
-    /// it.
+    /// The record's creation time, from Claimed::created_ms. The encryption layer uses it to bind a response to its
+    /// record in complete() and put_chunk(). Database backends ignore it.
     std::int64_t created_ms = 0;
     /// Whether the record has a StoredRequest, which must be deleted when the record is completed or released.
     bool stores_request = false;
@@ -74,16 +75,17 @@ inline StoreError maybe_applied(StoreError::Kind kind, std::string detail) {
     return {kind, StoreError::Certainty::uncertain, std::move(detail)};
 }
 
-/// A request that is stored until its outcome is known, so that the proxy can send it without the client (`completer`,
-/// `delivery: async`). It is written in the same transaction as the claim.
+/// A copy of a request that lets the proxy send it upstream without the client. Routes store one if they use
+/// asynchronous delivery (`delivery: async`) or background retries (`completer`). The copy is written in the same
+/// transaction as the claim and kept until the outcome is known.
 struct StoredRequest {
     std::string head;  ///< the upstream request head from encode_request_head(), without per-attempt headers
     std::string body;
     milliseconds after{60'000};  ///< the delay between the claim and the time that the request becomes due
     std::string entity;          ///< the 32-byte entity ID if the policy sets `order`, otherwise empty
     std::string sequence;        ///< the sort key among the entity's messages, compared byte by byte
-    /// Whether the proxy acknowledged the request to its sender. If so, the record does not expire while it awaits
-    /// delivery.
+    /// Whether the proxy has told the client that the request was accepted for later delivery. That client will not
+    /// retry, so the record does not expire while the request awaits delivery.
     bool acknowledged = false;
 };
 
@@ -105,7 +107,8 @@ struct Claim {
     /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
     /// the process crashes before logging it.
     http::SpanContext trace;
-    /// Stored only for the first attempt. A takeover reuses the request of the first attempt.
+    /// An optional copy of the request for background delivery. It is stored only if this claim starts the record's
+    /// first attempt; later attempts reuse that copy.
     std::shared_ptr<const StoredRequest> request;
 };
 
@@ -147,8 +150,9 @@ struct Release {
 struct MarkUnknown {
     FencingToken token;
     std::string reason;
-    /// The previous attempt on the same record, to be restored as the owner after an inconclusive outcome probe. If
-    /// that attempt is still running, it can then record its response.
+    /// If set, ownership of the record returns to this earlier attempt. The proxy takes over a record before it queries
+    /// the upstream for the outcome (`on_unknown: ask`). If the query is inconclusive, the earlier attempt may still be
+    /// running and needs ownership to record its response.
     std::optional<FencingToken> restore_attempt = std::nullopt;
 };
 
@@ -189,8 +193,8 @@ struct GetChunk {
 struct Delete {
     RecordId id{};
     std::string reason;  ///< human-readable text that is stored with the invalidation
-    /// Returns stale instead of deleting a record whose stored request awaits delivery, because that request would be
-    /// lost.
+    /// If true, a record whose stored request awaits delivery is kept and the result is WriteResult::stale. Deleting
+    /// such a record would lose the request.
     bool unless_delivery_pending = false;
 };
 
@@ -201,8 +205,8 @@ using OperationResult =
 
 const RecordId& operation_id(const Operation& operation);
 
-/// How long the store retains an invalidation. It exceeds the maximum age of a cache entry, with a margin for
-/// invalidations that become visible late.
+/// How long the store retains an invalidation (a notice that a record was deleted). The period is longer than any cache
+/// entry lives, with a margin for deletions whose commit is delayed.
 inline constexpr milliseconds invalidation_window{60'000};
 
 /// The maximum number of invalidations that one poll lists individually.

@@ -12,7 +12,8 @@ namespace {
 constexpr char head_version = 1;
 constexpr char encrypted_head_version = 2;
 constexpr char request_head_version = 1;
-constexpr char traced_head_version = 3;  ///< version 1 preceded by a trace ID and a span ID
+/// The format of a response head with trace context: a trace ID and a span ID, followed by the fields of format 1.
+constexpr char traced_head_version = 3;
 constexpr char fingerprint_version = 1;
 
 void append_text(std::string& out, std::string_view text) {

@@ -67,8 +67,8 @@ class Store {
         co_return maybe_applied(StoreError::Kind::rejected, "the store returned an unexpected result type");
     }
 
-    /// Returns the recent invalidations (see Backend::invalidations). Runs between two batches. An error does not
-    /// affect other operations or reachable().
+    /// Returns the notices of recently deleted records, for the response cache (see Backend::invalidations). The query
+    /// runs between two batches. An error does not affect other operations or reachable().
     virtual Task<StoreResult<Invalidations>> invalidations() = 0;
 
     /// Deletes a limited amount of expired data between two batches (see Backend::reap). Call it again immediately

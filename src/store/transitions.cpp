@@ -116,8 +116,8 @@ Transition transition_for(const Complete& operation, const StoredRecord* row) {
     if (row == nullptr || !matches_token(*row, operation.token)) return Transition::stale;
     if (is_open(row->state)) return Transition::write;
     if (row->state == State::tombstone) return Transition::stale;
-    // A second completion by the upstream may be a retried call or a duplicate execution. The store cannot distinguish
-    // them, so it does not report success.
+    // The record is already completed. If the upstream tries to complete it again, it may be retrying its call or may
+    // have executed the request twice. The store cannot distinguish these cases, so it does not report success.
     if (operation.by == Complete::By::upstream) return Transition::stale;
     return is_committed(*row) ? Transition::committed : Transition::repeat;
 }

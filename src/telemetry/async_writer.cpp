@@ -93,7 +93,8 @@ void AsyncWriter::flush() {
     drained_.wait_for(lock, std::chrono::seconds(1), [this] { return pending_bytes_ == 0; });
 }
 
-// Each queued message keeps its logger, and therefore its sink, alive.
+// The previous sink stays open until its queued messages are written, because each message holds a reference to the
+// spdlog logger that owns the sink.
 void AsyncWriter::set_sink(LogSink sink) {
     auto output = std::make_shared<Output>(*this, std::move(sink));
     const std::lock_guard lock(mutex_);

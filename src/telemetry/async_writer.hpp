@@ -33,18 +33,21 @@ class AsyncWriter {
     enum class Priority : std::uint8_t {
         batched,    ///< queued with other lines within 100 ms
         immediate,  ///< queued immediately
-        critical,   ///< written by the caller if the sink is ready, otherwise queued with twice the byte limit
+        /// Written on the calling thread if that is possible without blocking. Otherwise the line is queued, and is
+        /// dropped only if the queue would exceed twice `pending_bytes_max`.
+        critical,
     };
 
     explicit AsyncWriter(LogSink sink);
-    /// Flushes, then drops whatever a stalled reader has not accepted.
+    /// Waits up to one second for queued lines to be written, and drops the rest if the output is still blocked.
     ~AsyncWriter();
 
     /// Writes a line, which must end in a newline. Never waits for a slow log reader.
     void write(std::string_view line, Priority priority = Priority::batched);
     /// Blocks until all lines are written, for at most one second.
     void flush();
-    /// Sends later lines to `sink`. Earlier lines still go to the previous sink unless its queue is full.
+    /// Switches the output to `sink`. Lines logged before this call still go to the previous sink, except for lines
+    /// that have not been passed to spdlog yet because its queue is full.
     void set_sink(LogSink sink);
     /// Returns the number of lines that were lost.
     const std::atomic<std::uint64_t>& dropped() const { return dropped_; }

@@ -33,14 +33,15 @@ class Logger {
     void error(std::string_view message) { log(Level::error, message); }
     /// Logs at most one warning per second for each topic. The next warning reports how many were suppressed.
     void warn_throttled(std::string_view topic, std::string_view message);
-    /// Logs an operator's action, given as a JSON object, regardless of the log level and with critical priority.
+    /// Logs an operator's action, given as a JSON object, regardless of the log level. If the log output is blocked,
+    /// ordinary lines are dropped before audit lines are.
     void audit(std::string_view json);
     /// Logs a debug message regardless of the log level. Use it for routes for which watches() returns true.
     void detail(std::string_view message);
 
-    /// Replaces the current override.
+    /// Applies a temporary change of the log settings, replacing any earlier one.
     void set_override(LogOverride next);
-    /// Returns the current override, or the default value if it has expired.
+    /// Returns the temporary log settings that are in effect, or an empty LogOverride if there are none.
     LogOverride current_override();
     /// Returns true if the override enables debug logging for `route`. Takes no lock when there is no override.
     bool watches(std::string_view route) { return overridden_ && !route.empty() && current_override().route == route; }

@@ -87,7 +87,7 @@ class Metrics final : public store::StoreObserver {
     std::atomic<const store::ResponseCache*> cache;
     std::atomic<const Counter*> access_lines_dropped, error_lines_dropped;
 
-    /// Sets the record gauges, or removes them if the counts are unknown.
+    /// Sets the `oncegate_records` gauges, which count records by state. If `counts` is nullopt, they are not exported.
     void set_records(const std::optional<store::RecordCounts>& counts);
     void set_server_up(const std::string& upstream, const std::string& server, bool up);
     void remove_server(const std::string& upstream, const std::string& server);
@@ -124,7 +124,7 @@ class Metrics final : public store::StoreObserver {
     Route& unmatched_;
 };
 
-/// Returns the label value, which logs and spans also use.
+/// Returns the name of the enumerator as it appears in metric labels, logs and spans.
 std::string_view name_of(Metrics::Delivery result);
 std::string_view name_of(store::StoreError::Kind kind);
 

@@ -34,7 +34,8 @@ class RecentRequests {
  private:
     struct Shard {
         mutable std::mutex mutex;
-        /// Entries are tagged with a hash of key_hash. Clients cannot force collisions, because key_hash uses a secret.
+        /// Pairs each request with the std::hash of its `key_hash` string, which find() searches for. Clients cannot
+        /// cause collisions on purpose, because `key_hash` is computed with a secret.
         boost::circular_buffer<std::pair<std::size_t, RecentRequest>> ring{1024};
     };
     std::array<Shard, 16> shards_;

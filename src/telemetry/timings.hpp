@@ -35,7 +35,8 @@ class Timings {
     /// Returns the number of retained calls.
     std::size_t size() const { return std::min(count_, capacity); }
     const Timing& operator[](std::size_t index) const { return calls_[index]; }
-    /// Returns the zero-based position of the retained call at `index` in the sequence of all calls.
+    /// Converts an index for operator[] to the call's zero-based position among all calls made. The two differ only for
+    /// the last entry, which is overwritten when there are more than `capacity` calls.
     std::size_t ordinal(std::size_t index) const { return index + 1 == size() ? count_ - 1 : index; }
 
     /// Returns the call in progress.

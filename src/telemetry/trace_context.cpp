@@ -95,7 +95,8 @@ void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fie
     if (tracing.sampling == Tracing::Sampling::sampled) {
         set_traceparent(fields, tracing.span.child(child), true);
     } else if (!read_traceparent(fields.find(field_name).value_or(""))) {
-        // If tracing is off here, the upstream may still sample the request.
+        // If tracing is not configured in the proxy, set the sampled flag, so that the generated header does not stop
+        // the upstream from tracing the request.
         set_traceparent(fields, new_span(tracing.span.trace()), tracing.sampling == Tracing::Sampling::off);
     } else {
         return;

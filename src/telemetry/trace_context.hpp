@@ -39,15 +39,17 @@ struct Tracing {
 /// configured ratio, deterministically by trace ID.
 Tracing begin_trace(const http::Fields& received, const std::optional<config::Tracing>& options);
 
-/// Sets `traceparent` in the headers of an outgoing request. For a sampled request, the parent is the child span with
-/// number `child`. Otherwise a valid header is left unchanged, and a missing or invalid one is generated.
+/// Sets `traceparent` in the headers of an outgoing request. If the request is sampled, the header names the span of
+/// this outgoing call, which `child` identifies (see child_number()). Otherwise a valid header is left unchanged, and a
+/// missing or invalid header is replaced with a new one.
 void inject_trace(const Tracing& tracing, unsigned char child, http::Fields& fields);
 
 /// Returns `bytes` random bytes as lowercase hex. Not cryptographically secure.
 std::string random_hex(std::size_t bytes);
 
-/// The first child span number of each dependency (see http::SpanContext::child). Each dependency has 16 numbers, and
-/// any further calls share the last one.
+/// A service that the proxy calls during a request. The span ID of each call is the request's span ID with a different
+/// last byte (see http::SpanContext::child). Each enumerator is the first of 16 byte values reserved for that service.
+/// Calls after the 16th reuse the last value.
 enum class Dependency : unsigned char { store = 0x10, upstream = 0x20, authorization = 0x30 };
 constexpr unsigned char child_number(Dependency dependency, std::size_t call) {
     return static_cast<unsigned char>(static_cast<std::size_t>(dependency) + (call < 15 ? call : 15));

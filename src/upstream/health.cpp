@@ -83,7 +83,8 @@ void Health::set_status(std::size_t server, Status status, std::string_view reas
     if (down) {
         count_outage(state);
     } else {
-        // Passing the active checks also clears the passive failure state.
+        // A server that passes its active health checks is usable immediately, so also clear the failure count and any
+        // ejection caused by failed requests.
         state.failures.store(0, std::memory_order_relaxed);
         state.ejected_until.store(0, std::memory_order_relaxed);
         state.ejections = 0;

@@ -22,8 +22,8 @@ enum class ServerChange : std::uint8_t {
     returned,   ///< An ejected server responded to a request.
 };
 
-/// Receives health changes for logs and metrics. While a server is down, only `came_up` is reported for it. That change
-/// also ends any ejection.
+/// Receives changes in server health, for logs and metrics. While active health checks have a server marked down, no
+/// change other than `came_up` is reported for it. `came_up` also ends any ejection caused by failed requests.
 class HealthObserver {
  public:
     virtual ~HealthObserver() = default;
@@ -42,8 +42,8 @@ class Health {
     /// All servers are initially healthy. `observer` may be null.
     Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
 
-    /// Returns true if the server can receive a request. After an ejection expires, this is true until admit() starts a
-    /// trial request.
+    /// Returns true if the server is neither marked down nor ejected (temporarily excluded after failed requests). When
+    /// an ejection expires, the server is usable until admit() lets one trial request through to test it.
     bool usable(std::size_t server, clock::time_point now) const;
 
     /// Like usable(), but for a caller that is about to send a request. After an ejection expires, only one trial

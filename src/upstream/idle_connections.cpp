@@ -33,7 +33,7 @@ std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, c
 void IdleConnections::close_oldest() {
     Entries* oldest = nullptr;
     for (auto& entries : servers_) {
-        // Each list is ordered by release time.
+        // Each server's list is ordered by the time its connections became idle, so the first entry is its oldest.
         if (!entries.empty() && (oldest == nullptr || entries.front().released_at < oldest->front().released_at))
             oldest = &entries;
     }
@@ -53,7 +53,8 @@ void IdleConnections::close_all() {
     timer_.cancel();
 }
 
-/// Sets the timer and cancels its previous wait. This is rare, because new entries usually expire after existing ones.
+/// Schedules the next check for expired connections at `time`, replacing any scheduled check. Replacement is rare,
+/// because a newly added connection usually expires after the existing ones.
 void IdleConnections::arm(clock::time_point time) {
     next_sweep_ = time;
     timer_.expires_at(time);

@@ -193,7 +193,8 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
     AcquireError error;
     const auto order = state.by_preference();
     std::size_t tried = 0;
-    // The second pass ignores health. It runs only if no server is healthy.
+    // The first pass tries only healthy servers. If there are none, the second pass tries all servers, because the
+    // request would otherwise be certain to fail.
     for (int pass = 0; pass < 2 && tried == 0; ++pass) {
         for (const std::size_t server : order) {
             if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
@@ -246,7 +247,8 @@ void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) 
     const auto* dns = state.servers[self.index_].dns;
     const bool address_removed =
         dns != nullptr && dns->version() != self.dns_version_ && !dns->has_address(idle.stream().peer_address());
-    // Bytes after the final response would be read as the response to another client's request.
+    // Do not pool a connection that has unread bytes, because they would be read as the response to the next request,
+    // which may come from another client.
     if (state.is_shut_down || idle_timeout.count() <= 0 || address_removed || !idle.buffered().empty()) return;
     idle.stream().no_deadline();
     idle.trim();

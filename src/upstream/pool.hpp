@@ -61,7 +61,8 @@ class PooledConnection {
     void report_success();
     /// Reports that the connection failed or timed out before a response head.
     void report_failure();
-    /// Stops counting this request for `least_requests`. Releasing or closing the connection does the same.
+    /// Removes this request from the server's active request count, which `least_requests` load balancing uses.
+    /// Releasing or closing the connection also removes it.
     void end_active_request() { active_ = {}; }
 
     /// Returns the connection to the pool if the request is complete and the connection is reusable.

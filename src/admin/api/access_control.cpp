@@ -28,7 +28,8 @@ bool has_token(const http::RequestHead& head, std::string_view token) {
 /// Returns true if Host is an IP address or localhost, neither of which can be used for DNS rebinding.
 bool host_is_address(const http::RequestHead& head) {
     auto host = http::extract_host(http::effective_host(head));
-    if (host.empty() || base::iequals(host, "localhost")) return true;  // browsers always send Host
+    // A request without Host is safe, because DNS rebinding needs a browser and browsers always send the header.
+    if (host.empty() || base::iequals(host, "localhost")) return true;
     if (host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
     return base::canonical_address(host).has_value();
 }

@@ -11,10 +11,12 @@
 namespace oncegate::admin {
 
 struct AuditEvent {
-    std::string action;    ///< for example "release"
-    std::string reason;    ///< never empty
-    std::string actor;     ///< supplied by the caller and not verified; may be empty
-    std::string record{};  ///< the hexadecimal ID; for a scope, the ID prefix and `*`; for a route, `*`
+    std::string action;  ///< for example "release"
+    std::string reason;  ///< the operator's reason for the change; never empty
+    std::string actor;   ///< who made the change, as stated by the caller; not verified, and may be empty
+    /// The hexadecimal ID of the affected record. When a scope is erased, this is the scope's ID prefix followed by
+    /// `*`. When a whole route is erased, it is just `*`.
+    std::string record{};
     std::string key_hash{};
     std::string route{};
 };

@@ -31,7 +31,9 @@ class Status {
 struct Services {
     const Status& status;
     const telemetry::Metrics& metrics;
-    store::Store& store;  ///< runs on the admin io_context; deletes immediately invalidate this process's cache
+    /// The store client for the admin thread. Deleting a record through it also removes the record from this process's
+    /// response cache immediately.
+    store::Store& store;
     telemetry::Logger& log;
     const core::LogIdCodec& log_ids;  ///< produces the same key_hash values as the access log
     const telemetry::RecentRequests& recent;

@@ -49,14 +49,16 @@ Response unavailable() {
     return problem(503, "The store is unavailable. It is safe to retry this request.", {{"Retry-After", "1"}});
 }
 
-/// Returns the record that the token's attempt still owns, or the error response. The store is queried even for a
-/// malformed token, so that all rejections take equally long. `start` is the time at which the handler started.
+/// Looks up the record for the attempt token in the request path. Returns an error response if the token is invalid or
+/// its attempt no longer owns the record. The store is queried even for a malformed token, so that all rejections take
+/// equally long. `start` is the time at which the handler started.
 Task<Result<Record, Response>> find_attempt(const Request& request, Clock::time_point start) {
     const auto decoded = core::read_attempt_token(request.path_parameter);
     const auto attempt = decoded.value_or(core::AttemptId());
     const store::Lookup lookup{attempt.id};
     auto found = co_await request.services.store.lookup(lookup);
-    // Only operators may learn that a record is unreadable.
+    // Treat a record that cannot be decoded or decrypted like an invalid token. A different error would reveal to an
+    // unauthenticated caller that the record exists.
     if (found.has_error() && found.error().kind != store::StoreError::Kind::unreadable) co_return unavailable();
     if (found.has_value() && *found) {
         auto& record = **found;
@@ -144,7 +146,8 @@ Task<Response> put_response(const Request& request) {
     const auto supplied = read_response(body);
     if (const auto valid = body.validate(); !valid) co_return valid.error();
     auto& store = request.services.store;
-    // A concurrent duplicate of this request may commit first. The second round detects that and reports success.
+    // If the upstream sends this PUT twice concurrently, the other call may store the response first. The second
+    // iteration then finds the identical response and reports success.
     for (int round = 0; round < 2; ++round) {
         const auto record = co_await find_attempt(request, start);
         if (record.has_error()) co_return record.error();

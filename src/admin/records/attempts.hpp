@@ -9,7 +9,9 @@
 
 namespace oncegate::admin {
 
-/// Returns the state of the attempt, its recovery point and any requested derived keys.
+/// Returns the state of the attempt and the last checkpoint that the upstream saved. For each `derive=NAME` query
+/// parameter, also returns an idempotency key that the upstream can use to call another service (see
+/// core::derived_key).
 Task<Response> show_attempt(const Request& request);
 /// Completes the record with the supplied response. Repeating the call with the same response also succeeds.
 Task<Response> put_response(const Request& request);

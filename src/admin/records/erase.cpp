@@ -32,7 +32,9 @@ struct EraseProgress {
 
 Task<void> erase_record(store::Store& store, core::RecordId id, const std::string& reason, EraseProgress& progress) {
     store::Delete deletion{id, reason};
-    deletion.unless_delivery_pending = true;  // the sender of a queued request may already have an acknowledgement
+    // Keep requests that are still queued for delivery, because their senders may have been told that they were
+    // accepted.
+    deletion.unless_delivery_pending = true;
     const auto outcome = co_await store.delete_record(std::move(deletion));
     if (outcome.has_error()) {
         progress.error = outcome.error();

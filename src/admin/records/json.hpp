@@ -33,7 +33,8 @@ struct RecordDetails {
 
 /// The state that the API reports for an `unknown` record whose stored request is a dead letter.
 inline constexpr std::string_view undelivered = "undelivered";
-/// The API also reports this state for an `unknown` record with a scheduled retry, which needs no operator action.
+/// The state that the API reports for a request in progress. An `unknown` record with a scheduled background retry is
+/// also reported as `in_flight`, because it needs no operator action.
 inline constexpr std::string_view in_flight = "in_flight";
 inline constexpr std::string_view state_names =
     "in_flight, unknown, undelivered, completed, not_replayable or tombstone";
@@ -42,7 +43,8 @@ inline constexpr std::string_view state_names =
 std::string format_time(std::int64_t unix_ms);
 
 std::string_view to_string(core::State state);
-/// Returns the state that the API reports, which also depends on the stored request.
+/// Returns the state name that the API reports. An `unknown` record that has a stored request is reported as
+/// `undelivered` if the proxy has given up on delivery, and otherwise as `in_flight`.
 std::string_view display_state(const core::Record& record, const RecordDetails& details);
 /// Returns true if the stored request is a dead letter whose last attempt may have been executed.
 bool is_maybe_executed(const RecordDetails& details);

@@ -24,8 +24,9 @@ std::optional<core::RecordId> read_id(std::string_view hex);
 /// Returns the route called `name`, or nullptr if it does not exist or has no idempotency policy.
 const config::Route* find_keyed_route(const config::Config& config, std::string_view name);
 
-/// How to treat an optional scope part that the operator omitted. A lookup treats it as absent, since a mistake only
-/// results in a 404. An erase rejects it, since a mistake would leave records behind and still report success.
+/// How to treat an optional scope value, such as `header:X-Tenant?`, that the operator did not specify. The lookup
+/// endpoint assumes that the client did not send it, because a wrong assumption only causes a 404. The erase endpoint
+/// returns an error, because a wrong assumption would leave records behind and still report success.
 enum class MissingPart : std::uint8_t { absent, rejected };
 
 /// Builds a scope from an object such as `{"header:Authorization": "Bearer ..."}`. `input` may be null. An optional

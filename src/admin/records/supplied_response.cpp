@@ -16,7 +16,7 @@ namespace json = boost::json;
 
 namespace {
 
-/// Some clients cannot receive larger response headers.
+/// The maximum total size of the supplied response headers. Some HTTP clients reject responses with more.
 constexpr std::size_t fields_bytes_max = 64U << 10;
 
 bool is_invalid_in_field(unsigned char byte) { return (byte < 0x20 && byte != '\t') || byte == 0x7F; }

@@ -10,8 +10,8 @@
 namespace oncegate::admin {
 
 struct SuppliedResponse {
-    /// The body is always inline, so that it is written atomically. Separate chunks could interleave with those of an
-    /// HTTP response that the same attempt is recording concurrently.
+    /// The parsed response. Its body is always stored in the record itself, in one atomic write. If it were stored in
+    /// chunks, they could mix with chunks that the proxy is writing for the same attempt's HTTP response.
     std::shared_ptr<const core::StoredResponse> response;
     bool has_date = true;  ///< false if the proxy added the Date header
 };

@@ -62,14 +62,16 @@ AuditResult state_conflict(State state) {
     return superseded();
 }
 
-/// Checks that a record may be released. `name` is its state as the API shows it. The operator must pass that state as
-/// `expected` to release a finished record, so that a stale view cannot delete a response that was recorded since.
+/// Checks that an operator may release (delete) a record. `name` is the record's current state as the API shows it, and
+/// `expected` is the state that the operator specified, if any. A finished record is released only if the two match, so
+/// that an operator with outdated information cannot delete a newly recorded response.
 Result<void, AuditResult> validate_release(State state, std::string_view name, std::string_view expected) {
     const auto outcome = fmt::format("state is {}", name);
     if (!expected.empty() && expected != name)
         return rejected(409, outcome,
                         fmt::format("The record was not released because its current state is {}.", name));
-    // The attempt may have completed since the lookup, and a delete would then remove its response.
+    // Never release a record that was in flight when it was read. Its attempt may have completed since then, and
+    // deleting the record would lose the response.
     if (state == State::in_flight) return state_conflict(state);
     if (!expected.empty()) return {};
     const auto hint =
@@ -94,7 +96,8 @@ Result<void, AuditResult> validate_release(State state, std::string_view name, s
                     "Releasing the record would discard a stored request that is queued for delivery." + hint);
 }
 
-/// Claims an `unknown` record as a retry would, so that no retry or late response can race with the change.
+/// Claims the key of an `unknown` record on behalf of an operator, so that neither a client's retry nor a late upstream
+/// response can modify the record during the operator's change.
 Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Record& record) {
     store::Claim claim;
     claim.id = record.id;
@@ -124,7 +127,8 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     token.attempt = claimed.attempt;
     token.created_ms = claimed.created_ms;
     if (claimed.took_over && claimed.created_ms == record.created_ms) co_return token;
-    // The original record no longer exists. Undo the claim: mark a newer record as unknown again, or release the key.
+    // The record that the operator selected no longer exists, so undo the claim. If the claim took over a newer record
+    // with the same key, return that record to `unknown`. If the claim created a record, delete it.
     if (claimed.took_over) {
         store::MarkUnknown unknown{token, record.reason};
         co_await store.mark_unknown(std::move(unknown));
@@ -138,7 +142,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
 /// The record that a request changes.
 struct Target {
     Record record;
-    std::string_view state;  ///< as the API shows it, before the change
+    std::string_view state;  ///< the record's state before the change, as the API reports it
     bool maybe_executed = false;
 };
 
@@ -148,7 +152,8 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     if (found.has_error()) {
         if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
             co_return failed(found.error());
-        // Releasing is the only way to free the key of an unreadable record. Treat it as completed to allow that.
+        // The record cannot be decoded or decrypted, but the operator must still be able to free its key. Substitute a
+        // placeholder in the `completed` state, so that the release can proceed.
         Record unreadable;
         unreadable.id = id;
         unreadable.state = State::completed;
@@ -217,8 +222,8 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     co_return audit_result(outcome, target, "completed");
 }
 
-/// Returns true if the current policy allows resending a request that may have been executed. Returns false for a
-/// route that no longer exists, because its replacement may guarantee at-most-once delivery.
+/// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
+/// the route is not configured, because it could be added again with a policy that forbids duplicates.
 bool allows_duplicates(const config::Config& config, const std::string& route) {
     const auto* found = find_keyed_route(config, route);
     return found != nullptr && !core::sends_once(*found->policy);
@@ -251,7 +256,8 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     co_return audit_result(outcome, target, "due");
 }
 
-/// Runs one audited change. `read` takes the argument of the action from the body, and `apply` changes the record.
+/// Handles a request to release, resolve or redeliver a record, and writes the audit log line. `read` parses the
+/// action-specific members of the JSON body, and `apply` uses the result to change the record.
 template <class Read, class Apply>
 Task<Response> update_record(const Request& request, std::string_view action, Read read, Apply apply) {
     const auto id = co_await resolve_record_id(request);

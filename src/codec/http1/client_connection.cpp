@@ -41,7 +41,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         const bool follows_informational = parser_->is_done();
         if (follows_informational) {
             parser_.emplace(max_response_head_bytes, is_head_);
-            // A flood of 1xx responses must not starve other connections.
+            // Yield to the event loop, so that a flood of 1xx responses cannot starve other connections.
             co_await asio::post(connection_.stream().executor(), use_task);
         }
         head_timeout_ = timeout;
@@ -96,7 +96,8 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     http::ResponseHead take_head() {
         auto& head = parser_->head();
         head_timeout_.reset();
-        // If a 204 declares a body, the server may send one, and it would be read as the next response.
+        // A 204 response must not have a body. If its headers declare one anyway, do not reuse the connection, because
+        // any body bytes would be read as the next response.
         const bool stray_body = head.status == 204 && parser_->length() != 0U &&
                                 (head.fields.contains("Content-Length") || head.fields.contains("Transfer-Encoding"));
         keep_alive_ = head.status >= 200 && !stray_body && keeps_alive(head.version, head.fields);

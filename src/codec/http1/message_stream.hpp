@@ -43,7 +43,8 @@ class MessageStream : public Interface {
         constexpr std::size_t max_read_bytes = 64U << 10;
         auto part = MessageStream::try_read(min_bytes);
         while (!part) {
-            // Chunk framing that arrives without data must not extend the timeout.
+            // For a body of unknown length, start the timeout only once per read. Otherwise a peer could extend it by
+            // sending chunk framing without any body data.
             if (!read_timeout_ || parser_->length()) set_read_timeout(idle);
             const auto filled = co_await connection_.fill(connection_.buffered().size() + max_read_bytes);
             if (filled.error == asio::error::eof && parser_->need_eof() && !read_error_) {
@@ -62,8 +63,10 @@ class MessageStream : public Interface {
         const auto buffers = serializer_->encode(part, outgoing_trailers_);
         // Yield before the last write of a response, so that the responses of one event loop iteration are sent
         // together. This reduces cache misses and client wake-ups, and keeps a pipelining client from starving other
-        // connections. An upstream request is written without yielding, because the checks of its lease and its
-        // connection must directly precede the write.
+        // connections.
+        //
+        // Do not yield before writing an upstream request. The caller has just checked that its lease on the key is
+        // valid and that the connection is open, and either could change during a yield.
         if (IsServer && part.last) co_await asio::post(connection_.stream().executor(), use_task);
         write_timeout_ = idle;
         update_deadline();
@@ -76,7 +79,8 @@ class MessageStream : public Interface {
 
     void cancel() override {
         fail_read(asio::error::operation_aborted);
-        // Unlike a socket cancellation, an expired deadline also stops an operation that is about to start.
+        // Cancel by setting a deadline that has already expired. Cancelling the socket would stop only pending
+        // operations and miss one that is about to start.
         connection_.stream().deadline(Timeout(0));
     }
 

@@ -99,8 +99,9 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
 
 template <bool IsRequest>
 Result<void, StreamError> Parser<IsRequest>::parse_start_line(std::string_view line) {
-    // Rejecting a response makes the outcome unknown, so two harmless forms that Beast rejects are normalized: a later
-    // minor version (RFC 9110, section 2.5), and a missing space before an empty reason phrase.
+    // Normalize two harmless status line variants that Beast rejects: versions HTTP/1.2 to HTTP/1.9 (RFC 9110, section
+    // 2.5), and a missing space before an empty reason phrase. Rejecting the response would leave the proxy without the
+    // outcome of a request that the upstream may have executed.
     constexpr auto minor = std::string_view("HTTP/1.").size();
     constexpr auto status_end = std::string_view("HTTP/1.1 200").size();
     std::string normalized;
@@ -200,7 +201,8 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
         }
         if (overhead_ > max_overhead || std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
     }
-    // Here need_more is an error too: Beast would look for the end of an open quoted string in later lines.
+    // Treat every Beast error as malformed input, including need_more. The lines are complete, so need_more indicates
+    // an unterminated quoted string in a chunk extension, which Beast would continue to parse in later lines.
     ErrorCode error;
     const auto consumed = this->put(boost::asio::const_buffer(input.data(), std::exchange(checked_, 0)), error);
     if (error) return std::nullopt;

@@ -67,7 +67,8 @@ class Parser final : private beast::http::basic_parser<IsRequest> {
     void on_request_impl(beast::http::verb, Text method, Text target, int version, ErrorCode&) override;
     void on_response_impl(int status, Text reason, int version, ErrorCode& error) override;
     void on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) override;
-    /// Only newer versions of Beast declare this function. Older ones pass trailers to on_field_impl().
+    /// Receives a trailer field. It is not marked `override` because only newer versions of Beast declare it. Older
+    /// versions pass trailers to on_field_impl().
     virtual void on_trailer_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) final;
     void on_header_impl(ErrorCode&) override {}
     void on_body_init_impl(const boost::optional<std::uint64_t>&, ErrorCode&) override {}

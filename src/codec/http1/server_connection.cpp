@@ -69,7 +69,9 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
         framing.chunked = has_body_ && !length && is_http11();
 
         const bool ends_by_close = has_body_ && !length && !is_http11();
-        // A client that still waits for 100 Continue may or may not send its body, so later input is ambiguous.
+        // Close the connection after this response if the unread request body is too large to discard, or if the client
+        // is still waiting for 100 Continue. Such a client may or may not send its body, so the server could not tell
+        // where the next request starts.
         const bool body_remains = expects_continue_ || (!is_read() && declared_length() > max_discarded_bytes);
         if (upgrades || ends_by_close || body_remains || read_error_ || draining_) keep_alive_ = false;
         if (!upgrades && keep_alive_ != is_http11()) framing.connection = keep_alive_ ? "keep-alive" : "close";
@@ -90,7 +92,7 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
         constexpr std::size_t max_read_ahead = 16U << 10;
         connection_.stream().no_deadline();
         error_code error;
-        // The end of input may follow pipelined requests, which stay in the buffer.
+        // Keep reading to detect a disconnect. Any pipelined requests that arrive first stay in the buffer.
         while (!error) {
             const auto filled = co_await connection_.fill(max_read_ahead);
             error = filled.error;
@@ -108,7 +110,8 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
 
     void on_written(bool last) override {
         responded_ = last;
-        // After an orderly close, a client could mistake a truncated response for a complete one.
+        // Reset the connection after a failed write. With a normal close, the client could mistake the truncated
+        // response for a complete one.
         if (write_failed_) reset();
     }
 
@@ -188,7 +191,8 @@ Task<void> ServerConnection::reject(StreamError error) {
 }
 
 Task<void> ServerConnection::close() {
-    // The TLS close_notify alert may have to wait for space in the send buffer, and close() does not wait.
+    // TLS connections always use a lingering close. Their close_notify alert may have to wait for space in the send
+    // buffer, and an immediate close would drop it.
     const bool should_linger = state_ == State::responded_last || connection_.stream().encrypted();
     state_ = State::lingering;
     if (should_linger) co_return co_await net::lingering_close(connection_, linger_timeouts_);

@@ -11,7 +11,7 @@ namespace oncegate::codec::http1 {
 /// Serves the requests of one connection in order. Use it only on the event loop of its stream.
 class ServerConnection {
  public:
-    /// During a drain, a new connection has this long to start its request.
+    /// During a graceful shutdown (drain), a newly accepted connection has this long to start its first request.
     static constexpr Timeout drain_grace{500};
 
     /// `handler` must outlive the connection.
@@ -20,7 +20,7 @@ class ServerConnection {
 
     /// Serves requests until the connection must close. Exceptions from the handler propagate.
     Task<void> serve();
-    /// Has the handler send an error response without reading a request. Call this instead of serve().
+    /// Sends the handler's error response for `error` without reading a request. Call this instead of serve().
     Task<void> reject(StreamError error);
     /// Closes the connection gracefully, so that a TCP reset cannot discard an unread response (RFC 9112, section 9.6).
     Task<void> close();

@@ -21,7 +21,8 @@ base::Digest hash_optional(const std::optional<std::string_view>& value) {
     return hash.finish();
 }
 
-/// Tags a digest with the method that produced it, so that raw bytes cannot collide with a parsed value.
+/// Hashes `digest` together with a label for how the body was interpreted, such as "json" or "bytes". A body hashed as
+/// raw bytes therefore never matches a body that was parsed.
 base::Digest tagged(std::string_view tag, const base::Digest& digest) {
     base::Sha256 hash;
     hash.update_prefixed(tag);

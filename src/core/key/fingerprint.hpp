@@ -26,13 +26,14 @@ struct BodyView {
 struct Fingerprint {
     std::string spec;
     base::Digest digest{};
-    /// The first 8 bytes of each part's hash, in spec order. They identify the part that caused a mismatch.
+    /// The first 8 bytes of the hash of each request part (method, path and so on), in the order listed in `spec`. They
+    /// let an error message name the part in which a retry differs from the original request.
     std::vector<std::uint64_t> parts;
 
     friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };
 
-/// Serializes a rule as a fingerprint spec. Equal rules produce equal strings.
+/// Serializes the fingerprint settings to the string stored in Fingerprint::spec. Equal settings produce equal strings.
 std::string fingerprint_spec(const FingerprintRule& rule);
 
 /// Parses a fingerprint spec. Returns nullopt if its version or format is not supported.

@@ -1,4 +1,5 @@
-// Serialization of fingerprint specs. Specs are stored in records, so later versions must be able to read this format.
+// Converts a route's `fingerprint` settings to and from a string, called the fingerprint spec. Each record stores its
+// spec, so later versions of the proxy must be able to read this format.
 
 #include <algorithm>
 #include <cstdlib>
@@ -109,7 +110,8 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
             return std::nullopt;
         }
     }
-    // This version only writes the canonical form, so any other form could have a different meaning.
+    // Reject a spec that does not serialize back to the same string. This version of the proxy cannot have written it
+    // and might misinterpret it.
     if (fingerprint_spec(rule) != spec) return std::nullopt;
     return rule;
 }

@@ -24,7 +24,7 @@ enum class MissingKeyAction : std::uint8_t {
     deprecated,  ///< forwarded, but only until the date from which the key is required
 };
 
-/// Evaluates key.required at the time `now`.
+/// Returns how to handle a request without a key. `now` is needed because `key.required` can be a start date.
 MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now);
 
 /// Returns the key of a request. `head` must still include the hop-by-hop fields. `body` must be the complete body if
@@ -35,10 +35,11 @@ MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_second
 /// in binary mode, locations in the body are skipped.
 Result<std::string, KeyError> read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body = {});
 
-/// Splits a compound key into its parts. A simple key has one part. The views refer to `key`.
+/// Splits a compound key, which combines values from several request locations, into those values. Any other key is
+/// returned as a single part. The views refer to `key`.
 std::vector<std::string_view> key_parts(std::string_view key);
 
-/// Joins length-prefixed parts into a compound key. A single part is returned unchanged.
+/// Joins `parts` into one compound key, prefixing each part with its length. A single part is returned unchanged.
 std::string join_key(const std::vector<std::string>& parts);
 
 /// Parses and validates one field value, which must already be trimmed, according to `rule`.

@@ -15,7 +15,7 @@ struct ExtractedKey {
         absent,
         not_json,    ///< counts as absent: the body could not be parsed as JSON
         not_string,  ///< counts as absent: the JSON value is not a string
-        repeated,    ///< an error, even if all occurrences have the same value
+        repeated,    ///< the header or parameter occurs more than once; an error even if the values are equal
         found,
     };
     Kind kind = Kind::absent;

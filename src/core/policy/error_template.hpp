@@ -18,7 +18,7 @@ struct ErrorTemplate {
     friend bool operator==(const ErrorTemplate&, const ErrorTemplate&) = default;
 };
 
-/// A problem kind without an entry is rendered as a problem document.
+/// The custom template for each kind of error. An error without a template is rendered as RFC 9457 problem details.
 using ErrorTemplates = std::map<ProblemKind, ErrorTemplate>;
 
 /// Checks that the body is not empty, has only known placeholders, and renders as JSON if its content type is JSON.
@@ -27,7 +27,8 @@ Result<void, Error> validate_template(const ErrorTemplate& error_template);
 /// Checks the syntax of a media type (RFC 9110, section 8.3.1). The caller prefixes the error message with `text`.
 Result<void, Error> validate_media_type(std::string_view text);
 
-/// Returns true if the problem can occur after routing, which is when a route's templates apply.
+/// Returns true if this kind of error can occur after a request has matched a route. Only such errors can have a custom
+/// template, because templates are configured per route.
 bool has_route(ProblemKind kind);
 
 /// Renders a problem with its template, or as a problem document if it has none. Placeholder values are escaped for

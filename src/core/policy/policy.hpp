@@ -76,8 +76,10 @@ struct KeyRule {
 struct ScopePart {
     enum class Kind : std::uint8_t { route, method, host, path, header, jwt, client_cert, client_ip, auth };
     Kind kind = Kind::route;
-    std::string name;       ///< the name of the request header, JWT claim or authorization response header
-    bool optional = false;  ///< set by the `?` suffix; requests without the part share a separate scope
+    std::string name;  ///< the name of the request header, JWT claim or authorization response header
+    /// Set by the `?` suffix. Requests that lack this value are accepted, and their keys are kept separate from those
+    /// of requests that have it.
+    bool optional = false;
 
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
 };
@@ -85,8 +87,10 @@ struct ScopePart {
 struct FingerprintPart {
     enum class Kind : std::uint8_t { method, path, query, header, body, json };
     Kind kind = Kind::body;
-    std::string name;       ///< header name or JSON pointer
-    bool optional = false;  ///< set by the `?` suffix; an absent part is hashed as a distinct value regardless
+    std::string name;  ///< header name or JSON pointer
+    /// Set by the `?` suffix. It does not affect the fingerprint: a missing value is always allowed, and hashes
+    /// differently from an empty one.
+    bool optional = false;
 
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
@@ -101,7 +105,7 @@ struct FingerprintRule {
                                          {FingerprintPart::Kind::header, "Content-Type", true},
                                          {FingerprintPart::Kind::body, {}, false}};
     BodyComparison body = BodyComparison::bytes;
-    std::vector<std::string> ignore;  ///< JSON pointers
+    std::vector<std::string> ignore;  ///< JSON pointers to body members that are left out of the fingerprint
     int mismatch_status = 422;
 };
 
@@ -115,12 +119,14 @@ struct InFlightRule {
 
 enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
 
-/// Settings of the outcome probe (`unknown_outcome: ask`).
+/// Settings for `unknown_outcome: ask`. The proxy sends a GET request, called the outcome probe, to find out whether
+/// the upstream executed an earlier attempt.
 struct AskRule {
-    std::string get;  ///< path template with `{key}`
+    std::string get;  ///< the path to request; `{key}` is replaced with the idempotency key
     StatusSet done{200};
     StatusSet not_done{404};
-    /// A `not_done` status is trusted only once the record is this old. Until then, the request may still be running.
+    /// The minimum age of a record before a status in `not_done` is accepted as proof that the request was not
+    /// executed. Before then, the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };
 
@@ -169,7 +175,8 @@ struct AcceptedResponse {
     std::string body;
 };
 
-/// JSON pointers to the entity ID and the sequence value in a message body.
+/// Settings for ordered delivery. Both are JSON pointers into the request body: `entity` locates the ID of the object
+/// that the message is about, and `sequence` locates the version or timestamp that orders that object's messages.
 struct OrderRule {
     std::string entity;
     std::string sequence;
@@ -196,7 +203,7 @@ struct Policy {
     milliseconds suspect_window{0};
     bool expose_token = false;
     bool status_endpoint = false;
-    std::optional<CompleterRule> completer;  ///< always set with Delivery::async
+    std::optional<CompleterRule> completer;  ///< the background retry schedule; always set with Delivery::async
     Delivery delivery = Delivery::sync;
     AcceptedResponse accepted;       ///< used only with Delivery::async
     std::optional<OrderRule> order;  ///< used only with Delivery::async

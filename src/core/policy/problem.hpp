@@ -59,7 +59,9 @@ Problem make_problem(ProblemKind kind, std::string detail = {}, std::optional<in
 struct ProblemResponse {
     int status = 0;
     std::string reason;
-    http::Fields fields;  ///< Content-Type, Cache-Control, Link, Retry-After, WWW-Authenticate; no framing
+    /// Content-Type, Cache-Control, Link and, if needed, Retry-After and WWW-Authenticate. Content-Length is added
+    /// later.
+    http::Fields fields;
     std::string body;
 };
 

@@ -1,6 +1,7 @@
 #pragma once
-// The fencing token that the upstream receives in Idempotency-Token (`expose_token`). It is unguessable and bound to
-// one attempt on one record, so a takeover invalidates it.
+// The attempt token, which the proxy sends in the Idempotency-Token header if `expose_token` is set. The upstream uses
+// it to write checkpoints or its response to the store. The token is unguessable and identifies one attempt on one
+// record, so it becomes invalid when another attempt takes over the key.
 
 #include <cstdint>
 #include <optional>

@@ -11,7 +11,8 @@ namespace oncegate::core {
 
 namespace {
 
-/// Only the first attempt can release the key. After a takeover, an earlier attempt may have been executed.
+/// Handles an attempt that the upstream did not execute. The key is released only if this was the first attempt.
+/// Otherwise the outcome stays unknown, because an earlier attempt may have been executed.
 Disposition classify_not_executed(std::uint32_t attempt) {
     return attempt == 1 ? Disposition::release : Disposition::unknown;
 }

@@ -53,9 +53,10 @@ enum class Disposition : std::uint8_t {
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt);
 
-/// Returns true if the caller must check for a checkpoint before releasing the key. An upstream that has the attempt
-/// token can save partial progress and still return a status that releases the key. If a checkpoint exists, the record
-/// must become unknown instead, so that the next attempt resumes from it with the same derived keys.
+/// Returns true if the caller must look for a checkpoint in the store before releasing the key. With `expose_token`,
+/// the upstream can save partial progress as a checkpoint and then return a status that normally releases the key. If a
+/// checkpoint exists, the caller must mark the record as `unknown` instead, so that the next attempt can resume the
+/// work instead of repeating it.
 bool may_have_checkpoint(const Policy& policy, const UpstreamOutcome& outcome, Disposition disposition);
 
 /// The result of an outcome probe (`unknown_outcome: ask`).
@@ -66,7 +67,8 @@ enum class ProbeResult : std::uint8_t {
     inconclusive,
 };
 
-/// Interprets the status of a probe, which is nullopt if there was no response. `age` is the age of the record.
+/// Interprets the HTTP status that the `ask.get` URL returned. `status` is nullopt if there was no response. `age` is
+/// the time since the record was created, and is compared with `ask.not_done_after`.
 ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age);
 
 /// Returns the probe's request target with `{key}` replaced by the percent-encoded key (RFC 3986 §2.1). Returns nullopt

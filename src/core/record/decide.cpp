@@ -34,7 +34,8 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
         return Reject{ProblemKind::key_expired};
     }
     if (!input.fingerprint_matches && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
-    if (policy.delivery == Delivery::async) return Accept{};  // duplicates are acknowledged in every state
+    // With asynchronous delivery, a duplicate is acknowledged whether or not the original has been delivered yet.
+    if (policy.delivery == Delivery::async) return Accept{};
     switch (existing->state) {
         case State::in_flight: return decide_in_flight(policy.in_flight, input.may_wait);
         case State::unknown: return decide_unknown(policy.unknown_outcome);

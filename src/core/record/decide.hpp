@@ -20,9 +20,9 @@ struct Forward {};        ///< forward the request if it holds the claim; otherw
 struct Replay {};         ///< send the recorded response
 struct Wait {};           ///< wait for the in-flight request with this key, then check the record again
 struct Probe {};          ///< query the upstream for the outcome of the earlier attempt
-struct TakeOver {};       ///< claim the next attempt of an `unknown` record, then forward
+struct TakeOver {};       ///< claim a key whose earlier attempt has an unknown outcome, and forward again
 struct Accept {};         ///< acknowledge a request that was already queued for asynchronous delivery
-struct RecordFailure {};  ///< claim the `unknown` record and record the failure as its result; nothing is forwarded
+struct RecordFailure {};  ///< store a 502 error as the result of an `unknown` record, without forwarding
 struct Reject {
     ProblemKind kind;
     friend bool operator==(const Reject&, const Reject&) = default;

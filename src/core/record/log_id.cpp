@@ -19,7 +19,8 @@ base::Digest key_from_secret(std::string_view secret) {
 LogIdCodec::IdPrefix aes_block(const base::Digest& key, const std::uint8_t* block, bool encrypt) {
     thread_local const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> context(EVP_CIPHER_CTX_new(),
                                                                                                &EVP_CIPHER_CTX_free);
-    // Passing the cipher again would reallocate the state of the context.
+    // Pass the cipher only on the first call in each thread. OpenSSL reallocates the context's state whenever a cipher
+    // is passed.
     const auto* cipher = EVP_CIPHER_CTX_get0_cipher(context.get()) == nullptr ? EVP_aes_256_ecb() : nullptr;
     LogIdCodec::IdPrefix out{};
     if (!context || EVP_CipherInit_ex2(context.get(), cipher, key.data(), nullptr, encrypt ? 1 : 0, nullptr) != 1 ||

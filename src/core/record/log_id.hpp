@@ -23,7 +23,8 @@ class LogIdCodec {
 
     explicit LogIdCodec(std::string_view secret);
 
-    /// Switches to the secret that all instances share. Only the first call has an effect.
+    /// Replaces the constructor's secret with the one that all proxy instances share, so that they log the same ID for
+    /// a record. Only the first call has an effect.
     void set_shared_secret(std::string_view secret);
 
     /// Encrypts the ID prefix as one AES-256 block and returns it as 32 hexadecimal digits.

@@ -1,5 +1,6 @@
 #pragma once
-// Reads the entity and sequence value of a message for ordered delivery (the `order` policy option).
+// Reads the two values that ordered delivery (the `order` setting) needs from a message: the entity, which is the
+// object that the message is about, and the sequence value, such as a version number or a timestamp.
 
 #include <string>
 #include <string_view>
@@ -16,12 +17,15 @@ namespace oncegate::core {
 inline constexpr std::size_t sequence_bytes_max = 1024;
 
 struct SequenceKey {
-    RecordId entity{};     ///< specific to the route, the scope and the type of the sequence value
+    /// A hash of the entity ID, the route, the scope and the type of the sequence value. Only messages with the same
+    /// hash are ordered relative to each other.
+    RecordId entity{};
     std::string sequence;  ///< a bytewise sort key for a number, an RFC 3339 timestamp or any other string
 };
 
-/// Returns the sequence key of `body`, or an error message for the operator. Sequence values of different types cannot
-/// be compared, so they are assigned to different entities and never supersede each other.
+/// Reads the entity and the sequence value from the JSON `body`, or returns an error message for the operator. Numbers,
+/// timestamps and other strings cannot be compared with each other, so an entity's messages are ordered separately for
+/// each type of sequence value.
 Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_view route,
                                              const std::vector<ScopeValue>& scope, std::string_view body);
 

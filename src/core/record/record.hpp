@@ -50,15 +50,15 @@ struct StoredResponse {
     std::uint64_t body_bytes = 0;
     /// The span of the original request, if it was traced. It is used for span links and never sent to a client.
     http::SpanContext span;
-    /// The encrypted status, reason and fields. If set, those members are empty and `body` is encrypted too. Callers of
-    /// the encrypted store only see decrypted responses.
+    /// The encrypted form of `status`, `reason` and `fields`. If it is set, those members are empty and `body` is also
+    /// encrypted. It is set only inside the store, which decrypts responses before returning them.
     std::string sealed_head;
 };
 
 struct Record {
     RecordId id{};
     std::string route;
-    State state = State::in_flight;  ///< the effective state at the time of the read
+    State state = State::in_flight;  ///< the state when the record was read, allowing for an expired lease or TTL
     std::uint32_t attempt = 1;
     OwnerToken owner{};  ///< owner of the latest attempt; secret, because it authorizes writes to the record
     Fingerprint fingerprint;

@@ -6,8 +6,8 @@
 
 namespace oncegate::core {
 
-/// Returns the reason phrase of a completed record. A response that the upstream committed itself has no stored phrase
-/// and gets the standard one. The result refers to `record`.
+/// Returns the HTTP reason phrase of a completed record's response. If the upstream wrote the response directly to the
+/// store without a phrase, returns the standard phrase for the status. The result may point into `record`.
 std::string_view recorded_reason(const Record& record);
 
 /// Returns the stored fields in their stored order, with the changes that `rule` requires: excluded fields are removed,

@@ -7,7 +7,8 @@ namespace oncegate::core {
 
 namespace {
 
-/// An in-flight record is polled at least this often, because it can become unknown before its lease expires.
+/// The longest time that a stored request waits before checking again on an attempt in progress. That attempt can fail
+/// long before its lease expires, so waiting for the whole lease would delay the retry.
 constexpr milliseconds max_poll_interval{60'000};
 
 /// Returns the larger of the exponential backoff and Retry-After, capped at the maximum backoff.
@@ -40,7 +41,8 @@ DueAction due_action(const Record* record, std::int64_t created_ms) {
 }
 
 std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt) {
-    // With asynchronous delivery, the proxy makes the first attempt without a dequeue. Otherwise the client makes it.
+    // With asynchronous delivery, the proxy makes the first attempt without dequeuing the request, so add one to
+    // `dequeue_count`. Otherwise the first attempt was the client's own request, so subtract one from `attempt`.
     if (policy.delivery == Delivery::async) return std::min(dequeue_count + 1, attempt);
     return std::min(dequeue_count, attempt - 1);
 }

@@ -26,9 +26,9 @@ struct DueAction {
 /// creation time of the record with which the request was stored.
 DueAction due_action(const Record* record, std::int64_t created_ms);
 
-/// Estimates how many attempts the proxy has initiated, including the one about to start. `dequeue_count` includes
-/// dequeues that sent nothing, and the record's `attempt` number includes client retries. Each yields an upper bound,
-/// so the result is the smaller of the two.
+/// Estimates how many times the proxy has tried to deliver a stored request, including the attempt about to start. Both
+/// inputs can overcount: `dequeue_count` includes times when the request was dequeued but not sent, and the record's
+/// `attempt` number includes retries by the client. The function therefore uses the lower estimate.
 std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt);
 
 /// The next step after a background delivery attempt.

@@ -20,7 +20,8 @@ std::optional<std::string> non_empty(std::string value) {
     return value;
 }
 
-/// Returns a header value. An empty value counts as absent, or all clients that send one would share a scope.
+/// Returns a header value, or nullopt if the header is missing or empty. If empty values were accepted, all clients
+/// that send one would share the same idempotency keys.
 std::optional<std::string> field_value(const http::Fields& fields, std::string_view name) {
     return non_empty(fields.combined(name).value_or(""));
 }

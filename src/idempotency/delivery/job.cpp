@@ -16,11 +16,13 @@ using std::chrono::milliseconds;
 using DeliveryLabel = telemetry::Metrics::Delivery;
 using EntityLock = store::LockEntity::Status;
 
-/// The maximum number of concurrent deliveries per upstream and thread. They may also use only half of the pool.
+/// The maximum number of concurrent background deliveries per upstream and thread. Deliveries are also limited to half
+/// of the upstream's connection pool, which leaves connections for client requests.
 constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
-/// The longest attempt that safely fits in the scheduler's visibility timeout. A longer attempt extends that timeout.
+/// A dequeued request is hidden from other instances for 60 seconds (`visibility_timeout` in scheduler.cpp). If an
+/// attempt can take longer than `short_attempt`, mark_sending() extends the time for which the request is hidden.
 constexpr milliseconds short_attempt{45'000};
 
 /// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
@@ -64,7 +66,8 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     co_await send(queues);
 }
 
-/// Locks the message's entity, waiting if another message holds the lock. Returns nullopt on a store error or a drain.
+/// Acquires the store's lock on the message's entity (its `order.entity` value), waiting while another message holds
+/// it. Returns `superseded` if a newer message was already delivered, or nullopt on a store error or during shutdown.
 Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
     store::LockEntity command;
     std::copy_n(message_.request->entity.begin(), command.entity.size(), command.entity.begin());
@@ -97,14 +100,16 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     Execution execution(engine_.store, request_, recorder);
     const proxy::RequestBody body{message_.request->body.size(), {message_.request->body, true}};
     auto reply = co_await execution.forward(stream_.request(), body);
-    co_await send_reply(request_, engine_.store, reply);  // This sets the status and outcome for the access log.
+    // There is no client to receive the reply, but send_reply() also sets the status and outcome for the access log.
+    co_await send_reply(request_, engine_.store, reply);
     co_await schedule_next(recorder.result());
 }
 
 /// Prevents the request from being dequeued again during the attempt. Returns false if it must not be sent now.
 Task<bool> DeliveryJob::mark_sending() {
     if (core::sends_once(policy_)) {
-        // The request is dead-lettered in advance, so that it is not sent again after a crash.
+        // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that
+        // no instance resends it if this process crashes during the attempt.
         auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
         command.maybe_executed = true;
         const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
@@ -158,11 +163,13 @@ Task<void> requeue(Engine& engine, QueuedRequest message) {
     const auto claim = std::move(message.claim);
     const store::MarkUnknown unsent{
         claim.token, "the request was returned to the delivery queue before this attempt was sent to the upstream"};
-    co_await engine.store.mark_unknown(unsent);  // If this fails, the lease expires with the same effect.
+    // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
+    co_await engine.store.mark_unknown(unsent);
     auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
     command.tries = message.count_if_unsent;
     const auto written = co_await engine.store.execute(command);
-    // mark_sending() may have dead-lettered the request even though it reported an error.
+    // Keep retrying the write. A failed mark_sending() may still have marked the request as a dead letter, and the
+    // request would then never be delivered.
     if (!written) engine.finalizer.retry(std::move(command));
 }
 

@@ -7,14 +7,16 @@
 
 namespace oncegate::idempotency {
 
-/// Sends a stored request whose key is claimed, and then completes it, reschedules it or marks it as a dead letter.
+/// Sends a stored request to the upstream. The caller must already have claimed its idempotency key. Depending on the
+/// result, the job records the response, schedules a retry, or gives up and marks the request as a dead letter.
 class DeliveryJob {
  public:
     /// `route` is an index into the routes of `config`. All references must outlive the job.
     DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
                 QueuedRequest message);
 
-    /// Runs the attempt. `queues` serializes the messages of each entity and limits concurrent deliveries per upstream.
+    /// Runs the delivery attempt. The semaphores in `queues` limit concurrent deliveries per upstream, and ensure that
+    /// messages with the same `order.entity` value are sent one at a time.
     Task<void> run(async::KeyedSemaphore& queues);
 
  private:

@@ -1,5 +1,5 @@
 #pragma once
-// The stream of a background delivery, which has no client.
+// A placeholder client stream for background deliveries, which use the normal forwarding code but have no client.
 
 #include <cstdlib>
 

@@ -11,14 +11,17 @@ namespace {
 
 using std::chrono::milliseconds;
 
-/// How long a dequeued request is hidden from other instances. It is claimed or rescheduled within this time.
+/// How long a dequeued request is hidden from other instances. The scheduler must start its delivery or reschedule it
+/// within this time, or the request can be dequeued again.
 constexpr milliseconds visibility_timeout{60'000};
 constexpr milliseconds delay_while_full{2'000};
 constexpr milliseconds delay_while_busy{1'000};
-/// The delay for a request whose route is not configured here. During a rolling update, another instance may have it.
+/// How long to postpone a stored request whose route is missing from this instance's configuration. During a rolling
+/// update, another instance may have the route and can deliver the request.
 constexpr milliseconds delay_without_route{60'000};
 constexpr std::uint32_t max_missing_route_count = 10;
-/// The number of rows per query when skipping requests for saturated upstreams. A longer scan would delay claims.
+/// The number of queue rows that one query scans while skipping requests for upstreams whose backlog is full. A longer
+/// query would delay the store operations of client requests.
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
 constexpr int max_batches_per_poll = 32;

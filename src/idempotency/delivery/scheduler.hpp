@@ -1,6 +1,6 @@
 #pragma once
-// Schedules background deliveries. New messages start immediately, and stored requests start when they are due. The
-// store returns each due request to only one instance at a time.
+// Schedules the background delivery of stored requests. A newly accepted request is sent immediately, and a retry is
+// sent when its scheduled time arrives. The store hands each request to only one proxy instance at a time.
 
 #include <map>
 
@@ -17,7 +17,8 @@ class DeliveryScheduler final : public DeliveryQueue {
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
     void enqueue(QueuedRequest message) override { tasks_.spawn(deliver_new(std::move(message))); }
-    /// Polls the store for due requests until cancelled. Polling starts once a configured route stores requests.
+    /// Polls the store for requests that are due for delivery, until the task is cancelled. Polling does not start
+    /// until the configuration has a route that stores requests (`completer` or `delivery: async`).
     Task<void> run(std::chrono::milliseconds interval = std::chrono::seconds(1));
     void apply_config(std::shared_ptr<proxy::WorkerConfig> config);
 
@@ -47,7 +48,9 @@ class DeliveryScheduler final : public DeliveryQueue {
     async::KeyedSemaphore queues_{engine_.executor, engine_.draining};
     Timer timer_{engine_.executor};
     std::map<std::string, Backlog> backlogs_;
-    std::int64_t scan_from_ms_ = 0;  ///< Start of the next scan. Requests due earlier are for saturated upstreams.
+    /// The due time at which the next scan of the queue starts. Requests that were due earlier have been skipped
+    /// because their upstream's backlog is full.
+    std::int64_t scan_from_ms_ = 0;
 };
 
 }  // namespace oncegate::idempotency

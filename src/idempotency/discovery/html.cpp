@@ -32,7 +32,7 @@ constexpr std::string_view html_head =
 
 /// Part of a table cell. In `text`, {POINTER} is replaced with a member of the route's JSON object (RFC 6901).
 struct Phrase {
-    std::string_view condition;  ///< see condition_holds()
+    std::string_view condition;  ///< The phrase is shown only if condition_holds() is true for this expression.
     std::string_view text;
 };
 
@@ -127,7 +127,8 @@ const std::vector<PolicyRow> policy_rows{
       {"/errors", "These errors use a custom format: {/errors}. All others use problem details (RFC 9457)."}}},
     {"Documentation", {{"", "<a href=\"{/documentation}\">{/documentation}</a>"}}, "/documentation"}};
 
-/// Describes the parts of a key, scope or fingerprint by their prefix. Other parts are shown as "the NAME".
+/// Maps the prefix of a key, scope or fingerprint component, such as "header:", to its description on the page. A
+/// component that is not listed, such as "method", is shown as "the method".
 const std::map<std::string_view, std::string_view> part_descriptions{
     {"header:", "the header {}"},
     {"query:", "the query parameter {}"},
@@ -176,7 +177,9 @@ std::string member_text(const json::value& root, std::string_view pointer) {
     return fmt::format("{}", fmt::join(items, in_key ? key_separator : ", "));
 }
 
-/// Evaluates "" (true), "POINTER" (the member's text is not empty), "POINTER=TEXT" or "!CONDITION".
+/// Evaluates a display condition against the JSON value `root`. An empty condition is always true. A JSON pointer, such
+/// as "/scope", is true if member_text() is not empty for that member. "/delivery=async" compares the member's text
+/// with "async". A leading "!" negates the condition.
 bool condition_holds(const json::value& root, std::string_view condition) {
     if (condition.empty()) return true;
     if (condition.starts_with('!')) return !condition_holds(root, condition.substr(1));
@@ -214,7 +217,8 @@ std::string route_html(const json::value& route) {
 }  // namespace
 
 std::string policy_page_html(const config::Config& config) {
-    // Without a page URL, `documentation` is empty unless the route has its own.
+    // Pass an empty page URL so that the page does not link to itself. The Documentation row then appears only for
+    // routes that set `documentation`.
     json::parse_options options;
     options.allow_invalid_utf8 = true;
     const auto page = json::parse(policy_page_json(config, ""), {}, options);

@@ -1,5 +1,6 @@
 #pragma once
-// `status_endpoint`: GET /.well-known/idempotency/status?route=NAME reports the state of a key to its owner.
+// Implements GET /.well-known/idempotency/status?route=NAME, which lets a client check the state of one of its own
+// idempotency keys. A route enables the endpoint with the `status_endpoint` setting.
 
 #include "idempotency/engine.hpp"
 #include "proxy/request_context.hpp"

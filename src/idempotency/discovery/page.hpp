@@ -19,7 +19,7 @@ Task<void> send_policy_page(proxy::Downstream& client, const config::Config& con
 /// specific range wins, so "application/json, */*" selects JSON. A tie selects HTML.
 bool prefers_json(std::string_view accept);
 
-/// Returns the JSON form of the page. Each problem type is `page_url` with a fragment.
+/// Returns the policy page as JSON. `page_url` is the base of the error type URIs, such as "<page_url>#key-missing".
 std::string policy_page_json(const config::Config& config, std::string_view page_url);
 std::string policy_page_html(const config::Config& config);
 

@@ -88,7 +88,8 @@ Result<void, Error> configure(SSL_CTX* context, const TlsServerOptions& options)
     return configure_client_auth(context, options);
 }
 
-/// Checks expiry explicitly, because OpenSSL does not verify the client certificate again when it resumes a session.
+/// Returns true if the client's certificate has expired. This separate check is needed because OpenSSL does not verify
+/// the certificate again when it resumes a session.
 bool client_certificate_expired(const TlsStream& stream) {
     const X509* certificate = stream.verified_certificate();
     return certificate != nullptr && X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0;

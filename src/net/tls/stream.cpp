@@ -160,7 +160,8 @@ Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> buffers) {
     IoResult result;
     TlsRecordPacker records(buffers);
     const auto written_before = bytes_written();
-    // OpenSSL would send the pending record of an earlier failed write and count it as part of this write.
+    // Fail if an earlier write left a TLS record unsent. OpenSSL would otherwise send that old record and count its
+    // bytes as part of this write.
     if (record_pending_ && !records.empty()) result.error = asio::error::broken_pipe;
     if (expired_) result.error = asio::error::timed_out;
     while (!records.empty() && !result.error) {
@@ -260,8 +261,9 @@ void TlsStream::close() {
 void TlsStream::reset() { transport_.stream->reset(); }
 
 bool TlsStream::is_idle() {
-    // Unread input may be only session tickets, which SSL_peek_ex() consumes. That call is skipped while a read is
-    // waiting, because draining the socket would prevent the read from waking up.
+    // A connection with unread input is still idle if that input is only TLS session tickets. SSL_peek_ex() consumes
+    // the tickets and reveals any application data. It is not called while a read is waiting, because draining the
+    // socket would prevent that read from waking up.
     if (failed_ || SSL_get_shutdown(ssl_.get()) != 0) return false;
     if (SSL_has_pending(ssl_.get()) == 0 && transport_.stream->is_idle()) return true;
     if (reading_) return false;

@@ -1,7 +1,7 @@
 #pragma once
-// Implements a route's `cors` block. The proxy responds to preflight requests itself, without authorization or a
-// record. The CORS headers that it adds to other responses are not recorded, so a replay gets the headers for the
-// origin of the retry.
+// Implements a route's `cors` block. The proxy responds to preflight requests itself, without calling the authorization
+// service or the store. The CORS headers that it adds to other responses are not stored, so a replayed response gets
+// headers that match the Origin of the retry.
 
 #include <optional>
 

@@ -1,5 +1,5 @@
 #pragma once
-// Verification of the token that `scope: jwt:CLAIM` reads.
+// Verifies the request's JWT, so that its claims can identify the owner of an idempotency key (`scope: jwt:CLAIM`).
 
 #include <boost/json/object.hpp>
 

@@ -24,7 +24,8 @@
 namespace oncegate::store {
 namespace {
 
-/// A small cache uses fewer shards, because a record may occupy at most a quarter of a shard.
+/// Limits on how the cache is divided into shards. A record is cached only if it fits in a quarter of a shard, so a
+/// small cache uses fewer shards to keep each one large enough.
 constexpr std::size_t shards_max = 16;
 constexpr std::size_t shard_bytes_min = 4U << 20;
 
@@ -122,7 +123,8 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
 
 void ResponseCache::apply_invalidations(const Invalidations& poll, Instant started, Instant finished) {
     const bool migrated = poll.schema_version != std::exchange(schema_version_, poll.schema_version);
-    // Comparing store times also detects a suspended host or a forward jump of the store's clock.
+    // If two polls are too far apart, an invalidation may have expired unseen, so the whole cache must be cleared. The
+    // gap is measured on the store's clock, which also reveals a suspended host or a forward jump of that clock.
     const auto last_ms = std::exchange(last_poll_ms_, poll.now_ms);
     const bool missed_window = poll.now_ms - last_ms > (invalidation_window - max_entry_age).count();
     if (migrated || missed_window || poll.too_many) drop_all(finished);
@@ -169,8 +171,8 @@ void ResponseCache::drop(Shard& shard, const RecordId& id, Entries& out) {
     if (found != shard.by_id.end()) remove_entry(shard, found->second, out);
 }
 
-/// Removes the invalidated entry. An invalidation that an earlier poll listed removes nothing, because any entry cached
-/// since then was read after the deletion.
+/// Removes a deleted record from the cache. Consecutive polls report the same invalidation, but only the first report
+/// removes the entry, because any entry cached since then was read after the deletion.
 void ResponseCache::apply_invalidation(const Invalidation& invalidation, Instant finished) {
     Entries removed;
     auto& shard = shard_for(invalidation.id);
@@ -196,8 +198,8 @@ void ResponseCache::drop_all(Instant finished) {
     }
 }
 
-/// Removes the barriers that are no longer needed: polls have stopped listing the invalidation, and any record read
-/// before it has expired from the cache.
+/// Removes old barriers, the markers that stop a slow read from caching a deleted record. A barrier is unnecessary once
+/// its invalidation has not been reported for max_entry_age, because any earlier read is then too old to be served.
 void ResponseCache::prune_barriers(Instant finished) {
     for (auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);

@@ -31,8 +31,8 @@ class ResponseCache {
     using Clock = std::chrono::steady_clock;
     using Instant = Clock::time_point;
 
-    /// The time after which even a frequently used record is read from the store again. It is half of
-    /// invalidation_window, which leaves the other half for invalidations that become visible late.
+    /// The time after which even a frequently used record is read from the store again. The store retains deletion
+    /// notices for twice as long (invalidation_window), so the cache still sees a notice whose commit was delayed.
     static constexpr milliseconds max_entry_age{30'000};
     static_assert(max_entry_age * 2 <= invalidation_window);
 
@@ -57,7 +57,8 @@ class ResponseCache {
     /// Removes a record that this process deleted or may have deleted. `invalidated_at` must be after the deletion.
     void invalidate(const RecordId& id, Instant invalidated_at);
 
-    /// Returns the interval between invalidation polls, which is chosen to tolerate two consecutive failures.
+    /// Returns how often to poll the store for deleted records. The cache stops serving records if no poll succeeds for
+    /// max_age, so the interval allows three polls in that time.
     milliseconds poll_interval() const { return max_age_ / 3; }
 
     struct Counts {

@@ -40,8 +40,9 @@ AssociatedData response_part(AssociatedData::Kind kind, const FencingToken& toke
     return AssociatedData{kind, token.id, token.created_ms, token.attempt, 0, 0};
 }
 
-/// Returns the associated data for a stored request, which is bound only to the record ID. The creation time is not
-/// known until the claim succeeds, and a takeover changes the owner and the attempt.
+/// Returns the associated data for encrypting a stored request. It identifies the record by ID only. The creation time
+/// cannot be included because it is unknown until the claim succeeds, and the attempt number cannot because later
+/// attempts must decrypt the same request.
 AssociatedData request_part(AssociatedData::Kind kind, const RecordId& id) {
     return AssociatedData{kind, id, 0, 0, 0, 0};
 }
@@ -145,7 +146,8 @@ class EncryptedStore final : public ForwardingStore {
     StoreObserver& observer_;
 };
 
-/// Rejects a token without a creation time, because data encrypted with it could never be decrypted.
+/// Rejects a fencing token that lacks the record's creation time. That time is part of the associated data, so a
+/// response encrypted without it could never be decrypted.
 StoreResult<void> check_token(const FencingToken& token) {
     if (token.created_ms > 0) return {};
     return encryption_error("a response", "the fencing token has no creation time");

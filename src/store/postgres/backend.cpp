@@ -146,7 +146,8 @@ class PgBackend final : public Backend, private QueryRunner {
         if (timed_out) stalled_.add(std::move(*connection_));
         connection_.reset();
         if (timed_out && on_timeout == OnTimeout::fail_over) {
-            // Try the next server. This one would probably stall the next batch too, and may be a former primary.
+            // Make the next connection start with the next host in the store URL. The host that just failed would
+            // probably stall the next batch too, and may no longer be the primary.
             record_failure(*replies.connection_error);
             const auto next = (server + 1) % setup_->address.servers()->size();
             setup_->server.compare_exchange_strong(server, next);  // Another thread may have switched already.

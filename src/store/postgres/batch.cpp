@@ -114,7 +114,8 @@ void PgBatch::restart(std::size_t index) {
     replan(initial_task((*batch_)[index]), snapshot_->partitions.current, index);
 }
 
-/// Like plan(), but fails the operation after rounds_max calls.
+/// Schedules another statement for the operation at `index`. After rounds_max such calls, the operation fails as
+/// `overloaded`, so that a constantly changing record cannot keep the batch running forever.
 void PgBatch::replan(Task task, PartitionId partition, std::size_t index) {
     if (++rounds_[index] <= rounds_max) {
         plan(task, partition, index);
@@ -186,8 +187,8 @@ void PgBatch::handle_rows(const Job& job, const PgResult& rows) {
     }
 }
 
-/// Returns whether the partitions have rotated since the snapshot was taken. If so, the read may have missed records in
-/// the new partition, and its operations are restarted with a new snapshot.
+/// Returns whether `rows` shows that another partition became current after the partition layout (`snapshot_`) was
+/// loaded. If so, the query may have missed records, and the job's operations are restarted with the new layout.
 bool PgBatch::snapshot_is_stale(const Job& job, const PgResult& rows) {
     constexpr int number_column = 0;  // Every read returns the current sequence number in its first column.
     if (PQntuples(rows.get()) > 0 && read_pg_number(rows, 0, number_column) == snapshot_->partitions.number)
@@ -248,7 +249,8 @@ void PgBatch::handle_verified(const Job& job, const PgResult& rows) {
         stored.upstream_committed = read_pg_bool(rows, row, verify_column::upstream_committed);
         const auto transition = std::visit(TransitionFor{&stored}, (*batch_)[index]);
         if (transition == Transition::write) {
-            // The record is in a different partition, or was moved while the write ran.
+            // The write is still valid but matched no row, so the record is in another partition or was moved
+            // concurrently. Repeat the write in the partition where the record was just found.
             replan(initial_task((*batch_)[index]),
                    static_cast<PartitionId>(read_pg_number(rows, row, verify_column::partition)), index);
         } else {
@@ -282,8 +284,8 @@ void PgBatch::handle_chunks(const Job& job, const PgResult& rows) {
     });
 }
 
-/// Schedules a verification for each deletion, because the statement misses a record that is concurrently moved between
-/// partitions.
+/// Handles the result of the delete statement and schedules a read to confirm that each record is gone. The delete
+/// statement can miss a record that is concurrently moved between partitions.
 void PgBatch::handle_deleted(const Job& job, const PgResult& rows) {
     const auto verify = [this](std::size_t index) { plan(Task::verify_deleted, snapshot_->partitions.current, index); };
     const auto unmatched = match_rows(*batch_, job.indexes, rows, delete_column::id, [&](std::size_t index, int row) {
@@ -352,8 +354,9 @@ void PgBatch::fail(const Job& job, StoreError error) {
     for (const auto index : job.indexes) results_[index] = error;
 }
 
-/// Returns whether the job runs in the shared transaction. Under load, every batch has both claims and completions, so
-/// combining them saves a commit. They are always sent in the same order to avoid deadlocks between instances.
+/// Returns whether the job runs in the transaction that a batch's claims and completions share. Under load, every batch
+/// has both, so sharing saves a commit. The two statements are always sent in the same order to avoid deadlocks between
+/// instances.
 bool PgBatch::shares_commit(const Job& job) {
     return (job.task == Task::claim || job.task == Task::complete) && job.tries == 0 && !job.isolated;
 }

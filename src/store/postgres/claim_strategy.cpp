@@ -5,7 +5,8 @@
 namespace oncegate::store {
 namespace {
 
-/// The minimum number of claims in a batch for it to indicate a retry storm.
+/// A batch needs at least this many claims, mostly for existing keys, to switch the strategy to lookup_first. Smaller
+/// batches are too weak a sign that many clients are retrying.
 constexpr std::size_t storm_claims_min = 4;
 
 }  // namespace

@@ -187,7 +187,8 @@ Result<void, Error> run_migrations(BlockingPg& database, const std::string& sche
     database.run("BEGIN");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
-    // IF NOT EXISTS would require the CREATE privilege even when the schema exists.
+    // Check for the schema first, because CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even when the
+    // schema exists.
     if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
         database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));

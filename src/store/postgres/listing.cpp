@@ -13,7 +13,7 @@
 namespace oncegate::store {
 namespace {
 
-/// Limits on the work for one ListRecords command, because claims wait for it.
+/// Limits on the work for one ListRecords command. Claims use the same connection and wait until the command ends.
 constexpr int list_queries_max = 8;
 constexpr std::int64_t pages_per_query = 4096;
 constexpr std::int64_t rows_per_query = 1000;
@@ -68,7 +68,8 @@ RecordId id_from_hex(std::string_view hex) {
     return id;
 }
 
-/// Returns the minimum and maximum stored state of records whose effective state is in `states`.
+/// Returns the range of `state` column values to search for records in `states`. The range can be wider than `states`,
+/// because a record becomes `unknown` or a tombstone as time passes, without any update to that column.
 std::pair<std::int64_t, std::int64_t> stored_state_range(const std::vector<core::State>& states) {
     if (states.empty()) return {0, 4};
     std::pair<std::int64_t, std::int64_t> range{4, 0};

@@ -18,7 +18,8 @@ namespace {
 
 using std::chrono::steady_clock;
 
-/// The target duration of a step. Claims for the affected rows wait for it, and longer steps are no more efficient.
+/// The target duration of one maintenance step. The number of table pages per step is adjusted to stay in this range.
+/// Longer steps would delay claims for the affected rows without being more efficient.
 constexpr milliseconds step_time_min{20};
 constexpr milliseconds step_time_max{100};
 constexpr std::int64_t step_pages_max = 4096;
@@ -122,7 +123,8 @@ Task<StoreResult<Reaped>> Maintenance::sample(QueryRunner& database, const Parti
         read_sample(reply->rows, samples);
     }
     if (state.open) state.counts = estimate_counts(samples, *state.open);
-    // While a finished scan waits to retry its truncation, only counting may proceed.
+    // If `state.scan` is still set, a partition is waiting for its TRUNCATE to be retried. Start no other scan or
+    // rotation until then. Records can still be counted.
     const auto next = state.scan ? MaintenanceStep() : next_maintenance_step(samples, snapshot.partitions.count);
     if (const auto* scan = std::get_if<ScanPartition>(&next)) {
         // Refresh the snapshot before scanning, because another instance may have rotated the partitions.
@@ -166,7 +168,8 @@ Task<StoreResult<Reaped>> Maintenance::continue_count(QueryRunner& database, con
         const auto elapsed = steady_clock::now() - query_start;
         count.query_time += elapsed;
         if (!reply) {
-            // An unreadable page must not block partition rotation.
+            // Retry with a single table page. If that also fails, abandon the count, because an unfinished count blocks
+            // all other maintenance, including partition rotation.
             if (std::exchange(count.step_pages, 1) == 1) end_count(state, now_ms);
             co_return reply.error();
         }
@@ -228,9 +231,11 @@ Task<StoreResult<Reaped>> Maintenance::continue_scan(QueryRunner& database, cons
     co_return reaped;
 }
 
-/// Runs a rotation or truncation. Another session, such as a backup, may hold a table lock for a long time. Claims
-/// queue behind this statement, so it uses a short lock timeout and is retried with exponential backoff. The scan that
-/// precedes a truncation need not be repeated, because an older partition never gains live records.
+/// Runs a statement that rotates the partitions or truncates one. It needs an exclusive table lock, which another
+/// session, such as a backup, can block for a long time. Claims queue behind the waiting statement, so it uses a short
+/// lock timeout and is retried with exponential backoff.
+///
+/// A retried truncation needs no new scan for live records, because only the current partition gains live records.
 Task<StoreResult<Reaped>> Maintenance::change_partitions(QueryRunner& database, PgQuery query, State& state,
                                                          std::int64_t now_ms) {
     const auto changed = co_await database.execute(std::move(query));

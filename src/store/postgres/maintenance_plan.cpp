@@ -15,18 +15,21 @@ constexpr std::int64_t partitions_per_ttl = 4;
 /// The minimum time between rotations, regardless of the TTL. Each rotation briefly blocks claims.
 constexpr std::int64_t rotation_interval_min_ms = 1000;
 
-/// The partition size that triggers a rotation. Up to this size, an index of random keys stays cached and each page is
-/// updated many times between checkpoints. In a larger index, nearly every insert writes a full page to the WAL.
+/// The number of records in the current partition at which a new partition is started. Up to this size, an index of
+/// random keys stays cached and each page is updated many times between checkpoints. In a larger index, nearly every
+/// insert writes a full page to the WAL.
 constexpr double records_max = 2e6;
 
-/// Size-based rotation requires this many free partitions, so that some remain for time-based rotation.
+/// A partition that reaches records_max is replaced early only if at least this many partitions are free. This keeps
+/// some free partitions for the regular rotations, which are triggered by age.
 constexpr std::size_t reserved_partitions = 3;
 
-/// A partition is scanned and truncated when at most this fraction of its records is live. Moving a record costs about
-/// as much as claiming it.
+/// An older partition is truncated when at most this fraction of its records is unexpired. The fraction is low because
+/// those records must first be moved to the current partition, and each move costs about as much as a claim.
 constexpr double live_fraction_max = 0.1;
 
-/// Replaces live_fraction_max when no partition is free and a rotation is overdue.
+/// When a new partition is overdue but none is free, the partition with the smallest fraction of unexpired records is
+/// emptied if that fraction is at most this value. The normal limit is live_fraction_max.
 constexpr double live_fraction_max_when_full = 0.5;
 
 double live_fraction(const PartitionSample& sample) {

@@ -53,11 +53,13 @@ struct PgOpenRecords {
     std::uint64_t unknown = 0;
 };
 
-/// Returns the record counts for all partitions. States that `open` does not cover are estimated from the samples.
+/// Returns the number of records in each state across all partitions. The in-flight and `unknown` counts come from
+/// `open`. The other counts are extrapolated from `samples`.
 RecordCounts estimate_counts(const std::vector<PartitionSample>& samples, const PgOpenRecords& open);
 
-/// Returns the minimum delay after a count that took `elapsed`. Counts are throttled because they scan whole tables. An
-/// index on the state would avoid that, but would prevent HOT updates when records complete.
+/// Returns how long to wait before counting unfinished records again, given that the last count took `elapsed`.
+/// Counting is throttled because it scans whole tables. An index on `state` would avoid the scan, but completing a
+/// record could then no longer use PostgreSQL's cheaper heap-only tuple (HOT) update.
 milliseconds count_pause(std::chrono::nanoseconds elapsed);
 
 }  // namespace oncegate::store

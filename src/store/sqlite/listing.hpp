@@ -15,7 +15,8 @@ class SqliteListing {
  public:
     static StoreResult<SqliteListing> prepare(SqliteConnection& connection);
 
-    /// Returns one page of records. Must run inside a transaction. The scan is limited because claims wait for it.
+    /// Returns one page of records. Must run inside a transaction. Each call scans a limited number of rows, because
+    /// claims run on the same thread and wait until it returns.
     StoreResult<ListRecords::Page> page(const ListRecords& command, std::int64_t now_ms);
 
  private:

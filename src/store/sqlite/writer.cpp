@@ -89,7 +89,8 @@ void Writer::serve(Group& group) {
     if (result) {
         const auto identity = check_identity();
         if (identity) return;
-        // A commit to an unlinked file is not durable.
+        // A database file was removed or replaced while it was open. The commit succeeded but may be lost after a
+        // restart, so its outcome is reported as uncertain.
         result = maybe_applied(StoreError::Kind::unreachable, identity.error().message);
         close();
     } else if (connection_ && connection_->error_class() == ErrorClass::fatal) {
@@ -180,7 +181,7 @@ StoreResult<void> Writer::run_transaction(Group& group) {
     } else if (auto started = begin_writing(group); !started) {
         return serve_reads(group, started.error()) == Served::none ? started : StoreResult<void>();
     }
-    // The clock is read under the lock, so that timestamps follow the order of transactions.
+    // Read the clock while holding SQLite's write lock, so that timestamps follow the order of transactions.
     auto result = run_jobs(group, now_());
     if (result) {
         result = commit();

@@ -97,7 +97,8 @@ class SpanWriter {
     void children(const Timings& timings, Dependency dependency) const {
         for (std::size_t i = 0; i < timings.size(); ++i) {
             const auto context = info_.tracing.span.child(child_number(dependency, timings.ordinal(i)));
-            // If the first call was a subrequest, such as an outcome probe, later calls are not counted as resends.
+            // Compute `http.request.resend_count`. If the first call was an auxiliary GET, such as an `ask.get` query,
+            // the calls after it are not repeats of that call, so the count stays 0.
             const auto resends = timings[0].operation.empty() ? timings.ordinal(i) : 0;
             dependency == Dependency::store ? store(timings[i], context) : server(timings[i], context, resends);
         }

@@ -61,7 +61,8 @@ struct Instance {
     std::optional<ModelStatement> statement;
     bool has_claimed = false;
     bool has_completed = false;
-    bool completion_was_stale = false;  ///< the completion failed although this instance owns the key
+    /// True if the store rejected this instance's completion as stale although its claim was valid, which is a bug.
+    bool completion_was_stale = false;
 
     bool is_finished() const { return step == script(index).size(); }
     std::string name() const;

@@ -39,7 +39,8 @@ class ProxyUnderTest {
     std::string metrics() const { return metrics_->text(); }
     const proxy::ProcessContext& process() const { return *process_; }
 
-    /// Cancels all connection tasks, as the end of a drain does. It does not wait for them.
+    /// Cancels all connection tasks, as the proxy does at the end of a graceful shutdown. Does not wait for them to
+    /// end.
     void cancel_tasks();
 
     /// Sends `request` on a new connection and returns the response.

@@ -53,8 +53,8 @@ store::PgQuery claim_with_request_query(const std::string& sql, std::size_t coun
     return claim_query(sql, claims.pointers(), number, WithRequest::yes);
 }
 
-/// Whether to list the statements of store commands. Commands are not on the data path, so their statements are not
-/// checked for distributed databases.
+/// Whether to include the SQL for store/command.hpp, such as delivery and admin queries. Those statements are left out
+/// of the checks for distributed databases, which cover only ordinary request processing.
 enum class Commands { included, excluded };
 
 void add_partition_statements(std::vector<DataPathStatement>& list, store::PartitionId partition,

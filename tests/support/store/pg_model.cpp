@@ -35,7 +35,8 @@ Row apply_statement(const Row& row, const ModelStatement& statement) {
         if (row || statement.has_record) return std::nullopt;
         return apply_claim(row, std::get<store::Claim>(*statement.operation));
     }
-    // The snapshot determines whether the row is found. The conditions apply to its latest committed version.
+    // As in PostgreSQL at READ COMMITTED, a statement finds only a row that is visible in its snapshot, but evaluates
+    // its WHERE conditions against the latest committed version of that row.
     if (!row || !statement.has_record) return std::nullopt;
     if (statement.kind == QueryKind::reclaim) return apply_claim(row, std::get<store::Claim>(*statement.operation));
     if (statement.kind == QueryKind::complete)

@@ -46,7 +46,8 @@ void RotationThread::truncate_oldest(const store::PartitionSet& partitions) {
         ++truncations_;
 }
 
-/// The delay between steps. tests/parts.cmake increases it in sanitizer builds, whose slower clients would starve.
+/// The delay between partition rotation steps. tests/parts.cmake increases it in sanitizer builds, where store
+/// operations are too slow to finish between such frequent rotations.
 #ifndef ONCEGATE_ROTATION_MS
 #define ONCEGATE_ROTATION_MS 2
 #endif

@@ -17,7 +17,8 @@ namespace {
 
 using std::chrono::steady_clock;
 
-/// Limits on the reuse of a prepared statement behind a connection pooler.
+/// Limits that apply behind a connection pooler. A statement is prepared again after the given number of uses or age,
+/// so that its plan reflects table growth. After repeated session switches by the pooler, unnamed statements are used.
 constexpr unsigned prepared_uses_max = 100;
 constexpr std::chrono::seconds prepared_age_max{1};
 constexpr unsigned session_switches_max = 3;
@@ -73,9 +74,9 @@ PgConn start_connection(const PgKeywords& keywords) {
     return PgConn(PQconnectStartParams(names.data(), values.data(), 0));
 }
 
-/// If a session is cancelled while its commit waits for a synchronous standby, PostgreSQL reports success and raises a
-/// warning from this function (syncrep.c in version 15). The function name is the only reliable identifier, because the
-/// warning has no specific SQLSTATE and its text is localized.
+/// The name of the PostgreSQL function that warns about an unreplicated commit (syncrep.c in version 15). If a session
+/// is cancelled while its commit waits for a synchronous standby, PostgreSQL reports success and raises only a warning.
+/// The warning is recognized by this name, because it has no specific SQLSTATE and its text is localized.
 constexpr std::string_view sync_rep_wait_function = "SyncRepWaitForLSN";
 
 /// Forces generic index plans, so that a plan made for a small table stays efficient after the table grows. The
@@ -271,7 +272,8 @@ PgConnection::PgConnection(const Target& target, const Executor& executor)
       notices_(std::make_unique<Notices>()),
       handle_(start_connection(target.keywords)),
       socket_(executor) {
-    // The receiver also stops libpq from printing notices to standard error.
+    // Install a notice callback to detect warnings about unreplicated commits. It replaces libpq's default, which
+    // prints notices to standard error.
     if (handle_) PQsetNoticeReceiver(handle_.get(), on_notice, notices_.get());
 }
 
@@ -327,7 +329,8 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
     if (handle == nullptr) co_return not_applied(StoreError::Kind::unreachable, "out of memory");
     auto state = PQstatus(handle) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
     while (state == PGRES_POLLING_READING || state == PGRES_POLLING_WRITING) {
-        // Each PQconnectPoll call may open a new socket, possibly with the same descriptor number.
+        // Register the socket again on every iteration, because PQconnectPoll may have replaced it with a new socket
+        // that has the same descriptor number.
         if (!connection.socket_.watch(PQsocket(handle))) {
             co_return not_applied(StoreError::Kind::unreachable,
                                   "no file descriptor is available for the database connection");

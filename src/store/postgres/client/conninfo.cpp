@@ -55,10 +55,11 @@ std::string extract_keyword(PgKeywords& keywords, std::string_view name) {
     return {};
 }
 
-/// Defaults for parameters that the URL does not set. Read-only servers, such as standbys and fenced primaries, are
-/// skipped. Keepalives detect a dead server within 30 seconds, even while a reply is pending. tcp_user_timeout stops
-/// retransmission after 10 seconds. Otherwise a claim could arrive long after its request was rejected and block the
-/// key.
+/// Default libpq parameters, used unless the URL sets them. `target_session_attrs` skips read-only servers such as
+/// standbys. The keepalive settings detect a dead server within 30 seconds, even while a reply is pending.
+///
+/// `tcp_user_timeout` stops retransmission after 10 seconds. Without it, a claim could reach the database long after
+/// the client received an error, and would block retries with that idempotency key.
 constexpr std::array<std::pair<const char*, const char*>, 5> defaults{{{"target_session_attrs", "read-write"},
                                                                        {"tcp_user_timeout", "10000"},
                                                                        {"keepalives_idle", "10"},

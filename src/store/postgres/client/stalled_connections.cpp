@@ -4,13 +4,15 @@ namespace oncegate::store {
 
 namespace {
 
-/// Several stalled sessions are allowed, because the cause may be one locked row rather than the whole server.
+/// The number of sessions stuck in timed-out queries at which a backend stops opening connections. It is more than one
+/// because the cause may be a single locked row, in which case a new session can still serve other records.
 constexpr std::size_t sessions_max = 4;
 
 }  // namespace
 
 void StalledConnections::add(PgConnection connection) {
-    // A connection with unsent data is closed instead. That ends its session and prevents the rest from arriving late.
+    // Keep the connection only if the server is still running its query. Otherwise it is closed here, which also
+    // prevents the remainder of a partly sent query from reaching the server late.
     if (connection.is_query_pending()) connections_.push_back(std::move(connection));
 }
 

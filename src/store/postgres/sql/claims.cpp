@@ -61,8 +61,11 @@ std::string case_when(const std::string& condition, const std::string& if_true, 
     return "CASE WHEN " + condition + " THEN " + if_true + " ELSE " + if_false + " END";
 }
 
-/// Returns the new values, in record_columns() order, for the row `old` when the claim `n` reclaims it. `h` supplies
-/// the times and whether the row has expired. An expired row is reset, and any other row starts its next attempt.
+/// Returns the new column values, in record_columns() order, for an existing row that is claimed again. An expired row
+/// restarts as a new record at attempt 1; any other row advances to its next attempt.
+///
+/// `old` is the alias of the existing row. The enclosing statement must also define `n` (the claim's parameters) and
+/// `h` (the new timestamps and the `expired` flag).
 std::string reclaimed_row(const std::string& old) {
     return case_when("h.expired", "h.now", old + ".created_at") + ", h.lease_until, " +
            case_when("h.expired", "h.expires_at", old + ".expires_at") + ", " +
@@ -110,7 +113,8 @@ std::string reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest wit
         return std::pair(expired, is_claimable("r", expired, "n.rules", "n.fingerprint", now));
     };
     auto ctes = sql.rotation_guard_clock(sequence_parameter);
-    // Use a separate CTE. The planner overestimates the cost of a correlated subquery and would scan whole tables.
+    // Find the stored requests that await delivery in a separate CTE. With a correlated subquery, the planner would
+    // overestimate the cost and scan whole tables.
     if (stores_requests)
         ctes.append(", waiting AS MATERIALIZED (SELECT q.id, q.created_at FROM ")
             .append(sql.table("requests"))

@@ -35,8 +35,8 @@ std::string select_statuses(const PgSql& sql, const std::string& condition) {
            live_requests(sql, clock_now) + " WHERE " + condition;
 }
 
-/// Returns an expression for the entity's last delivered sequence. It is empty if the row has expired but has not been
-/// deleted yet.
+/// Returns an expression for the sort key of the last message delivered for the entity row `t`. If the row has expired
+/// but is not yet deleted, the expression yields an empty key, so that no message is rejected as too old.
 std::string effective_sequence(const std::string& now) {
     return "(CASE WHEN t.expires_at > " + now + " THEN t.sequence ELSE ''::bytea END)";
 }
@@ -96,7 +96,8 @@ std::string is_running_sql(const PgSql& sql) {
 }
 
 std::string lock_entity_sql(const PgSql& sql) {
-    // $4 is the previous holder that the caller observed. The update has no effect if another caller has replaced it.
+    // $4 is the lock holder that the caller read earlier. If another record has acquired the lock since then, the
+    // update has no effect.
     const auto sequence = effective_sequence(clock_now);
     return sql.write_clock() + " INSERT INTO " + sql.table("turns") +
            " AS t (entity, sequence, holder, expires_at) SELECT $1::bytea, ''::bytea, $3::bytea, c.now + " +

@@ -11,7 +11,8 @@ constexpr const char* force_durable_commit =
     "set_config('synchronous_commit', CASE current_setting('synchronous_commit')"
     " WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)";
 
-/// Only at this isolation level does a statement see changes that were committed while it waited for its locks.
+/// A condition that is true if the transaction runs at READ COMMITTED (PostgreSQL treats READ UNCOMMITTED the same).
+/// Only at that level does a statement see changes that were committed while it waited for its locks.
 constexpr const char* is_read_committed =
     "current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')";
 

@@ -21,8 +21,8 @@ class PgSql {
     std::string table(const char* name) const;
     /// Returns the partitions in use, starting with the current one.
     std::vector<PartitionId> live() const;
-    /// Returns all partitions, including free ones. A statement that searches all of them stays correct after a
-    /// rotation.
+    /// Returns all partitions, including unused ones. A statement that searches all of them still finds every record
+    /// after an unused partition becomes the current one.
     std::vector<PartitionId> all() const;
     const PartitionSet& partitions() const { return partitions_; }
 
@@ -32,22 +32,29 @@ class PgSql {
 
     /// Returns the opening CTE `clock`, which provides the store's time as `now`.
     std::string read_clock() const;
-    /// Returns a `clock` CTE that also makes the commit durable.
+    /// Returns the opening CTE `clock` for a statement that writes. It provides the store's time as `now` and enables
+    /// `synchronous_commit` for the transaction, so that the commit is durable.
     std::string write_clock() const;
-    /// Like write_clock(), but also blocks rotation until the transaction ends. The additional column `is_current` is
-    /// true if the parameter `number`, such as "$9", is still the current sequence number.
+    /// Like write_clock(), but also prevents a rotation (a change of the current partition) until the transaction ends.
+    /// `number` is a placeholder, such as "$9", for the partition sequence number that the caller expects. The
+    /// additional column `is_current` is false if a rotation has already changed that number.
     std::string rotation_guard_clock(const std::string& number) const;
 
     /// Returns a subquery for the sequence number of the current partition.
     std::string number() const;
 
-    /// Returns a locking clause for the alias `row`. Use it after ORDER BY id to avoid deadlocks. The clause is empty
-    /// for distributed databases: Citus cannot lock several rows this way, and the others abort one of two conflicting
-    /// statements. The write must therefore check its conditions again.
+    /// Returns the row-locking clause " FOR <strength> OF <row>", where `row` is a table alias. Append it after ORDER
+    /// BY id, so that concurrent statements lock rows in the same order and cannot deadlock.
+    ///
+    /// Returns an empty string for the single-partition schema of distributed databases, because Citus rejects
+    /// multi-row locks. The selected rows can then change concurrently, so an UPDATE or DELETE of those rows must
+    /// repeat the conditions in its own WHERE clause.
     std::string lock(const char* strength, const char* row) const;
 
-    /// row_locator() returns the column with which a locking CTE `h` identifies a row `r`, and matches_locator()
-    /// returns the condition that finds the row again. Using the ctid is safe because a locked row cannot move.
+    /// These fragments let a statement select rows in a CTE (alias `h`) and then modify them in the table (alias `r`).
+    /// Put row_locator() in the CTE's select list and matches_locator() in the WHERE clause of the UPDATE or DELETE.
+    /// Locked rows cannot move, so they are matched by physical address (ctid). The single-partition schema does not
+    /// lock rows first and matches them by ID.
     const char* row_locator() const { return partitions_.rotates() ? "r.ctid AS locator" : "r.id AS locator"; }
     const char* matches_locator() const { return partitions_.rotates() ? "r.ctid = h.locator" : "r.id = h.locator"; }
 

@@ -17,8 +17,9 @@ std::string is_reapable(const PgSql& sql, const std::string& now) {
     return "NOT " + is_running("r", now) + " AND " + is_expired("r", now) + " AND NOT " + awaits_delivery(sql, "r");
 }
 
-/// Returns the CTEs that select the expired records and chunks for one step. If the chunk limit is reached, no records
-/// are selected. Otherwise records without chunks are selected until their bodies reach reap_bytes_max.
+/// Returns the CTEs that choose what one reap step deletes. `expired_chunks` holds up to reap_chunks_max body chunks of
+/// expired records. `selected` holds expired records that have no chunks left, up to reap_bytes_max of body data.
+/// `selected` is empty if the chunk limit was reached, because any record might then have further chunks.
 std::string reap_plan_sql(const PgSql& sql, PartitionId partition) {
     const auto chunks_max = std::to_string(reap_chunks_max);
     return sql.write_clock() + ", due AS MATERIALIZED (SELECT r.id, r.due_at, " + purge_at("r") +
@@ -60,7 +61,8 @@ std::string delete_orphans_sql(const PgSql& sql) {
            delete_from("checkpoints", "expires_at <= " + now, parent_record(sql, "q", now));
 }
 
-/// Returns the select list for a moved record. A live record is unchanged, and an expired one becomes a tombstone.
+/// Returns the select list for copying a record from an older partition to the current one. An unexpired record is
+/// copied unchanged. An expired record becomes a tombstone, which only marks its key as used.
 std::string moved_row() {
     const auto live_or = [](const std::string& column, const std::string& tombstone_value) {
         return "CASE WHEN m.alive THEN g." + column + " ELSE " + tombstone_value + " END";
@@ -75,7 +77,8 @@ std::string moved_row() {
 }  // namespace
 
 std::string reap_sql(const PgSql& sql) {
-    // Each write checks its conditions again, so records that are concurrently reclaimed or renewed are not deleted.
+    // The UPDATE and DELETE of records each check expiry again, so that they skip a record that was claimed again or
+    // had its lease renewed after it was selected.
     const auto partition = sql.partitions().current;
     const auto due = is_reapable(sql, "c.now");
     return reap_plan_sql(sql, partition) + ", tombstoned AS (UPDATE " + sql.records(partition) +

@@ -197,7 +197,8 @@ PgQuery delete_record_query(const std::string& sql, const std::vector<const Dele
     query.bytea(&Delete::id);
     query.text(&Delete::reason);
     query.scalar(number);
-    // The statement compares this array with ANY, where a NULL element matches no record.
+    // This array lists the records to keep if they await delivery. Unconditional deletions contribute NULL, which
+    // matches no ID in the statement's `= ANY` test.
     query.bytea([](auto* op) { return op->unless_delivery_pending ? std::optional(op->id) : std::nullopt; });
     return query.take();
 }

@@ -21,8 +21,8 @@ struct PartitionSet {
     std::vector<PartitionId> older;  ///< newest first, excluding free partitions
     std::size_t count = 1;
 
-    /// Returns false for the single-partition schema of distributed databases, where expired records are deleted
-    /// individually.
+    /// Returns whether the schema has several partitions that are filled and truncated in turn. The schema for
+    /// distributed databases has only one, and its expired records are deleted individually.
     bool rotates() const { return count > 1; }
 
     friend bool operator==(const PartitionSet&, const PartitionSet&) = default;
@@ -46,8 +46,8 @@ struct SchemaOptions {
     std::string clock_sql = "clock_timestamp()";  ///< the expression for the store's current time
 };
 
-/// Selects the variant of a statement that also writes stored requests. Most records have none, and the plain variant
-/// avoids accessing that table.
+/// Selects whether a statement also writes to the `requests` table, which holds requests for background delivery. Most
+/// records have no stored request, so the `no` variant saves the cost of accessing that table.
 enum class WithRequest : std::uint8_t { no, yes };
 
 }  // namespace oncegate::store

@@ -40,7 +40,8 @@ class StatementCache {
     std::string invalidations_text_;
     mutable std::mutex mutex_;
     std::shared_ptr<const PartitionSnapshot> latest_;
-    /// Entries are never evicted. Partitions are reused, so the number of layouts is bounded.
+    /// The generated SQL for each partition layout seen so far. No eviction is needed, because a fixed set of
+    /// partitions allows only a limited number of layouts.
     std::map<Layout, std::unique_ptr<const PgStatements>> statements_;
 };
 

@@ -11,7 +11,8 @@
 
 namespace oncegate::store {
 
-/// The statements that work on one partition.
+/// The SQL statements that work on one partition. Names such as claim_column refer to the lists of result columns
+/// below.
 struct PartitionStatements {
     std::string reclaim;  ///< claims expired or `unknown` records; returns claim_column
     std::string reclaim_with_request;
@@ -46,10 +47,13 @@ struct PgCommandStatements {
     std::string get_checkpoint;  ///< returns the name and the state
 };
 
-/// The statements for one partition layout. After a rotation, statements that insert a record or extend its lifetime
-/// have no effect. Reads return the current sequence number, so the caller can detect that they may have missed a
-/// record. `reap` is empty if the schema has several partitions, and the partition maintenance statements are empty if
-/// it has only one.
+/// The SQL statements generated for one partition layout.
+///
+/// They become outdated when another partition becomes current. Outdated statements that insert a record or extend its
+/// lifetime have no effect. Reads return the current partition's sequence number, so the caller can detect the change.
+///
+/// `reap` is generated only for a single-partition schema, and the partition maintenance statements only for a schema
+/// with several partitions.
 struct PgStatements {
     PgStatements(const SchemaOptions& schema_options, const PartitionSet& partitions);
 

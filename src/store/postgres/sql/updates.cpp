@@ -1,4 +1,5 @@
-// The SQL for fenced writes by a claim's owner and for deletions by an operator.
+// The SQL for writes by a claim's owner, which apply only while its fencing token matches the record, and for deletions
+// by an operator.
 
 #include "store/postgres/sql/fragments.hpp"
 
@@ -184,8 +185,11 @@ std::string delete_record_sql(const PgSql& sql) {
 }
 
 std::string drop_old_chunks_sql(const PgSql& sql) {
-    // This runs after the claim has committed, so it checks the owner again to avoid deleting a newer owner's chunks.
-    // With rotating partitions, old responses have no index on the ID and are left for truncation.
+    // This statement runs after the claim has committed, when another attempt may already own the record. It checks the
+    // owner again to avoid deleting that attempt's chunks.
+    //
+    // With several partitions, the responses of previous owners are not deleted here, because they are not indexed by
+    // record ID. They are removed when their partition is truncated.
     const auto delete_for_other_owners = [&](const std::string& table) {
         return "DELETE FROM " + table +
                " c USING unnest($1::bytea[], $2::bytea[]) AS n(id, owner) WHERE c.id = n.id AND c.owner <> n.owner"
