@@ -21,7 +21,8 @@ admin:
 store:
   # With several hosts, target_session_attrs=read-write selects the primary. Use url_file if the URL has a password.
   url: ${ONCEGATE_STORE_URL:-postgresql://oncegate@127.0.0.1:5432/oncegate?target_session_attrs=read-write}
-  # All instances of this gateway must use the same schema. Warning: any other deployment that uses it shares the keys.
+  # All instances of this gateway must use the same schema. Do not use it for another deployment, because deployments
+  # that share a schema can replay each other's responses.
   schema: oncegate
   timeout: 2s
   # Start even if the store is unavailable. Keyed requests then get 503, and other requests are still forwarded.

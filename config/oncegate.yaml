@@ -39,12 +39,17 @@ store:
   url: sqlite:oncegate.db                      # or postgresql://user@h1,h2/db?target_session_attrs=read-write
   # url_file: /run/secrets/oncegate-store-url  # use instead of url if the URL contains a password
   schema: oncegate                             # PostgreSQL schema
-  connections: 0                               # 0 selects the number automatically
+  # The number of database connections. With 0, Oncegate chooses the number.
+  connections: 0
   timeout: 2s                                  # time limit for each store operation
   required: false                              # true exits with status 2 if the store is unavailable at startup
-  migrate: auto                                # auto | never
-  cache: { size: 64MiB, max_age: 2s }          # response cache; size 0 disables it, and max_age limits stale replays
-  encryption_key_file:                         # encrypts headers and bodies; one KEYID:BASE64 (32 bytes) per line
+  # `auto` creates and upgrades the database tables at startup. With `never`, run `oncegate migrate` yourself.
+  migrate: auto
+  # An in-memory cache of recorded responses. A `size` of 0 disables it. `max_age` is how long this instance may keep
+  # replaying a cached response after another instance has deleted its record.
+  cache: { size: 64MiB, max_age: 2s }
+  # Enables encryption of stored headers and bodies. Each line of the file is a 32-byte key, written as KEYID:BASE64.
+  encryption_key_file:
 
 upstreams:                                     # required; at least one
   payments:
@@ -54,9 +59,12 @@ upstreams:                                     # required; at least one
       connect: 2s
       response: 30s                            # time from the end of the request to the response headers
       idle: 60s                                # time before an idle pooled connection is closed
-    pool: { max_connections: 256 }             # per process
+    # The connection limit applies to each Oncegate process separately.
+    pool: { max_connections: 256 }
     # health: { path: /healthz, interval: 5s, unhealthy_after: 3, healthy_after: 2 }  # path is required
-    ejection: { failures: 3, time: 10s }       # set failures to 0 to disable ejection
+    # After `failures` consecutive connection errors or timeouts, a server is removed from load balancing for `time`.
+    # Set `failures` to 0 to disable this.
+    ejection: { failures: 3, time: 10s }
     tls: { ca: , server_name: , certificate: , private_key: , verify: true }  # for https:// servers
 
 policies:                                      # named policies that routes can share; these two are examples
@@ -72,38 +80,54 @@ routes:                                        # required; the first matching ro
     upstream: payments                         # required
     host: preserve                             # Host header for the upstream: preserve | upstream | a host name
     # headers: { request: { set: { X-From: edge }, remove: [Cookie] }, response: { remove: [Server] } }
-    upgrade: false                             # true allows WebSocket and other upgrades; conflicts with an active policy
-    retries: 0                                 # retries of safe requests that got no response; at most 10
+    # `true` allows WebSocket and other protocol upgrades. The route must then have no active idempotency policy.
+    upgrade: false
+    # How many times to resend a request with a safe method, such as GET, that got no response. At most 10.
+    retries: 0
     # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false, max_age: 10m }
     # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User], timeout: 5s }
     # jwt: { keys: [/etc/oncegate/jwks.json], issuer: me, audience: [me], algorithms: [RS256], header: Authorization }
     idempotency:                               # omit this block for a pass-through route
       policy: money                            # inherits settings from a named policy; no default
       # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook, cloudevents
-      mode: enforce                            # enforce | shadow | off
+      # `enforce` deduplicates requests. `shadow` forwards every request and only reports what `enforce` would have
+      # done. `off` disables the policy.
+      mode: enforce
       key:
-        from: header:Idempotency-Key           # query:N, json:/pointer, form:N, { any: [...] }, { all: [...] }
+        # Where to read the idempotency key. Other sources are query:NAME, json:/pointer and form:NAME. { any: [...] }
+        # uses the first source that is present, and { all: [...] } combines several into one key.
+        from: header:Idempotency-Key
         required: true                         # true | false | the date on which the key becomes required
-        syntax: string                         # string | bare | any
+        # `string` requires the key in double quotes, `bare` expects it unquoted, and `any` accepts both.
+        syntax: string
         min_length: 1
         max_length: 255
-        pattern:                               # RE2; the whole key must match
+        # A regular expression (RE2 syntax) that the whole key must match.
+        pattern:
         ignore_uuid_case: false                # true compares UUID keys case-insensitively
         reject_personal_data: false            # true rejects keys with an e-mail address, card number or national ID
-      scope: [route, header:Authorization]     # required, no default; also jwt:CLAIM, auth:NAME
-      fingerprint:                             # or: fingerprint: off
+      # Required. Requests with the same key count as duplicates only if these values also match. You can also list a
+      # JWT claim (jwt:CLAIM) or a response header of the `authorize` service (auth:NAME).
+      scope: [route, header:Authorization]
+      # A request that reuses a key is rejected if it differs from the original request in any part listed in `include`.
+      # Set `fingerprint: off` to disable the comparison.
+      fingerprint:
         include: [method, path, query, "header:Content-Type?", body]  # also json:/pointer
         body: bytes                            # bytes | json | form
         ignore: []                             # JSON Pointers to exclude; requires body: json
         mismatch_status: 422                   # 422 | 400 | 409
       in_flight:
-        action: reject                         # reject | wait
+        # While the original request is running, a duplicate gets 409 (`reject`) or waits for its response (`wait`).
+        action: reject
         # wait: 5s                             # requires action: wait
         # waiters: 100                         # maximum per key and process; requires action: wait
         retry_after: 1s
       lease: 60s
-      unknown_outcome: hold                    # hold | ask | retry | fail
-      # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }  # for outcome probes
+      # How to handle a retry if the upstream may have executed the request but no response was recorded. `hold` returns
+      # 409, `ask` queries the upstream, `retry` forwards it again, and `fail` replays an error.
+      unknown_outcome: hold
+      # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
+      # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }
       record:
         free_statuses: [307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503]
         unknown_statuses: [502, 504]
@@ -111,24 +135,34 @@ routes:                                        # required; the first matching ro
         body_limit: 64MiB
         exclude_headers: []
         respect_no_store: false
-        accept_encoding: as-is                 # as-is | identity
+        # `as-is` forwards the client's Accept-Encoding header. `identity` requests an uncompressed response.
+        accept_encoding: as-is
       replay:
-        mode: stored                           # stored | refresh
+        # A retry gets the recorded response (`stored`) or the current state of the created resource (`refresh`).
+        mode: stored
         marker: Idempotent-Replayed            # header added to replays; "" disables it
-        date: original                         # original | now
+        # The Date header of a replay is the recorded one (`original`) or the current time (`now`).
+        date: original
         exclude_headers: []
       # ttl: 24h                               # this route inherits 72h from the named policy
-      after_ttl: execute                       # execute | reject (needs a tombstone)
+      # A request with an expired key is forwarded as new (`execute`) or gets 412 (`reject`). `reject` requires a
+      # `tombstone` period, during which Oncegate remembers expired keys.
+      after_ttl: execute
       tombstone: 0s
-      store_down: reject                       # reject | pass
+      # While the store is unavailable, a request with a key gets 503 (`reject`) or is forwarded without a check for
+      # duplicates (`pass`).
+      store_down: reject
       errors: problem                          # or { key-missing: { content_type: application/json, body: '{"error": "{code}"}' } }
       documentation:                           # URL; defaults to the built-in policy page
       suspect_window: 0s
       expose_token: false
-      # completer: { after: 60s, attempts: 5, backoff: 5s..5m }  # requires unknown_outcome: retry
+      # Resends interrupted requests in the background if the client does not. Requires `unknown_outcome: retry`.
+      # completer: { after: 60s, attempts: 5, backoff: 5s..5m }
       delivery: sync                           # sync | async (acknowledge first, then deliver with retries)
-      # accepted: { status: 202, content_type: application/json, body: "{}" }  # requires delivery: async
-      # order: { entity: json:/data/id, sequence: json:/created }  # requires delivery: async
+      # The response that acknowledges a request before it is delivered. Requires `delivery: async`.
+      # accepted: { status: 202, content_type: application/json, body: "{}" }
+      # Discards an event if a newer one about the same object was already delivered. Requires `delivery: async`.
+      # order: { entity: json:/data/id, sequence: json:/created }
       status_endpoint: false                   # true lets clients query the status of a key
 
   - name: everything-else
@@ -144,4 +178,5 @@ log:
   file:                                        # access log path; defaults to standard output
   slow:                                        # logs requests slower than this (such as 5s) with their trace ID
 
-# tracing: { otlp: "http://127.0.0.1:4318", sample: 1.0 }  # an incoming traceparent header overrides sample
+# Exports the fraction `sample` of traces. If a request has a traceparent header, its sampling flag decides instead.
+# tracing: { otlp: "http://127.0.0.1:4318", sample: 1.0 }

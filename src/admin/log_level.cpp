@@ -43,7 +43,8 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
         setting.until = steady_clock::now() + *duration;
     } else {
         return Error{fmt::format(
-            "The body has an unknown member \"{}\". The valid members are 'level', 'route' and 'duration'.", name)};
+            "The body has an unknown member \"{}\". The valid members are \"level\", \"route\" and \"duration\".",
+            name)};
     }
     return {};
 }

@@ -9,9 +9,11 @@
 
 namespace oncegate::async {
 
-/// Starts a coroutine that its parent awaits later. The parent must call join() on every path before it destroys the
-/// child. Cancellation does not propagate to the child, so a cancelled parent must make the child's I/O fail before it
-/// calls join().
+/// Starts a coroutine (the child) that the calling coroutine (the parent) awaits later. The parent must call join() on
+/// every code path before it destroys this object.
+///
+/// Cancelling the parent does not cancel the child. A cancelled parent must therefore make the child's pending I/O
+/// fail, for example by closing its socket, so that join() can return.
 class ChildTask {
  public:
     ChildTask(const Executor& executor, Task<void> task) : finished_(executor) {

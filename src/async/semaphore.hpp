@@ -19,7 +19,7 @@ class Semaphore {
     /// Holds one unit of the capacity until it is destroyed. A null permit means that the acquisition failed.
     using Permit = std::unique_ptr<Semaphore, Release>;
 
-    /// A capacity of zero is treated as one.
+    /// Creates a semaphore with `capacity` permits. A capacity of zero is treated as one.
     Semaphore(Executor executor, std::size_t capacity);
 
     std::size_t in_use() const { return in_use_; }

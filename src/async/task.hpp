@@ -1,8 +1,8 @@
 #pragma once
-// The Asio types that all asynchronous code uses. They name the concrete executor of an io_context, because Asio's
-// default, type-erased executor is copied and queried several times in every operation.
+// Aliases for the Asio types that all asynchronous code uses. The aliases use the concrete executor type of io_context
+// for speed: Asio's default, type-erased executor is copied and queried several times in every operation.
 
-#include <utility>  // Boost 1.81's awaitable.hpp needs it first
+#include <utility>  // Boost 1.81's awaitable.hpp uses <utility> without including it.
 
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/awaitable.hpp>

@@ -15,8 +15,9 @@ TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_e
 
 TaskSet::~TaskSet() = default;
 
-/// Works around two cases in which co_spawn in Asio 1.81 throws a cancellation exception into the event loop: the task
-/// is cancelled before it starts, or it is cancelled and then finishes without suspending.
+/// Runs `task` inside a wrapper that works around a problem in Boost 1.81. Without the wrapper, co_spawn throws an
+/// exception into the event loop if the task is cancelled before it starts, or is cancelled and then finishes without
+/// suspending.
 Task<void> TaskSet::run_task(Entry& entry, Task<void> task) {
     entry.started = true;
     if (entry.stop_requested) co_return;
@@ -35,7 +36,8 @@ void TaskSet::spawn(Task<void> task) {
     const auto entry = running_.emplace(running_.end());
     entry->stop_requested = cancelled_;
     auto on_complete = [this, entry](std::exception_ptr error) {
-        // The coroutine still references the cancellation signal, so the entry must outlive this handler.
+        // The coroutine still references the entry's cancellation signal while this handler runs. Move the entry to
+        // `finished_` instead of destroying it now.
         finished_.splice(finished_.end(), running_, entry);
         if (error) on_exception_(error);
         if (running_.empty()) empty_signal_.cancel();

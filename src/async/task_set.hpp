@@ -23,8 +23,8 @@ class TaskSet {
     /// Starts `task`. Objects that the task references must stay valid until wait_empty() returns.
     void spawn(Task<void> task);
 
-    /// Sends a terminal cancellation to every running task. Tasks that have not started, including tasks that are
-    /// spawned later, never run.
+    /// Cancels every running task, using Asio's `terminal` cancellation type. Tasks that have not started, including
+    /// tasks that are spawned later, never run.
     void cancel_all();
 
     /// Waits until all tasks have finished. Only one coroutine may wait at a time.
@@ -44,7 +44,7 @@ class TaskSet {
     std::function<void(std::exception_ptr)> on_exception_;
     std::list<Entry> running_;
     bool cancelled_ = false;
-    std::list<Entry> finished_;  ///< Entries that the next spawn() frees.
+    std::list<Entry> finished_;  ///< Entries of finished tasks. The next call to spawn() frees them.
     Timer empty_signal_;
 };
 

@@ -12,9 +12,11 @@
 
 namespace oncegate::async {
 
-/// Returns the result of `operation`, or nullopt if `timeout` expires. In that case the operation has been cancelled
-/// and has finished, but it may still have taken effect. `operation` must support terminal cancellation. It must not
-/// throw, because the exception would be discarded.
+/// Returns the result of `operation`, or nullopt if `timeout` expires first. After a timeout the operation has been
+/// cancelled and is no longer running, but its side effects may already have occurred.
+///
+/// `operation` must support Asio's `terminal` cancellation type. It must not throw, because the exception would be
+/// discarded.
 template <class T>
 Task<std::optional<T>> with_timeout(std::chrono::milliseconds timeout, Task<T> operation) {
     using namespace boost::asio::experimental::awaitable_operators;

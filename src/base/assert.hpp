@@ -1,6 +1,6 @@
 #pragma once
-// Run-time checks of preconditions. They stay enabled in release builds: a crash is safe, because the store holds every
-// claim, whereas continuing with corrupt state could execute a request twice.
+// Run-time checks of preconditions, which stay enabled in release builds. Aborting is safe because the database records
+// which idempotency keys are in use. Continuing with corrupt state could execute a request twice.
 
 #include <cstdio>
 #include <cstdlib>

@@ -19,12 +19,14 @@ struct Endpoint {
     friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
-/// Selects the server of an upstream for each request. `least_requests` breaks ties in round-robin order.
+/// The load-balancing method that selects one of an upstream's servers for each request. `least_requests` breaks ties
+/// in round-robin order.
 enum class Balance : std::uint8_t { round_robin, least_requests };
 
-/// Passive health checking: a server is excluded for `time` after `failures` consecutive failed requests.
+/// Passive health check settings. After `failures` consecutive failed requests, a server is ejected (removed from load
+/// balancing) for the duration `time`.
 struct Ejection {
-    unsigned failures = 3;  ///< 0 disables ejection.
+    unsigned failures = 3;  ///< If 0, servers are never removed from load balancing because of failed requests.
     std::chrono::milliseconds time{10'000};
 
     friend bool operator==(const Ejection&, const Ejection&) = default;

@@ -22,7 +22,8 @@ struct AdminReply {
 /// Sends requests to the admin API, each on a new connection and without retries. Throws AdminUnreachable on failure.
 class AdminClient {
  public:
-    /// An empty `token` is not sent. `timeout` covers a whole request.
+    /// `token` is the admin API's bearer token, or empty to send no credentials. `timeout` limits the total duration of
+    /// each request.
     AdminClient(base::Endpoint server, std::string token, std::chrono::seconds timeout = std::chrono::seconds(60))
         : server_(std::move(server)), token_(std::move(token)), timeout_(timeout) {}
 

@@ -72,7 +72,8 @@ int run(int argc, char** argv) {
     try {
         program.parse(argc, argv);
     } catch (const CLI::ParseError& error) {
-        return program.exit(error) == 0 ? exit_ok : exit_bad_input;  // CLI11 has its own exit codes
+        // Convert the exit codes of the CLI11 library to the codes that oncegate documents.
+        return program.exit(error) == 0 ? exit_ok : exit_bad_input;
     }
     if (*serve) return run_serve(config_file);
     if (*check) return run_check(config_file);
@@ -80,7 +81,7 @@ int run(int argc, char** argv) {
     if (*migrate) return run_migrate(config_file, print_only ? Migration::print : Migration::apply);
     if (*health) return run_health(health_options);
     if (*demo) return run_demo_upstream(bind, std::cout);
-    return exit_code;  // `keys` runs in a parser callback
+    return exit_code;  // The `keys` command has already run inside program.parse() and has set `exit_code`.
 }
 
 }  // namespace oncegate::cli

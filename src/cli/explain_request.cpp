@@ -18,7 +18,7 @@ Result<http::RequestHead, Error> make_explain_request(const std::string& method,
         target = path == std::string::npos ? "/" : url.substr(path);
         if (target.front() != '/') target.insert(0, "/");
     }
-    target.resize(std::min(target.size(), target.find('#')));  // a fragment is never sent
+    target.resize(std::min(target.size(), target.find('#')));  // HTTP clients do not send the URL's #fragment.
 
     std::string lines;
     bool has_host = false;

@@ -1,5 +1,5 @@
 #pragma once
-// The request that `oncegate explain` describes.
+// Builds an HTTP request from the arguments of `oncegate explain`, which shows how the proxy would handle it.
 
 #include <vector>
 

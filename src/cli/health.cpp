@@ -11,7 +11,8 @@ namespace oncegate::cli {
 
 namespace {
 
-/// This is shorter than the default health check timeouts of container engines.
+/// The request timeout of `oncegate health`. It is shorter than the default health check timeouts of container engines,
+/// so that the command can report a failure before the engine stops it.
 constexpr std::chrono::seconds health_timeout{3};
 
 Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {

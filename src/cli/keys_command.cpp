@@ -36,29 +36,30 @@ namespace json = boost::json;
 namespace {
 
 struct KeysOptions {
-    std::string admin_url;  ///< if empty, the address comes from config_file or the default
+    std::string admin_url;  ///< URL of the admin API. If empty, the address in `config_file` or the default is used.
     std::string token_file;
     std::string config_file;
     bool json = false;  ///< print JSON instead of text
 
-    // Record selection. One record is identified by ID, or by route, scope and key. Bulk commands use a subset.
+    // Options that select records. A single record is identified by its ID, or by its route, scope and idempotency key.
+    // Commands that act on many records use some of these options as filters.
     std::string id;
     std::string route;
-    std::vector<std::string> scope;  ///< "header:Authorization=Bearer ..."
-    std::vector<std::string> key;    ///< multiple values form a compound key
+    std::vector<std::string> scope;  ///< --scope arguments, such as "header:Authorization=Bearer ..."
+    std::vector<std::string> key;    ///< the idempotency key; one value per part if the key has several parts
     std::string state;
     bool all = false;              ///< select all records, limited to --route if that is set
-    bool allow_duplicate = false;  ///< redeliver requests that may have been executed
+    bool allow_duplicate = false;  ///< also redeliver requests that the upstream may already have executed
     std::string cursor;
     std::size_t limit = 100;
 
-    // Audit information for changes.
+    // Why a record is being changed and by whom. The server logs both values for auditing.
     std::string reason;
     std::string actor;
 
-    // The response for `keys resolve`.
+    // The HTTP response that `keys resolve` stores in the record, to be replayed when the client retries.
     int status = 0;
-    std::vector<std::string> headers;  ///< "Name: value"
+    std::vector<std::string> headers;  ///< response headers, each in the form "Name: value"
     std::string body;
     std::string body_file;
 };
@@ -130,7 +131,8 @@ json::object scope_body(const KeysOptions& options) {
     return {{"route", options.route}, {"scope", std::move(values)}};
 }
 
-/// Returns the API path of the selected record. Looks up its ID if the options give a key.
+/// Returns the admin API path of the record that `options` selects. If the user gave --key instead of a record ID, this
+/// function first requests the ID from the admin API.
 std::string record_path(const AdminClient& admin, const KeysOptions& options) {
     if (options.key.empty() == options.id.empty())
         throw BadInput("specify either a record ID or --route, --scope and --key");
@@ -141,7 +143,8 @@ std::string record_path(const AdminClient& admin, const KeysOptions& options) {
     return "/v1/records/" + url_encode(string_at(parse_response(admin.post("/v1/records/lookup", body)), "id"));
 }
 
-/// Adds the audit members and the preconditions of a change to `body`.
+/// Builds the JSON body of an admin request that modifies a record, by adding the values of --reason, --actor, --state
+/// and --allow-duplicate to `body`.
 json::object change_body(const KeysOptions& options, json::object body = {}) {
     body["reason"] = options.reason;
     if (!options.actor.empty()) body["actor"] = options.actor;
@@ -178,7 +181,8 @@ json::array fetch_records(const AdminClient& admin, KeysOptions& query, std::siz
     return records;
 }
 
-/// Prints a successful response unchanged, so that numbers in a recovery point keep their precision.
+/// Prints the body of a successful admin API response unchanged. Serialising the parsed JSON again could round the
+/// numbers in a recovery point (progress data that the upstream saved in the record).
 void print_json(const AdminReply& reply) {
     parse_response(reply);
     std::cout << reply.body << '\n';
@@ -202,12 +206,13 @@ void update_record(const AdminClient& admin, const KeysOptions& options, const c
     const auto reply = admin.post(record_path(admin, options) + action, change_body(options, std::move(body)));
     if (options.json) return print_json(reply);
     const auto result = parse_response(reply);
-    const auto route = string_at(result, "route");  // empty if the record was unreadable
+    const auto route = string_at(result, "route");  // empty if the server could not decode the stored record
     if (!route.empty()) fmt::print("{} ", route);
     fmt::print("{}: {} -> {}\n", string_at(result, "id"), string_at(result, "was"), string_at(result, "now"));
 }
 
-/// Redelivers the selected records. With --all, makes one API call per record, so that each gets an audit line.
+/// Implements `keys redeliver`, which schedules stored requests to be sent to the upstream again. With --all, it makes
+/// one admin API call per record, so that the server logs a separate audit entry for each.
 void redeliver_records(const AdminClient& admin, const KeysOptions& options) {
     if (!options.all) return update_record(admin, options, "/redeliver");
     if (!options.id.empty() || !options.key.empty())
@@ -216,12 +221,13 @@ void redeliver_records(const AdminClient& admin, const KeysOptions& options) {
     std::size_t superseded = 0;
     std::size_t skipped = 0;
     auto query = options;
-    // Handle in_flight first. A redelivered dead letter becomes in_flight and would otherwise be processed twice.
+    // Process `in_flight` records before `undelivered` ones. Redelivery changes an `undelivered` record to `in_flight`,
+    // so the opposite order would process that record twice.
     for (const char* state : {"in_flight", "undelivered"}) {
         query.state = state;
         for (const auto& record : fetch_records(admin, query, std::numeric_limits<std::size_t>::max())) {
             const auto& delivery = record.at("delivery");
-            if (delivery.is_null()) continue;  // the record has no stored request
+            if (delivery.is_null()) continue;  // The record has no stored request to redeliver.
             const auto path = fmt::format("/v1/records/{}/redeliver", string_at(record.as_object(), "id"));
             const auto reply = admin.post(path, change_body(options));
             if (reply.status == 404 || reply.status == 409) {
@@ -260,7 +266,9 @@ void erase_records(const AdminClient& admin, const KeysOptions& options) {
             in_flight += result.at("in_flight").to_number<std::int64_t>();
             body["cursor"] = result.at("next");
         }
-        rescan = requests > 1 && erased > before;  // a scan can miss records that are updated concurrently
+        // A scan that takes several requests can miss records that are updated in the meantime. Scan again until a pass
+        // erases nothing or needs only one request.
+        rescan = requests > 1 && erased > before;
     }
     const json::object counts{{"erased", erased}, {"in_flight", in_flight}};
     if (options.json) return fmt::print("{}\n", json::serialize(counts));
@@ -332,7 +340,8 @@ void add_audit_options(CLI::App& command, KeysOptions& options) {
 }  // namespace
 
 void add_keys_command(CLI::App& program, int& exit_code) {
-    const auto parsed = std::make_shared<KeysOptions>();  // owned by the callbacks
+    // The subcommand callbacks share ownership of the options, because they run after this function returns.
+    const auto parsed = std::make_shared<KeysOptions>();
     auto& options = *parsed;
     options.actor = user_name();
     auto* keys = program.add_subcommand("keys", "Inspect and manage records through the admin API");

@@ -7,8 +7,9 @@ class App;
 
 namespace oncegate::cli {
 
-/// Adds the command to `program`. If it is selected, parsing runs it and sets `exit_code`: 1 if the admin API rejects
-/// the request, 2 if the listener or the store is unavailable. `exit_code` must outlive the parsing.
+/// Adds the `keys` subcommand to `program`. If the user invokes it, it runs inside program.parse(), so `exit_code` must
+/// stay valid until that call returns. On failure, `exit_code` is set to 1 if the admin API rejects the request, or 2
+/// if the admin listener or the store is unavailable.
 void add_keys_command(CLI::App& program, int& exit_code);
 
 }  // namespace oncegate::cli

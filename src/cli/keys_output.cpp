@@ -36,7 +36,7 @@ std::string display_text(const json::value& value) {
     return value.is_null() ? "" : json::serialize(value);
 }
 
-/// Returns an empty string if the member is missing or null.
+/// Returns the member `name` of `record` as display text, or an empty string if the member is missing or null.
 std::string text_at(const json::object& record, std::string_view name) {
     return record.contains(name) ? display_text(record.at(name)) : "";
 }

@@ -32,7 +32,7 @@ int run_serve(const std::string& config_file) {
     auto config = load_or_report(config_file);
     if (!config) return exit_bad_input;
     raise_descriptor_limit();
-    std::signal(SIGPIPE, SIG_IGN);  // report a closed connection as a write error
+    std::signal(SIGPIPE, SIG_IGN);  // Writing to a closed connection must return an error, not kill the process.
     try {
         server::Server server(config_file, std::move(*config));
         server.run();

@@ -5,7 +5,8 @@
 
 namespace oncegate::cli {
 
-/// Returns the exit code: 0 after a graceful shutdown, 1 for an invalid configuration, 2 for a runtime error.
+/// Runs the proxy and returns the exit code: 0 after a graceful shutdown, 1 for an invalid configuration, 2 for a
+/// runtime error.
 int run_serve(const std::string& config_file);
 
 }  // namespace oncegate::cli

@@ -36,13 +36,14 @@ bool is_dns_name(std::string_view text) {
 }
 
 struct HostAndPort {
-    std::string_view host;  ///< IPv6 addresses have no brackets.
+    std::string_view host;  ///< A host name or IP address. An IPv6 address is stored without its brackets.
     std::optional<std::uint16_t> port;
 };
 
 /// Parses `host[:port]` (RFC 3986, section 3.2). Returns nullopt if it is malformed or has user information.
 std::optional<HostAndPort> split_host(std::string_view text) {
-    // Boost 1.81 rejects a name that starts with an IPv4 address, such as 10.0.0.1.example. A prefix avoids that.
+    // Boost 1.81 rejects a host name that starts with an IPv4 address, such as 10.0.0.1.example. As a workaround,
+    // prepend "x" to the name for parsing. The returned host does not include the "x".
     const bool bracketed = text.starts_with('[');
     const auto input = fmt::format("{}{}", bracketed ? "" : "x", text);
     const auto authority = boost::urls::parse_authority(input);

@@ -11,17 +11,18 @@
 
 namespace oncegate::config {
 
-/// Fails if the request header `name` cannot be part of a key, scope or fingerprint.
+/// Checks that a policy may use the header `name` in `key.from`, `scope` or `fingerprint.include`. Returns an error for
+/// headers that cannot reliably identify a request, such as hop-by-hop headers and X-Forwarded-For.
 Result<void, Error> check_identity_header(std::string_view name);
 
 struct BindAddress {
-    std::string address;  ///< In canonical form. Empty means every address of both families.
+    std::string address;  ///< The IP address in canonical form, or empty to listen on all IPv4 and IPv6 addresses.
     std::uint16_t port = 0;
 
     bool is_loopback() const { return address.starts_with("127.") || address == "::1"; }
 };
 
-/// Parses `127.0.0.1:9901`, `[::1]:9901`, `*:8080` or `:8080`.
+/// Parses a listen address such as `127.0.0.1:9901`, `[::1]:9901`, `*:8080` or `:8080`.
 Result<BindAddress, Error> parse_bind(std::string_view text);
 
 /// Returns true if two bind addresses conflict: they have the same port, and the IP addresses are equal or one is a

@@ -30,15 +30,16 @@ struct CertificateFiles {
 /// TLS settings of a listener. Client authentication applies to the whole listener, so that a client cannot bypass it
 /// by sending a different server name (SNI).
 struct ListenerTls {
-    std::vector<CertificateFiles> certificates;  ///< Selected by SNI. The first is the default.
-    std::string client_ca;                       ///< Path of a PEM file, or empty.
+    /// The server certificates. The client's server name (SNI) selects one, and the first is the default.
+    std::vector<CertificateFiles> certificates;
+    std::string client_ca;  ///< Path of a PEM file of CAs for verifying client certificates, or empty.
     base::ClientAuth client_auth = base::ClientAuth::none;
 
     friend bool operator==(const ListenerTls&, const ListenerTls&) = default;
 };
 
 struct Listener {
-    std::string bind;  ///< For example, "0.0.0.0:8080".
+    std::string bind;  ///< The address and port to listen on, such as "0.0.0.0:8080".
     std::optional<ListenerTls> tls;
     bool proxy_protocol = false;  ///< Requires a PROXY protocol header (v1 or v2) on each connection.
 
@@ -49,7 +50,7 @@ struct Limits {
     std::size_t request_head = 64U << 10;
     std::uint64_t request_body = 64ULL << 20;
     std::uint64_t memory_body = 1ULL << 20;
-    std::uint64_t spool = 1ULL << 30;  ///< Total bytes of request bodies in temporary files, per process.
+    std::uint64_t spool = 1ULL << 30;  ///< Maximum total bytes of request bodies in temporary files, per process.
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;
 
@@ -68,7 +69,7 @@ struct Timeouts {
 
 struct Server {
     std::vector<Listener> listeners;
-    std::size_t threads = 0;                  ///< 0 means one thread per core.
+    std::size_t threads = 0;                  ///< Number of worker threads. 0 means one per CPU core.
     std::vector<base::Cidr> trusted_proxies;  ///< Peers whose X-Forwarded-* and Forwarded headers are trusted.
     Limits limits;
     Timeouts timeouts;
@@ -78,7 +79,7 @@ struct Server {
 
 struct Admin {
     std::string bind = "127.0.0.1:9901";
-    std::string token;  ///< Contents of `token_file`. Empty if no token is required.
+    std::string token;  ///< The admin API's bearer token, read from `admin.token_file`. Empty if none is required.
 
     friend bool operator==(const Admin&, const Admin&) = default;
 };
@@ -86,13 +87,14 @@ struct Admin {
 struct Store {
     std::string url = "sqlite:oncegate.db";
     std::string schema = "oncegate";
-    std::size_t connections = 0;  ///< Connections per process. 0 selects the number automatically.
+    std::size_t connections = 0;  ///< Database connections per process. 0 selects the number automatically.
     milliseconds timeout{2'000};
     bool required = false;
-    bool migrate = true;              ///< True for `migrate: auto`, false for `migrate: never`.
-    std::string encryption_key_file;  ///< If empty, records are not encrypted.
+    /// Whether the proxy migrates the database schema itself (`migrate: auto`) or not (`migrate: never`).
+    bool migrate = true;
+    std::string encryption_key_file;  ///< Path of the encryption key file. If empty, records are not encrypted.
     struct Cache {
-        std::size_t bytes = 64U << 20;  ///< 0 disables the cache.
+        std::size_t bytes = 64U << 20;  ///< Capacity of the in-memory response cache. 0 disables the cache.
         milliseconds max_age{2'000};
         friend bool operator==(const Cache&, const Cache&) = default;
     };
@@ -105,16 +107,16 @@ struct Store {
 struct Health {
     std::string path;
     milliseconds interval{5'000};
-    unsigned unhealthy_after = 3;  ///< Number of consecutive failures.
-    unsigned healthy_after = 2;    ///< Number of consecutive successes.
+    unsigned unhealthy_after = 3;  ///< Consecutive failed checks after which a server is marked unhealthy.
+    unsigned healthy_after = 2;    ///< Consecutive successful checks after which a server is healthy again.
 
     friend bool operator==(const Health&, const Health&) = default;
 };
 
 /// TLS settings for connections to an upstream's https:// servers.
 struct UpstreamTls {
-    std::string ca;           ///< Path of a PEM file. If empty, the system trust store is used.
-    std::string server_name;  ///< If empty, the host in the server's URL is used.
+    std::string ca;           ///< Path of a PEM file of trusted CAs. If empty, the system trust store is used.
+    std::string server_name;  ///< The TLS server name. If empty, the host in the server's URL is used.
     std::string certificate;  ///< Path of the client certificate. Must be set together with `private_key`.
     std::string private_key;
     bool verify = true;
@@ -137,31 +139,35 @@ struct Upstream {
     std::optional<Health> health;
     base::Ejection ejection;
     UpstreamTls tls;
-    bool implicit = false;  ///< True if the loader created this upstream from an `authorize` URL.
+    /// True if this upstream is not listed under `upstreams` but was created for a route's `authorize.url`.
+    bool implicit = false;
 
     bool has_https() const { return std::ranges::any_of(servers, &base::Endpoint::is_https); }
     friend bool operator==(const Upstream&, const Upstream&) = default;
 };
 
-/// An effective policy value and its origin, as shown by `explain` and the policy page.
+/// The final value of one idempotency policy setting and where that value was defined.
+/// `oncegate explain` displays both.
 struct PolicyValue {
-    std::string key;     ///< For example, "in_flight.wait".
-    std::string value;   ///< Formatted as YAML.
-    std::string origin;  ///< "default", "preset NAME", "policy NAME:LINE" or "route NAME:LINE".
+    std::string key;    ///< The name of the setting, such as "in_flight.wait".
+    std::string value;  ///< The value of the setting, formatted as YAML.
+    /// Where the value was set: "default", "preset NAME", "policy NAME:LINE" or "route NAME:LINE".
+    std::string origin;
 };
 
 /// Selects the Host header that is sent to the upstream.
 struct HostRule {
     enum class Kind : std::uint8_t { preserve, upstream, name };
     Kind kind = Kind::preserve;
-    std::string name;  ///< `HOST[:PORT]`. Used only with Kind::name.
+    std::string name;  ///< The Host header to send, as `HOST[:PORT]`. Used only if `kind` is Kind::name.
 
     friend bool operator==(const HostRule&, const HostRule&) = default;
 };
 
 /// External authorization: a service must approve each request before the proxy processes it.
 struct Authorize {
-    std::size_t upstream = 0;          ///< Index into Config::upstreams. That upstream has exactly one server.
+    /// The authorization service's index in Config::upstreams. That upstream has exactly one server.
+    std::size_t upstream = 0;
     std::string target;                ///< Path and query of the service URL.
     bool all_headers = true;           ///< Sends all end-to-end request headers to the service.
     std::vector<std::string> headers;  ///< Request headers to send if `all_headers` is false.
@@ -171,12 +177,14 @@ struct Authorize {
     friend bool operator==(const Authorize&, const Authorize&) = default;
 };
 
-/// Verification settings for the token that supplies the `jwt:CLAIM` parts of a scope.
+/// Settings for verifying the client's JSON Web Token. A route needs them if its `scope` setting has a `jwt:CLAIM`
+/// entry, which keeps the idempotency keys of different clients apart by the value of a token claim.
 struct Jwt {
-    std::vector<std::string> keys;        ///< Paths of PEM or JWKS files, which are reloaded when they change.
-    std::vector<std::string> issuer;      ///< Accepted `iss` values. Empty accepts any issuer.
-    std::vector<std::string> audience;    ///< Accepted `aud` values; one match suffices. Empty accepts any audience.
-    std::vector<std::string> algorithms;  ///< Accepted `alg` values. Empty accepts all that the keys support.
+    std::vector<std::string> keys;      ///< Paths of PEM or JWKS files, which are reloaded when they change.
+    std::vector<std::string> issuer;    ///< Accepted `iss` values. Empty accepts any issuer.
+    std::vector<std::string> audience;  ///< Accepted `aud` values; one match suffices. Empty accepts any audience.
+    /// Accepted `alg` values. If empty, any algorithm that one of the keys supports is accepted.
+    std::vector<std::string> algorithms;
     std::string header = "Authorization";
 
     friend bool operator==(const Jwt&, const Jwt&) = default;
@@ -184,9 +192,11 @@ struct Jwt {
 
 /// Cross-origin resource sharing (CORS) settings, as defined by the Fetch standard.
 struct Cors {
-    std::vector<std::string> allow_origins;   ///< Origins such as "https://shop.example", or "*".
-    std::vector<std::string> allow_headers;   ///< Allowed in addition to the idempotency key headers.
-    std::vector<std::string> expose_headers;  ///< Exposed in addition to the headers that the proxy adds.
+    std::vector<std::string> allow_origins;  ///< Origins such as "https://shop.example", or "*".
+    /// Request headers that browsers may send, in addition to the idempotency key headers.
+    std::vector<std::string> allow_headers;
+    /// Response headers that browser scripts may read, in addition to the headers that the proxy adds.
+    std::vector<std::string> expose_headers;
     bool allow_credentials = false;
     milliseconds max_age{600'000};
 
@@ -198,16 +208,22 @@ struct Route {
     http::RouteMatch match;
     std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
-    http::HeaderEdits request_headers;   ///< Applied after the fingerprint is computed.
-    http::HeaderEdits response_headers;  ///< Applied to upstream responses, including replays.
-    bool upgrade = false;                ///< Allows protocol upgrades. Cannot be combined with an active policy.
-    unsigned retries = 0;                ///< Maximum retries of a safe, bodyless request that receives no response.
+    /// Changes to the request headers. They do not affect the request fingerprint, which is computed first.
+    http::HeaderEdits request_headers;
+    /// Changes to the headers of upstream responses, including stored responses that are replayed.
+    http::HeaderEdits response_headers;
+    /// Allows protocol upgrades such as WebSocket. The route must have no idempotency policy, or one with `mode: off`.
+    bool upgrade = false;
+    /// How many times a request is retried if the upstream sends no response. Applies only to requests that have a safe
+    /// method, such as GET, and no body.
+    unsigned retries = 0;
     std::optional<Authorize> authorize;
-    std::optional<Jwt> jwt;  ///< Present if the scope uses JWT claims.
+    std::optional<Jwt> jwt;  ///< Present if the policy's `scope` has a `jwt:CLAIM` entry.
     std::optional<Cors> cors;
-    std::optional<core::Policy> policy;  ///< Absent on a pass-through route.
-    /// The methods that the policy applies to: the unsafe methods in `match`, or POST and PATCH if `match` lists no
-    /// methods. Empty if there is no policy or its mode is `off`, in which case all requests are passed through.
+    std::optional<core::Policy> policy;  ///< The idempotency policy. Absent if the route only forwards requests.
+    /// The HTTP methods that the idempotency policy applies to: those in `match` other than GET, HEAD, OPTIONS and
+    /// TRACE, or POST and PATCH if `match` lists no methods. The list is empty if the route has no policy or has
+    /// `mode: off`.
     std::vector<std::string> enforced_methods;
     std::vector<PolicyValue> policy_values;
 };
@@ -220,8 +236,8 @@ struct Log {
     Format format = Format::json;
     Keys keys = Keys::hash;
     bool access = true;  ///< Enables the access log.
-    /// Contents of `hash_key_file`. Instances that share this secret log the same hash for an idempotency key. If
-    /// empty, the secret saved in the store is used.
+    /// The secret used to hash idempotency keys for logging, read from `log.hash_key_file`. Instances that share the
+    /// secret log the same hash for the same key. If empty, a secret saved in the database is used.
     std::string hash_key;
     std::string file;      ///< Path of the access log. Empty means standard output.
     milliseconds slow{0};  ///< Threshold for reporting a slow request in the error log. 0 disables the reports.
@@ -232,8 +248,10 @@ struct Log {
 /// Settings for exporting request spans to a collector over OTLP/HTTP.
 struct Tracing {
     base::Endpoint server;
-    std::string target;  ///< For example, "/v1/traces".
-    double sample = 1;   ///< Sampling ratio, from 0 to 1, for requests that arrive without a sampling decision.
+    std::string target;  ///< The path and query of the collector's URL, such as "/v1/traces".
+    /// The fraction of requests to trace, from 0 to 1. Applies only to requests that do not already carry a sampling
+    /// decision in a traceparent header.
+    double sample = 1;
 
     friend bool operator==(const Tracing&, const Tracing&) = default;
 };

@@ -143,7 +143,8 @@ std::string policy_text(const Route& route) {
     return table("policy:", rows);
 }
 
-/// Describes how a request without a key is handled, which depends on the date if `key.required` is a date.
+/// Describes how a request without an idempotency key is handled. If `key.required` is a date, such requests are
+/// forwarded before that date and rejected from then on.
 std::string missing_key_text(const core::KeyRule& rule, const std::string& rejection) {
     if (rule.required == core::KeyRule::Required::yes) return rejection;
     if (rule.required == core::KeyRule::Required::no) return "none; forwarded without idempotency protection";
@@ -169,7 +170,8 @@ std::string key_text(const core::Policy& policy, const http::RequestHead& head) 
 
 std::string scope_text(const Route& route, const http::RequestHead& head) {
     using Kind = core::ScopePart::Kind;
-    // Placeholders replace the values that are only known at run time.
+    // `oncegate explain` does not verify tokens or call the authorization service, so it shows placeholder text for the
+    // scope values that would come from them.
     boost::json::object claims;
     http::Fields auth_headers;
     for (const auto& part : route.policy->scope) {
@@ -201,7 +203,8 @@ std::string ignored_text(const core::FingerprintRule& rule, const std::string& p
     return nested.empty() ? std::string() : " excluding " + yaml_text(nested);
 }
 
-/// Describes how the body is fingerprinted. `explain` has no request body, so it cannot show a value.
+/// Describes how the request body contributes to the fingerprint. `oncegate explain` is not given a body, so the text
+/// names only the comparison method.
 std::string body_text(const core::FingerprintRule& rule) {
     switch (rule.body) {
         case core::BodyComparison::bytes: return "the raw body";

@@ -1,5 +1,5 @@
 #pragma once
-// Formats values as YAML for `explain`, the policy page and error messages.
+// Formats configuration values as YAML for `oncegate explain` and error messages.
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -13,7 +13,7 @@
 
 namespace oncegate::config {
 
-/// Quotes the text unless it is a valid plain scalar inside a flow collection.
+/// Formats `text` as a YAML string. Adds quotes unless the text is safe to write unquoted inside [...] or {...}.
 std::string yaml_text(std::string_view text);
 std::string yaml_text(std::integral auto value) { return fmt::format("{}", value); }
 std::string yaml_text(const core::StatusSet& statuses);
@@ -22,7 +22,8 @@ std::string yaml_text(const core::StatusSet& statuses);
 std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from);
 std::string yaml_text(const core::KeyLocation& location);
 
-/// Returns the unquoted name of a part, such as `header:Content-Type?`.
+/// Returns an entry of `scope` or `fingerprint.include` in configuration syntax, without YAML quotes. An example is
+/// `header:Content-Type?`, where `?` marks the header as optional.
 std::string part_name(const core::ScopePart& part);
 std::string part_name(const core::FingerprintPart& part);
 inline std::string yaml_text(const core::ScopePart& part) { return yaml_text(part_name(part)); }

@@ -1,5 +1,6 @@
 #pragma once
-// Routes CORS preflight requests (Fetch standard). The server and `explain` share this logic.
+// Selects the route for a CORS preflight request (Fetch standard). Both the server and `oncegate explain` use this
+// code.
 
 #include <optional>
 
@@ -8,9 +9,11 @@
 
 namespace oncegate::config {
 
-/// Returns the index of the route that handles a preflight, matched by the method in Access-Control-Request-Method.
+/// Returns the index of the route that handles a CORS preflight request. Routes are matched against the method in
+/// Access-Control-Request-Method instead of OPTIONS.
+///
 /// Returns nullopt if `head` is not a preflight, no route matches, or the route has no `cors` block. The caller then
-/// treats it as an ordinary request.
+/// treats `head` as an ordinary request.
 std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
                                            const http::RequestHead& head);
 

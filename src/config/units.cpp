@@ -16,7 +16,8 @@ namespace {
 struct Unit {
     std::string_view name;
     std::uint64_t factor;
-    std::uint64_t min_count = 1;  ///< Values below this count are formatted with a smaller unit.
+    /// The smallest quantity that is formatted in this unit. For example, it is 4 for days, so 3 days prints as "72h".
+    std::uint64_t min_count = 1;
 };
 
 constexpr std::array<Unit, 5> duration_units{
@@ -35,7 +36,8 @@ std::optional<std::uint64_t> to_number(std::string_view digits) {
     return number;
 }
 
-/// Parses an integer and a unit, and converts it to the base unit. Returns nullopt if it is malformed or exceeds `max`.
+/// Parses an integer followed by a unit, such as "5s" or "64KiB", and returns the value in milliseconds or bytes.
+/// Returns nullopt if `text` is malformed or the value exceeds `max`.
 std::optional<std::uint64_t> parse_with_unit(std::string_view text, std::span<const Unit> units, std::uint64_t max) {
     const auto digits = static_cast<std::size_t>(std::ranges::find_if_not(text, base::is_digit) - text.begin());
     const auto unit =

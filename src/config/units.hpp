@@ -1,5 +1,6 @@
 #pragma once
-// Parses and formats durations, sizes, integers, status codes and dates. Durations and sizes have no default unit.
+// Parses and formats durations, sizes, integers, status codes and dates. Durations and sizes need an explicit unit, as
+// in `30s` or `64KiB`.
 
 #include <chrono>
 #include <cstdint>
@@ -17,7 +18,8 @@ using std::chrono::milliseconds;
 /// Parses a duration of up to 100 years, such as `200ms`, `30s`, `5m`, `24h` or `15d`.
 Result<milliseconds, Error> parse_duration(std::string_view text);
 
-/// Formats a duration as an integer with a single, conventional unit: "0s", "60s" (not "1m"), "72h" (not "3d"), "5d".
+/// Formats a duration as a whole number of the largest unit that represents it exactly. Minutes are used only from "2m"
+/// and days only from "4d", so one minute is "60s" and three days is "72h". Zero is "0s".
 std::string duration_text(milliseconds duration);
 
 /// Parses a size such as `0`, `512B`, `64KiB` or `1TiB` into bytes. Decimal units such as `KB` are rejected.

@@ -12,13 +12,14 @@ namespace {
 
 bool is_uri_host(std::string_view host) {
     namespace urls = boost::urls;
-    // Boost.URL accepts the IPvFuture prefix only in lower case.
+    // RFC 3986 allows "[v" or "[V" at the start of an IPvFuture address literal, but Boost.URL accepts only "[v".
     if (host.starts_with("[V")) return is_uri_host(base::to_lower(host));
     if (host.starts_with('[')) {
-        // Recent Boost versions accept an IPv6 zone, which HTTP does not allow.
+        // Reject an IPv6 zone ID such as "%eth0" explicitly. HTTP does not allow it, but recent Boost versions do.
         return host.ends_with(']') && host.find('%') == std::string_view::npos && urls::parse_authority(host);
     }
-    // parse_authority() in Boost 1.81 rejects names that start with an IPv4 address, such as 10.0.0.1.example.com.
+    // Check the host name's characters directly, because parse_authority() in Boost 1.81 rejects valid names that start
+    // with an IPv4 address, such as 10.0.0.1.example.com.
     static constexpr auto name_rule = urls::pct_encoded_rule(urls::unreserved_chars + urls::sub_delim_chars);
     return !host.empty() && urls::grammar::parse(host, name_rule);
 }
@@ -34,7 +35,7 @@ std::size_t port_colon(std::string_view authority) {
 bool is_host_and_port(std::string_view text, PortRule port) {
     const auto colon = port_colon(text);
     const auto digits = colon == std::string_view::npos ? std::string_view() : text.substr(colon + 1);
-    // Boost 1.81 does not detect every overflow of the port number.
+    // Parse the port here, because Boost.URL 1.81 accepts some port numbers that do not fit in 16 bits.
     if (digits.empty() ? port == PortRule::required : !base::parse_integer<std::uint16_t>(digits)) return false;
     return is_uri_host(text.substr(0, colon));
 }

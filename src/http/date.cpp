@@ -5,7 +5,7 @@
 namespace oncegate::http {
 
 std::string http_date(std::int64_t unix_seconds) {
-    // fmt uses the classic locale for day and month names unless the caller passes another one.
+    // HTTP requires English day and month names. fmt produces them because it uses the "C" locale by default.
     return fmt::format("{:%a, %d %b %Y %H:%M:%S} GMT", fmt::gmtime(unix_seconds));
 }
 

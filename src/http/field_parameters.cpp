@@ -42,7 +42,7 @@ std::optional<ParameterizedValue> parse_parameters(std::string_view field_value)
         const auto begin = field_value.size() - rest.size();
         if (result.parameters.size() == parameters_max || !base::consume(rest, ';')) return std::nullopt;
         base::skip_ows(rest);
-        if (rest.empty()) break;  // A trailing semicolon is common.
+        if (rest.empty()) break;  // Accept a trailing semicolon, because many clients send one.
         auto name = base::to_lower(base::take_while(rest, base::is_tchar));
         if (name.empty() || result.find(name) != nullptr || !base::consume(rest, '=')) return std::nullopt;
         auto value = take_parameter_value(rest);

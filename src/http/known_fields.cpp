@@ -12,20 +12,22 @@ namespace {
 using enum FieldTrait;
 
 struct Row {
-    std::string_view name;  ///< in lower case
+    std::string_view name;  ///< the header name, in lower case
     KnownField field;
 };
 
-/// Sorted by the length of the name.
+/// The headers that need special handling. Keep the rows sorted by name length, because the lookup relies on that
+/// order.
 constexpr std::array rows{
     Row{"te", {FieldId::te, hop_by_hop}},
-    // Loop detection would fail if a client could remove Via by listing it in Connection (RFC 9110, section 7.6.3).
+    // Via is marked `end_to_end` so that a client cannot remove it by listing it in the Connection header. The proxy
+    // needs Via to detect forwarding loops (RFC 9110, section 7.6.3).
     Row{"via", {FieldId::via, end_to_end | head_only}},
     Row{"age", {FieldId::other, head_only}},
     Row{"date", {FieldId::date, head_only}},
     Row{"host", {FieldId::host, end_to_end | head_only}},
     Row{"vary", {FieldId::other, head_only}},
-    // This name is reserved because it would conflict with the "close" connection option (RFC 9110, section 18.4).
+    // The header name "Close" is reserved because it would conflict with `Connection: close` (RFC 9110, section 18.4).
     Row{"close", {FieldId::close, hop_by_hop}},
     Row{"range", {FieldId::range, head_only}},
     Row{"cookie", {FieldId::cookie, head_only}},
@@ -45,12 +47,12 @@ constexpr std::array rows{
     Row{"max-forwards", {FieldId::max_forwards, head_only}},
     Row{"content-type", {FieldId::other, head_only}},
     Row{"authorization", {FieldId::authorization, head_only}},
-    // RFC 9110, section 7.6.1 explicitly forbids Cache-Control as a connection option.
+    // Cache-Control is always forwarded, because RFC 9110, section 7.6.1 forbids listing it in the Connection header.
     Row{"cache-control", {FieldId::cache_control, end_to_end | head_only}},
     Row{"content-range", {FieldId::other, head_only}},
     Row{"if-none-match", {FieldId::other, head_only}},
     Row{"content-length", {FieldId::content_length, framing}},
-    // HTTP2-Settings is only used for h2c upgrades, which are never forwarded.
+    // HTTP2-Settings is used only to upgrade to cleartext HTTP/2 (h2c), and the proxy never forwards that upgrade.
     Row{"http2-settings", {FieldId::http2_settings, hop_by_hop}},
     Row{"idempotency-key", {FieldId::idempotency_key, end_to_end | head_only}},
     Row{"x-forwarded-for", {FieldId::x_forwarded_for, end_to_end | head_only}},

@@ -1,6 +1,6 @@
 #pragma once
-// HTTP request and response heads. Header order, name case and duplicates are preserved, because a replay must match
-// the original response line by line. Field values are stored unparsed.
+// Types for the head (start line and headers) of an HTTP request or response. Header order, name case and duplicates
+// are preserved, because a replayed response must match the original line by line. Header values are stored unparsed.
 
 #include <cstdint>
 #include <iterator>
@@ -16,7 +16,7 @@ namespace oncegate::http {
 /// A view of one field line. Modifying the owning Fields object invalidates it.
 struct FieldView {
     std::string_view name;
-    std::string_view value;  ///< the received bytes, including obs-text, without surrounding white space
+    std::string_view value;  ///< the value as received, including non-ASCII bytes, without surrounding white space
 
     friend bool operator==(const FieldView&, const FieldView&) = default;
 };
@@ -61,22 +61,22 @@ class Fields {
         text_.reserve(bytes);
     }
 
-    /// Appends a line without removing existing lines of the same name. The arguments must not point into this object.
+    /// Appends a header and keeps any existing headers of the same name. The arguments must not point into this object.
     void add(std::string_view name, std::string_view value);
 
-    /// Replaces all lines called `name` with a single line at the end. The arguments must not point into this object.
+    /// Removes all headers called `name` and appends one with `value`. The arguments must not point into this object.
     void set(std::string_view name, std::string_view value);
 
-    /// Removes all lines called `name` and returns the number removed.
+    /// Removes all headers called `name` and returns the number removed.
     std::size_t remove(std::string_view name);
 
-    /// Removes all lines for which `predicate(FieldView)` is true and returns the number removed.
+    /// Removes all headers for which `predicate(FieldView)` is true and returns the number removed.
     template <class Predicate>
     std::size_t remove_if(Predicate predicate) {
         return std::erase_if(lines_, [&](const Line& line) { return predicate(view(line)); });
     }
 
-    /// Returns the value of the first line called `name`, or nullopt.
+    /// Returns the value of the first header called `name`, or nullopt if there is no such header.
     std::optional<std::string_view> find(std::string_view name) const {
         return may_contain(name) ? search(name) : std::nullopt;
     }
@@ -97,7 +97,7 @@ class Fields {
     const_iterator begin() const { return const_iterator(this, 0); }
     const_iterator end() const { return const_iterator(this, lines_.size()); }
 
-    /// Compares the lines in order, byte for byte.
+    /// Returns true if both lists have the same headers in the same order. Names and values are compared byte for byte.
     friend bool operator==(const Fields& a, const Fields& b);
 
  private:
@@ -109,7 +109,7 @@ class Fields {
         const char* name = text_.data() + line.offset;
         return {{name, line.name_bytes}, {name + line.name_bytes, line.value_bytes}};
     }
-    /// Hashes a name to one bit, ignoring case.
+    /// Returns the bit that represents a header name in the Bloom filter `name_bits_`. The name's case is ignored.
     static constexpr std::uint64_t name_bit(std::string_view name) {
         return 1ULL << (name.empty() ? 0 : (name.size() * 5 + (static_cast<unsigned char>(name.back()) & 31U)) % 64);
     }
@@ -118,14 +118,16 @@ class Fields {
 
     std::string text_;
     std::vector<Line> lines_;
-    std::uint64_t name_bits_ = 0;  ///< A Bloom filter of the names, because most lookups are for absent fields.
+    /// A Bloom filter of the header names. Most lookups are for absent headers, and the filter lets them skip the
+    /// search.
+    std::uint64_t name_bits_ = 0;
 };
 
 enum class HttpVersion : std::uint8_t { http10, http11 };
 
 struct RequestHead {
     std::string method;
-    std::string target;  ///< byte for byte as received
+    std::string target;  ///< the request target (usually the path and query), exactly as received
     HttpVersion version = HttpVersion::http11;
     Fields fields;
 };
@@ -143,7 +145,7 @@ ResponseHead response_head(int status, Fields fields = {});
 /// Indicates whether the server may have processed a request that received no complete response.
 enum class SendState : std::uint8_t {
     not_sent,  ///< The server cannot have received the request.
-    refused,   ///< The protocol guarantees that the server did not process it (RFC 9113, section 8.7).
+    refused,   ///< The server rejected the request and guarantees that it was not processed (RFC 9113, section 8.7).
     maybe_processed,
 };
 

@@ -8,7 +8,8 @@
 namespace oncegate::http {
 
 /// Returns the Retry-After delay (RFC 9110, section 10.2.3), capped at 24 hours. Returns zero if the header is missing
-/// or invalid. Dates also yield zero, because they depend on the server's clock.
+/// or invalid. Also returns zero if the header contains a date instead of a number of seconds, because the sender's
+/// clock may differ from the local clock.
 std::chrono::seconds retry_after(const Fields& fields);
 
 }  // namespace oncegate::http

@@ -32,7 +32,8 @@ class SpanContext {
     std::string_view trace() const { return part(0, trace_digits); }
     std::string_view span() const { return part(trace_digits, span_digits); }
 
-    /// Derives a child span by replacing the last byte of the span ID with `number`. Parent span IDs end in 00.
+    /// Returns the context of a child span, whose ID is this span's ID with the last byte replaced by `number`. The
+    /// proxy generates parent span IDs that end in a zero byte, so any non-zero `number` gives a distinct ID.
     SpanContext child(unsigned char number) const {
         SpanContext result = *this;
         result.digits_[all_digits - 2] = base::hex_digit(number / 16U);

@@ -1,12 +1,13 @@
 #include "http/status.hpp"
 
 #include <boost/beast/http/status.hpp>
-#include <ostream>  // The Beast header needs it but does not include it.
+#include <ostream>  // Boost.Beast's status.hpp uses <ostream> without including it.
 
 namespace oncegate::http {
 
 std::string_view reason_phrase(int status) {
-    // Beast's table predates RFC 9110, varies between versions and includes unregistered codes.
+    // Override some of Boost.Beast's reason phrases, because its table predates RFC 9110, varies between Boost versions
+    // and includes unregistered status codes.
     switch (status) {
         case 103: return "Early Hints";
         case 413: return "Content Too Large";

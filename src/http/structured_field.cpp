@@ -120,7 +120,7 @@ std::optional<std::string_view> Parser::key() {
 std::optional<BareItem> Parser::number() {
     const bool negative = consume('-');
     if (!base::is_digit(peek())) return fail("expected a digit");
-    std::int64_t value = 0;  // The 15-digit limit prevents overflow.
+    std::int64_t value = 0;  // This cannot overflow, because the loop below accepts at most 15 digits.
     std::size_t digits = 0;
     for (; base::is_digit(peek()); ++offset_, ++digits) {
         if (digits == 15) return fail("an integer must have at most 15 digits");

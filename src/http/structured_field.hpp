@@ -17,10 +17,10 @@ struct Token {
     friend bool operator==(const Token&, const Token&) = default;
 };
 struct Bytes {
-    std::string data;  ///< decoded
+    std::string data;  ///< the bytes after base64 decoding
     friend bool operator==(const Bytes&, const Bytes&) = default;
 };
-/// A decimal as its exact value in thousandths: |value| < 10^15.
+/// A decimal number, stored exactly as a count of thousandths (1.5 is 1500). The count has at most 15 digits.
 struct Decimal {
     std::int64_t thousandths = 0;
     friend bool operator==(const Decimal&, const Decimal&) = default;
@@ -35,7 +35,8 @@ struct DisplayString {
 };
 
 using BareItem = std::variant<std::int64_t, Decimal, std::string, Token, Bytes, bool, Date, DisplayString>;
-/// Parameters in order. A repeated key has the position of its first occurrence and the value of its last.
+/// The parameters of a Structured Field Item, in input order. If a name is repeated, the later value overwrites the
+/// earlier one in its original position.
 using Parameters = std::vector<std::pair<std::string, BareItem>>;
 
 struct Item {

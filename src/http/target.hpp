@@ -1,5 +1,5 @@
 #pragma once
-// Methods and request targets.
+// Helpers for inspecting the method and the target (URL) of an HTTP request.
 
 #include <array>
 #include <optional>
@@ -13,23 +13,26 @@ namespace oncegate::http {
 inline constexpr std::array<std::string_view, 9> common_methods{"GET",    "POST",    "HEAD",  "PUT",    "PATCH",
                                                                 "DELETE", "OPTIONS", "TRACE", "CONNECT"};
 
-/// Returns the method in `known` that differs from `method` only in case, or an empty view if there is none or `method`
-/// itself is known. Methods are case-sensitive (RFC 9110, section 9.1), but many servers treat `patch` as PATCH, which
-/// would bypass a policy.
+/// Returns the method in `known` that differs from `method` only in case, such as PATCH for `patch`. Returns an empty
+/// view if there is no such method or if `method` itself is in `known`.
+///
+/// Methods are case-sensitive (RFC 9110, section 9.1), so a `patch` request would bypass an idempotency policy for
+/// PATCH, although many upstream servers would execute it as PATCH.
 std::string_view find_miscased_method(std::string_view method, std::span<const std::string> known);
 
 /// Returns the authority of an absolute http or https URI, or nullopt for any other target.
 std::optional<std::string_view> target_authority(std::string_view target);
 
-/// Returns the authority of an absolute target, or else the Host field, or else an empty view (RFC 9112,
-/// section 3.2.2).
+/// Returns the host and optional port that the request is addressed to. They come from the request target if it is an
+/// absolute URL, and otherwise from the Host header (RFC 9112, section 3.2.2). Returns an empty view if neither has a
+/// host.
 std::string_view effective_host(const RequestHead& head);
 
 struct TargetParts {
     std::string_view path;
     std::string_view query;  ///< includes the leading '?'; empty if the target has no query
 };
-/// Splits a target without decoding it.
+/// Splits a request target into its path and query, without decoding percent escapes.
 TargetParts split_target(std::string_view target);
 
 }  // namespace oncegate::http

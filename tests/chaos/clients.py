@@ -9,9 +9,13 @@ from harness.waiting import DEFAULT_TIMEOUT
 from history import digest
 
 MIN_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS = 0.01, 0.2  # The delay doubles after each attempt.
-MAX_ATTEMPTS = 12  # The attempts span more than one lease. Clients.finish() retries unresolved keys.
+# The attempts per request during the run. Together they last longer than a lease. Clients.finish() later retries the
+# requests that still have no final response.
+MAX_ATTEMPTS = 12
 TIMEOUT_SECONDS = 1.2
-FINAL_TIMEOUT_SECONDS = 5  # A timeout in the final requests violates a rule, so a busy machine must not cause one.
+# The timeout for the requests in Clients.finish(). It is long because a timeout there fails the run, and a busy machine
+# must not cause that.
+FINAL_TIMEOUT_SECONDS = 5
 INLINE_BYTES = 256 << 10  # A larger response is streamed, so its headers cannot show whether it was recorded.
 
 

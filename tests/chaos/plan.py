@@ -141,5 +141,7 @@ def affected_component(kind):
     if kind in PROXY_FAULTS:
         return "proxy"
     if kind in SQLITE_FAULTS:
-        return "proxy"  # A paused proxy may hold the SQLite write lock, so these faults must not overlap.
+        # SQLite faults count as proxy faults so that the two kinds are never scheduled together. A paused proxy may
+        # hold the SQLite write lock.
+        return "proxy"
     return kind.partition(" ")[0] if kind in LINK_FAULTS else "database"

@@ -76,7 +76,8 @@ def run_plan(plan, path, environment=None, until=None):
 
     If `until` is given, the run continues until `until(events)` is true, for at most MAX_RUN_SECONDS."""
     history = histories.History(path)
-    # The grace period covers the longest backoff between store retries plus the store timeout.
+    # `grace` is how many seconds beyond its lease a key may stay in flight before rules.py reports a violation. It
+    # covers the longest backoff between store retries plus the store timeout.
     grace = 5.0 if plan.faults() else 1.0
     cluster = Cluster(plan, history, environment)
     try:

@@ -122,7 +122,7 @@ class RunnableCommands(OnPostgres, SystemCase):
 
 class Sql(OnPostgres, SystemCase):
     def test_documented_transactions_commit_the_response(self):
-        """The role has only the privileges that the guide grants."""
+        """Runs the guide's SQL examples as a database role that has only the privileges that the guide grants."""
         database = self.store_url().rpartition("/")[2]
         app = self.upstream()
         instance = self.proxy(self.config(app, {"preset": "brandur"}))

@@ -165,7 +165,8 @@ class SchemaNames(unittest.TestCase):
         return store_schema(ManifestSet(objects))
 
     def test_names_are_stable(self):
-        # A release whose schema changes loses its records and executes retries again.
+        # The chart derives the PostgreSQL schema name from the namespace and the Helm release. If the derivation
+        # changed, an upgraded release would no longer find its records and would execute retried requests again.
         for namespace, release, expected in (
                 ("team-a", "oncegate", "team_a__oncegate"), ("team-b", "oncegate", "team_b__oncegate"),
                 ("team-b", "refunds", "team_b__refunds"), ("a--b", "c", "a__b__c"), ("pgx", "a", "pgx__a"),
@@ -276,7 +277,8 @@ class Releases(unittest.TestCase):
         self.assertEqual(cluster.get(self.namespace, "deployments"), [])
 
     def check_switch_to_autoscaling(self, apply_mode):
-        # The counts exceed minReplicas so that the autoscaler cannot hide a reset by scaling up again.
+        # An upgrade must not reset the replica count. The test uses a count above minReplicas, because otherwise the
+        # autoscaler would restore the count and hide the reset.
         install(self.namespace, apply_mode, "--set=autoscaling.enabled=false,replicas=5")
         for _ in range(2):
             install(self.namespace, apply_mode)

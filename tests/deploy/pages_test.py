@@ -15,7 +15,8 @@ from harness.postgres import shared_postgres
 from harness.proxy import binary
 from harness.waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
 
-# These headers depend on the time or on the number of digits in a port.
+# Headers to ignore when comparing output. Date depends on the time, and Content-Length depends on the number of digits
+# in a port number in the body.
 VARIABLE_HEADERS = re.compile(r"^(Date|Content-Length): .*\n", re.M)
 
 

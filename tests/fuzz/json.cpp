@@ -63,7 +63,8 @@ void fuzz::run(std::string_view input) {
     const auto first = take_until(input, '\x1E');
     const auto second = take_until(input, '\x1E');
     const auto digest = json_digest(first);
-    // A leading huge exponent forces the second parsing pass, which must not affect the rest of the document.
+    // A number with a huge exponent makes json_digest() parse the document a second time. Put such a number before the
+    // input, exclude it from the digest, and check that the digest is the same as with an ordinary number.
     const auto digest_with_prefix = [&](std::string number) {
         return json_digest(number.insert(0, "[").append(",").append(first).append("]"), {"/0"});
     };

@@ -1,4 +1,5 @@
-// SingleFlight elects one leader for each key and notifies the followers when the leader's state changes.
+// Tests SingleFlight, which coordinates concurrent requests with the same key in one process. The first request is the
+// leader. Its duplicates are followers, which are notified when the leader's state changes.
 
 #include "idempotency/single_flight.hpp"
 
@@ -86,7 +87,8 @@ TEST_CASE("only duplicates that reserved a waiting slot count towards the limit 
     CHECK(registry.follower(1).reserve(2));
     CHECK_FALSE(registry.follower(1).reserve(1));
     leader.finish(nullptr);
-    CHECK(second.reserve(0));  // The limit does not apply to a follower that was already notified.
+    // The leader has finished, so `second` need not wait, and reserve() succeeds even with a limit of 0 waiters.
+    CHECK(second.reserve(0));
 }
 
 TEST_CASE("a waiting duplicate receives the record that the first request completed", "[R59]") {

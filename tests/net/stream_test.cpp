@@ -187,7 +187,8 @@ TEST_CASE("a read times out only after a concurrent write stops making progress"
     pair.remote.shrink_receive_buffer();  // The socket must not become writable again within the timeout.
     const std::string text = large_payload();
     bool finished = false;
-    pair.local.stream().deadline(1s);  // The peer reads for more than twice this time.
+    // The peer keeps reading for more than two seconds, which is well beyond this timeout.
+    pair.local.stream().deadline(1s);
     asio::co_spawn(io, write_text(pair.local.stream(), text), [&](std::exception_ptr, const IoResult& written) {
         CHECK(written.error == asio::error::timed_out);
         finished = true;
@@ -211,7 +212,7 @@ TEST_CASE("cancel fails a pending read with operation_aborted instead of timed_o
     asio::io_context io;
     ConnectedPair pair(io);
     pair.local.stream().deadline(10s);
-    // The read starts between the two posted handlers.
+    // Posting twice delays cancel() until the read below has started.
     asio::post(io, [&] { asio::post(io, [&] { pair.local.stream().cancel(); }); });
     std::string text;
     CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::operation_aborted);

@@ -161,7 +161,8 @@ TEST_CASE("a failed cleanup of expired records does not mark the store as unreac
 TEST_CASE("the timeout applies to both queued and running operations", "[R70]") {
     MemoryDatabase database;
     store::BatcherLimits limits;
-    limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
+    // Short enough to wait for, but long enough for the claims that must succeed to finish on a busy machine.
+    limits.operation_timeout = 1s;
     Client client(database, limits);
     require_claimed(client.claim(make_claim(make_id(1))));
     database.pause();
@@ -221,7 +222,8 @@ TEST_CASE("releasing a key runs after an earlier claim of that key even if the c
 TEST_CASE("timed-out operations free their queue capacity") {
     MemoryDatabase database;
     store::BatcherLimits limits;
-    limits.operation_timeout = 1s;  // The timeout also applies to the claims that must succeed.
+    // Short enough to wait for, but long enough for the claims that must succeed to finish on a busy machine.
+    limits.operation_timeout = 1s;
     limits.queue_operations = 5;
     limits.queue_bytes = 5000;
     Client client(database, limits);

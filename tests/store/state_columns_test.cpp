@@ -71,7 +71,8 @@ TEST_CASE("rescheduling a stored request overwrites its previous delivery state"
     db.client.execute(command);
     CHECK(db.status(1).maybe_executed);
     CHECK(db.status(1).missing_route_count == 9);
-    CHECK(db.status(1).reason == "perhaps executed: 502");  // Version 4 instances depend on the prefix.
+    // Instances built for schema version 4 do not read the `maybe_executed` flag and look for this prefix instead.
+    CHECK(db.status(1).reason == "perhaps executed: 502");
 
     db.client.execute(Reschedule{make_id(1), 0, std::nullopt, "404"});
     CHECK_FALSE(db.status(1).maybe_executed);

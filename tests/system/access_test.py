@@ -376,7 +376,8 @@ class ExternalAuthorization(AccessCase):
 
 
 class SubrequestAuthorization(AccessCase):
-    """A refresh or an outcome probe must not reveal more than the client could fetch with a GET request."""
+    """Tests the GET requests that the proxy sends for a client with `replay.mode: refresh` or `unknown_outcome: ask`.
+    They must not reveal anything that the client is not authorized to fetch directly."""
 
     def setUp(self):
         self.app = self.upstream()
@@ -448,7 +449,8 @@ class SubrequestAuthorization(AccessCase):
                          ("GET", "/receipts/k"))
 
     def test_outcome_probe_strips_auth_headers_of_other_routes(self):
-        """The upstream trusts X-User regardless of the route that the request matched."""
+        """The upstream trusts X-User on every path. The proxy must therefore remove a client's X-User header from the
+        outcome probe, even if the probe URL matches a route that does not use `authorize`."""
         retry = self.make_unknown_outcome("/reports/**")
         self.assertEqual(retry().body, b"receipt")
         self.assertEqual((self.app.requests[-1].method, self.app.requests[-1].all("X-User")), ("GET", []))

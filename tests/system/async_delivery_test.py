@@ -141,7 +141,8 @@ class AsyncDelivery(SystemCase):
         misspelled_config["routes"][0]["name"] = "pya"
         upstream.respond_with(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
-        for attempt in range(1, 13):  # Attempts are about a second apart, so each has its own deadline.
+        # Wait for each attempt separately. They are about a second apart, so one wait for all 12 could time out.
+        for attempt in range(1, 13):
             upstream.wait_for(attempt)
         before = proxy.metric("oncegate_deliveries_total", route="pay", result="rescheduled")
         proxy.reload(misspelled_config)

@@ -97,8 +97,8 @@ class AttemptApi(AttemptApiCase):
         self.assertEqual((record["recovery_point"]["name"], record["attempt"]), ("charged", 2))
 
     def test_checkpoint_prevents_release_after_503(self):
-        """[R62] A step fails after the card was charged. The next attempt, if the policy allows one, receives the
-        checkpoint and the same derived keys."""
+        """[R62] The upstream saves a checkpoint after charging a card and then returns 503. A 503 normally deletes the
+        record, but here the record must remain, so that a later attempt can resume without charging again."""
         for rule, retry_status in (("retry", 201), ("hold", 409)):
             with self.subTest(rule):
                 gate = Gate()
@@ -153,7 +153,8 @@ class AttemptApi(AttemptApiCase):
 
 class InvalidCheckpoints(OnPostgres, AttemptApiCase):
     def test_state_rejected_by_store_returns_400(self):
-        """This is a client error because retrying with the same state cannot succeed."""
+        """PostgreSQL cannot store a checkpoint whose JSON state contains a NUL character. The API reports a client
+        error, because sending the same checkpoint again cannot succeed."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         token = self.interrupted_attempt(proxy, upstream)
         rejected = self.put(proxy, token, "checkpoint", {"name": "x", "state": {"note": "a\u0000b"}})

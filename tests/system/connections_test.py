@@ -177,7 +177,8 @@ class SharedPool(SystemCase):
         self.assertEqual(upstream.requests[-1].body, b"hello")
 
     def test_client_disconnect_frees_upstream_connection(self):
-        """[R64] A half-close after Connection: close is not a disconnect, so that client still gets its response."""
+        """[R64] When a client disconnects, the proxy frees its upstream connection. A client that sends Connection:
+        close and shuts down only its sending side has not disconnected, and still gets its response."""
         upstream, proxy = self.setup_small_pool(2)
         gate = Gate()
         for _ in range(2):

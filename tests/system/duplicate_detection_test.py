@@ -62,7 +62,8 @@ class DuplicateDetection(SystemCase):
         self.assertEqual(self.duplicate_count(proxy), 0)
 
     def test_shadow_mode_adds_suspected_header(self):
-        """The header helps client developers find faulty retries. Only the first use of the second key gets it."""
+        """A request that repeats an earlier one under a new key gets the Idempotency-Suspected response header. A
+        correct retry, which reuses its key, does not."""
         upstream, proxy = self.setup_pair(policy={"suspect_window": "1h", "mode": "shadow"})
         headers = [proxy.post(key, BODY).all("Idempotency-Suspected") for key in ('"1"', '"2"', '"2"')]
         self.assertEqual(headers, [[], ["true"], []])

@@ -173,7 +173,8 @@ class MultipleSources(KeySourceCase):
             ([header, JSON], body, "/pay?key=same"), ([header, FORM], b"key=same", "/pay?key=same")])
 
     def test_first_available_source_takes_precedence(self):
-        """[R7] Later sources are ignored. For example, `id` in the body may be an unrelated order ID."""
+        """[R7] The key comes from the first source in the `any` list that the request contains. Later sources are
+        ignored even if they differ, because a body member such as `id` may be unrelated to the key."""
         upstream, proxy = self.setup_source({"any": ["header:X-Key", "query:key", "json:/id"]})
         header = ("X-Key", "one")
         self.assert_one_record(proxy, upstream, [([header, JSON], BODY, "/pay?key=two"),

@@ -61,7 +61,7 @@ class LargeRecords(SystemCase):
         self.assertEqual(len(upstream.requests), 2)  # The warm-up request and one execution.
 
     def test_response_over_body_limit_is_delivered_but_not_replayable(self):
-        """[R86]"""
+        """[R86] A response over `body_limit` is delivered with bounded memory, and a retry gets `not-replayable`."""
         steps, digest = self.make_response(OVER_LIMIT_SIZE)
         upstream, proxy, baseline = self.start_and_warm_up(steps, record={"body_limit": "8MiB"})
         first, actual = self.fetch(proxy, "huge", OVER_LIMIT_SIZE)

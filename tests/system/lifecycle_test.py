@@ -69,7 +69,7 @@ class Drain(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_waiting_duplicate_gets_409_when_drain_starts(self):
-        """[R59][R148]"""
+        """[R59][R148] On shutdown, a waiting duplicate gets 409 while the original request runs to completion."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"),
                                           server={"timeouts": {"drain": "20s"}, "threads": 1},
@@ -108,7 +108,7 @@ class Drain(SystemCase):
         self.assertEqual(upstream.hits('"late"'), 0)
 
     def test_drain_records_response_for_disconnected_client(self):
-        """[R64]"""
+        """[R64] A response that arrives during shutdown is recorded even if the client has disconnected."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), server={"timeouts": {"drain": "15s"}})
         with proxy.connect() as connection:

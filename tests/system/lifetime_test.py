@@ -32,7 +32,7 @@ class Lifetime(SystemCase):
         wait_until(lambda: proxy.post('"k"', b"other").status == 201, "a different payload is accepted")
 
     def test_after_ttl_reject_returns_412(self):
-        """[R102][R106]"""
+        """[R102][R106] With `after_ttl: reject`, a request with an expired key is rejected regardless of its body."""
         upstream, proxy = self.setup_pair(
             policy={"lease": "1s", "ttl": "1s", "after_ttl": "reject", "tombstone": "1h"})
         proxy.post('"k"', BODY)
@@ -43,7 +43,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_after_ttl_execute_forwards_and_logs_reuse(self):
-        """[R106]"""
+        """[R106] By default, a request with an expired key is forwarded, and the reuse is counted and logged."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s", "tombstone": "1h"})
         proxy.post('"k"', BODY)
         wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires")
@@ -93,7 +93,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_expired_records_are_removed_in_the_background(self):
-        """[R107]"""
+        """[R107] The proxy deletes expired records without any further requests for their keys."""
         _, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
         for number in range(50):
             proxy.post(f'"{number}"', BODY)

@@ -9,7 +9,7 @@ from malformed import CHUNKED, KEY, post
 
 class Limits(SystemCase):
     def test_oversized_head_returns_431(self):
-        """[R131]"""
+        """[R131] A request whose headers exceed the `request_head` limit is rejected and never reaches the upstream."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_head": "8KiB"}})
         many = [("X-Field", "v" * 100)] * 100
         for fields in ([("X-Big", "v" * 9000)], many):
@@ -76,7 +76,7 @@ class Limits(SystemCase):
         self.assertEqual(upstream.requests[0].all("Expect"), [])
 
     def test_stalled_request_times_out_and_is_not_forwarded(self):
-        """[R148]"""
+        """[R148] The proxy closes a connection that stalls before the request is complete and forwards nothing."""
         upstream, proxy = self.setup_pair(
             server={"timeouts": {"head": "300ms", "body_idle": "300ms", "keep_alive": "300ms"}})
         for partial in (b"POST /pay HTT", b"", post(b"Content-Length: 5", body=b"he")):

@@ -290,7 +290,8 @@ class Matrix(SystemCase):
                     self.assertEqual(self.outcome(*row[:2]), row)
 
     def test_expired_keys_match_table(self):
-        """[R102][R105][R106] All keys are created first, so that their TTLs overlap."""
+        """[R102][R105][R106] Checks the "expired" rows of TABLE. The keys of all presets are created first, so that the
+        test waits for expiry only once."""
         self.start()
         keys = {preset: next(self.keys) for preset in PRESETS}
         for preset, key in keys.items():

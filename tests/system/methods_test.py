@@ -31,7 +31,7 @@ class Methods(SystemCase):
                 self.assertEqual(upstream.hits() - before, 2 if method in SAFE else 1)
 
     def test_same_key_with_different_method_is_rejected(self):
-        """[R6][R44]"""
+        """[R6][R44] Reusing a key with another method returns `key-reused` and leaves the original record intact."""
         upstream = self.upstream()
         proxy = self.proxy({**self.config(upstream), "routes": self.routes(["PUT", "DELETE"])})
         first = proxy.request("PUT", "/pay/7", keyed('"k"'), BODY)
@@ -82,7 +82,7 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_keys_are_case_sensitive(self):
-        """[R27]"""
+        """[R27] Keys that differ only in letter case have separate records."""
         upstream, proxy = self.setup_pair()
         self.assertEqual([proxy.post(key, BODY).replayed for key in ('"abc"', '"ABC"', '"abc"')], [False, False, True])
         self.assertEqual(upstream.hits(), 2)
@@ -100,7 +100,7 @@ class Keys(SystemCase):
 
 class Errors(SystemCase):
     def test_errors_are_problem_documents_regardless_of_accept(self):
-        """[R95][R96][R99]"""
+        """[R95][R96][R99] A missing, invalid or reused key returns a problem document even if Accept excludes JSON."""
         _, proxy = self.setup_pair(policy={"key": {"max_length": 10}})
         proxy.post('"k"', BODY)
         for accept in ("text/html", "application/xml;q=1, */*;q=0", "image/*"):
@@ -132,7 +132,7 @@ class EventStreams(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_stream_over_body_limit_is_delivered_but_not_replayable(self):
-        """[R86][R89]"""
+        """[R86][R89] An event stream over `body_limit` is delivered in full, and a retry gets `not-replayable`."""
         chunks = [b"3e8\r\n" + b"x" * 1000 + b"\r\n" for _ in range(100)]
         upstream, proxy = self.setup_pair(
             b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -142,7 +142,7 @@ class EventStreams(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_ordinary_response_is_recorded_before_delivery_ends(self):
-        """[R89]"""
+        """[R89] A retry sent immediately after the client receives the full response gets a replay."""
         upstream, proxy = self.setup_pair(response_bytes(200, b"x" * 500_000))
         first = proxy.post('"k"', BODY)
         self.assert_replay_of(first, proxy.post('"k"', BODY))

@@ -78,7 +78,7 @@ class AccessLog(SystemCase):
                                "outcome_unknown"])
 
     def test_keys_and_credentials_are_absent_from_logs_and_metrics(self):
-        """[R40]"""
+        """[R40] By default, idempotency keys and bearer tokens do not appear in logs or metrics."""
         upstream, proxy = self.setup_pair(policy={"scope": ["route", "header:Authorization"]})
         credentials = [("Authorization", "Bearer token-2718281828")]
         for body in (b"{}", b"{}", b"other"):
@@ -91,7 +91,7 @@ class AccessLog(SystemCase):
         self.assertNotIn("2718281828", output)
 
     def test_plain_key_logging_can_be_enabled(self):
-        """[R40]"""
+        """[R40] With `log.keys: plain`, the access log contains the idempotency key in plain text."""
         _, proxy = self.setup_pair(log={"keys": "plain"})
         proxy.post(f'"{SECRET}"')
         proxy.access_log(1)
@@ -306,7 +306,8 @@ class AdminAndPolicyPage(SystemCase):
 
 class RecordsByState(OnPostgres, SystemCase):
     def test_unknown_records_are_counted_exactly_in_large_table(self):
-        """A single unknown outcome must trigger the alert. Only one instance exports the counts."""
+        """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert. Of the
+        instances that share a database, only one exports this metric."""
         config = self.config(self.upstream())
         path = os.path.join(self.directory, "migrate.yaml")
         with open(path, "w", encoding="utf-8") as file:

@@ -156,7 +156,8 @@ class ProbeRequests(ProbeCase):
         self.assertEqual(self.probes(upstream)[0].target, PREFIX + "8e03978e-40d5")
 
     def test_key_that_allows_path_traversal_is_not_probed(self):
-        """Some servers decode a path before splitting it. The same key is safe in a query string."""
+        """A key such as `x/../../admin` could send the probe to another path, because some servers decode %2F before
+        routing. The proxy skips the probe if `ask.get` has {key} in its path, but not if {key} is in the query."""
         for key in ('"x/../../admin"', r'"..\\admin"', '"..%2Fadmin"'):
             with self.subTest(key):
                 upstream, proxy = self.setup_unknown_outcome(key)
@@ -181,7 +182,8 @@ class ProbeRequests(ProbeCase):
         self.assertEqual((probe.body, probe.all("Content-Length"), probe.all("Transfer-Encoding")), (b"", [], []))
 
     def test_done_and_not_done_accept_ranges_and_classes(self):
-        """This policy also puts {key} in the query string."""
+        """`ask.done` and `ask.not_done` accept a status range such as 200-202 or a class such as 4xx. The test also
+        covers an `ask.get` URL with {key} in the query string."""
         policy = {"ask": {"get": "/status?of={key}", "done": "200-202", "not_done": "4xx", "not_done_after": "0s"}}
         for status, expected in ((202, (202, None)), (410, (201, None)), (204, (409, "outcome-unknown"))):
             with self.subTest(status):

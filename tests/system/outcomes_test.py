@@ -35,7 +35,7 @@ BROKEN_RESPONSES = {
 @on_both_stores
 class StatusTable(SystemCase):
     def test_recorded_statuses_are_replayed(self):
-        """[R91][R88][R110]"""
+        """[R91][R88][R110] For each status in RECORDED, a retry gets a replay and does not reach the upstream."""
         upstream, proxy = self.setup_pair()
         for status in RECORDED:
             with self.subTest(status):
@@ -84,7 +84,7 @@ class StatusTable(SystemCase):
 @on_both_stores
 class FailedAttempts(SystemCase):
     def test_refused_connection_releases_key(self):
-        """[R61][R93]"""
+        """[R61][R93] After the upstream refuses the connection, the client can use the key for a new request."""
         port = free_port()
         upstream, proxy = self.setup_pair(upstreams={"app": {"servers": [f"http://127.0.0.1:{port}"]}})
         self.assert_problem(proxy.post('"k"'), "upstream-unreachable")
@@ -94,7 +94,7 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.requests[0].all("Idempotency-Attempt"), [])
 
     def test_connect_timeout_releases_key(self):
-        """[R61]"""
+        """[R61] After a connect timeout, the key is released, so a retry attempts to connect to the upstream again."""
         blackhole = self.blackhole_listener()
         proxy = self.proxy(self.config(blackhole, upstreams={"app": {"timeouts": {"connect": "200ms"}}}))
         for _ in range(2):
@@ -111,7 +111,7 @@ class FailedAttempts(SystemCase):
                 self.assertEqual(upstream.hits(f'"k{number}"'), 1)
 
     def test_request_is_not_resent_when_pooled_connection_closes(self):
-        """[R60]"""
+        """[R60] The proxy does not resend a keyed request if a pooled connection closes before the response."""
         upstream, proxy = self.setup_pair()
         with proxy.connect() as connection:
             connection.request("POST", "/pay", keyed('"warm"'), b"{}")
@@ -120,7 +120,7 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_response_timeout_makes_outcome_unknown(self):
-        """[R62]"""
+        """[R62] After an upstream response timeout, a retry gets `outcome-unknown` and is not forwarded."""
         upstream, proxy = self.setup_pair(Gate(), upstreams={"app": {"timeouts": {"response": "300ms"}}})
         self.assert_problem(proxy.post('"k"'), "upstream-timeout")
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")
@@ -167,7 +167,8 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_free_status_after_takeover_keeps_outcome_unknown(self):
-        """[R62] The first attempt may have been executed, so the record and its fingerprint must remain."""
+        """[R62] A 429 normally releases the key. Here it follows an interrupted attempt that may have been executed, so
+        the record must remain, and reusing the key with a different body is still rejected."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
         upstream.respond_once(response_bytes(429, b"later"))
@@ -191,14 +192,15 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_rejected_request_leaves_no_record(self):
-        """[R93]"""
+        """[R93] After a request is rejected for an oversized body, the client can use its key for a new request."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "1KiB"}})
         self.assert_problem(proxy.post('"k"', b"x" * 2000), "body-too-large")
         self.assertFalse(proxy.post('"k"').replayed)
         self.assertEqual(upstream.hits(), 1)
 
     def test_should_retry_headers_are_false_on_replay(self):
-        """[R146] Further retries would only return the same recorded error."""
+        """[R146] A replay sets the upstream's x-should-retry and Stripe-Should-Retry headers to false, because further
+        retries would only return the same recorded error."""
         _, proxy = self.setup_pair(response_bytes(500, b"",
                                                   [("x-should-retry", "true"), ("Stripe-Should-Retry", "true")]))
         first, replay = proxy.post('"k"'), proxy.post('"k"')

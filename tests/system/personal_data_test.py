@@ -71,7 +71,7 @@ class PersonalData(SystemCase):
         self.assertEqual(proxy.post('"jon.doe@example.com"', BODY).status, 201)
 
     def test_body_part_of_compound_key_is_checked(self):
-        """[R8]"""
+        """[R8] `reject_personal_data` rejects a compound key if the part read from the body is an email address."""
         upstream, proxy = self.setup_pair(policy={
             "key": {"from": {"all": ["header:X-Shop", "json:/customer"]}, "syntax": "bare",
                     "reject_personal_data": True}})

@@ -23,7 +23,7 @@ class Recording(SystemCase):
                 self.assertEqual((replay.all("Set-Cookie"), replay.get("X-Kept")), ([], "1"))
 
     def test_no_store_is_ignored_unless_respect_no_store_is_set(self):
-        """[R83]"""
+        """[R83] `Cache-Control: no-store` prevents the replay of a response only if `respect_no_store` is set."""
         response = response_bytes(201, b"ok", [("Cache-Control", "private, no-store")])
         _, proxy = self.setup_pair(response)
         self.assert_replay_of(proxy.post('"k"'), proxy.post('"k"'))
@@ -57,7 +57,7 @@ class Recording(SystemCase):
                 self.assertEqual(second.all("Idempotency-Outcome"), [])
 
     def test_outcome_header_is_removed_and_ignored_by_default(self):
-        """[R91]"""
+        """[R91] By default, the upstream's `Idempotency-Outcome: free` is removed and does not release the key."""
         _, proxy = self.setup_pair(response_bytes(201, b"ok", [("Idempotency-Outcome", "free")]))
         first = proxy.post('"k"')
         self.assertEqual(first.all("Idempotency-Outcome"), [])
@@ -66,7 +66,7 @@ class Recording(SystemCase):
 
 class Replaying(SystemCase):
     def test_replay_marker_can_be_renamed_or_disabled(self):
-        """[R81]"""
+        """[R81] `replay.marker` names the header that marks a replay, and an empty value omits the header."""
         _, proxy = self.setup_pair(policy={"replay": {"marker": "X-Replayed"}})
         first, replay = proxy.post('"k"'), proxy.post('"k"')
         self.assertEqual((first.all("X-Replayed"), replay.all("X-Replayed")), ([], ["true"]))
@@ -84,7 +84,7 @@ class Replaying(SystemCase):
             self.assertEqual(proxy.post('"k"').get("Date") == OLD_DATE, is_original, choice)
 
     def test_documentation_url_is_used_in_problem_type_and_link(self):
-        """[R95][R96]"""
+        """[R95][R96] An error response uses the configured `documentation` URL in its problem type and Link header."""
         url = "https://docs.example.com/idempotency"
         _, proxy = self.setup_pair(policy={"documentation": url})
         rejected = proxy.request("POST", "/pay", (), b"{}")
@@ -100,7 +100,8 @@ class Presets(SystemCase):
         return self.setup_pair(policy={"preset": name, "key": None, "lease": None, "ttl": None, **overrides})
 
     def test_stripe_v1(self):
-        """Keys are unquoted, a mismatch returns 400, and 409 releases the key. A 500 or a lost response is recorded."""
+        """The preset accepts unquoted keys and returns 400 if a key is reused with a different body. An upstream 409
+        releases the key. An upstream 500 is replayed, as is the proxy's 502 after an upstream disconnect."""
         upstream, proxy = self.preset("stripe-v1")
         upstream.respond_once(response_bytes(500, b"oops"))
         self.assert_replay_of(proxy.post("key-500"), proxy.post("key-500"))

@@ -92,7 +92,7 @@ class Password(AuthCase):
         report(self, seconds_to_first_success=round(seconds, 3))
 
     def test_wrong_or_missing_password_is_reported_without_leaking_it(self):
-        """[R70]"""
+        """[R70] A wrong or missing PostgreSQL password causes an error message that does not reveal the password."""
         name = self.new_store("127.0.0.1").partition("@")[2]
         for url in (f"postgresql://app:{NEW_PASSWORD}@{name}", f"postgresql://app@{name}"):
             output = self.connection_error(url)
@@ -100,7 +100,7 @@ class Password(AuthCase):
             self.assertNotIn(NEW_PASSWORD, output)
 
     def test_reload_reads_new_password_from_url_file(self):
-        """[R70]"""
+        """[R70] A reload applies a new password from `url_file` but fails if the URL names a different database."""
         path = os.path.join(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
         with open(path, "w", encoding="ascii") as file:
@@ -154,7 +154,7 @@ class Tls(AuthCase):
         return self.new_store(host, sslmode="verify-full", sslrootcert=(authority or self.authority).certificate)
 
     def test_verify_full_connects_and_reconnects(self):
-        """[R70]"""
+        """[R70] With `sslmode=verify-full`, the proxy connects over TLS and reconnects after losing its sessions."""
         upstream, proxy = self.serve(self.verify_full_url("localhost"))
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
         encrypted = ("SELECT bool_and(ssl), count(*) > 0 FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) "
@@ -169,18 +169,18 @@ class Tls(AuthCase):
         self.assertRegex(self.connection_error(self.verify_full_url("127.0.0.1")), 'does not match host name')
 
     def test_untrusted_ca_is_rejected(self):
-        """[R70]"""
+        """[R70] With `sslmode=verify-full`, the proxy rejects a PostgreSQL certificate signed by an untrusted CA."""
         url = self.verify_full_url("localhost", CertificateAuthority(self.directory, "other"))
         self.assertIn("certificate verify failed", self.connection_error(url))
 
     def test_verify_full_does_not_fall_back_to_plaintext(self):
-        """[R70]"""
+        """[R70] With `sslmode=verify-full`, the connection fails if PostgreSQL has TLS disabled."""
         self.set_ssl("off")
         self.postgres.allow("host all app all trust")
         self.assertIn("does not support SSL", self.connection_error(self.verify_full_url("localhost")))
 
     def test_sslmode_disable_fails_if_server_requires_tls(self):
-        """[R70]"""
+        """[R70] With `sslmode=disable`, the proxy reports a connection error if PostgreSQL requires TLS."""
         self.assertIn("no encryption", self.connection_error(self.new_store("127.0.0.1", sslmode="disable")))
 
     def test_default_is_to_prefer_tls(self):
@@ -189,7 +189,7 @@ class Tls(AuthCase):
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
 
     def test_required_store_reports_tls_error_and_exits_with_2(self):
-        """[R70]"""
+        """[R70] With `store.required`, the proxy reports a certificate host name mismatch and exits with status 2."""
         path = os.path.join(self.directory, "required.yaml")
         with open(path, "w", encoding="ascii") as file:
             file.write("server: { listeners: [{ bind: 127.0.0.1:0 }] }\nadmin: { bind: 127.0.0.1:0 }\n"

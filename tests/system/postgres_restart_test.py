@@ -90,7 +90,7 @@ class UnderLoad(SystemCase):
         load.verify(self)
 
     def test_recovers_after_repeated_session_termination(self):
-        """[R70]"""
+        """[R70] The proxy recovers when its PostgreSQL sessions are terminated repeatedly under load."""
         upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             for _ in range(10):

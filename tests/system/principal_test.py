@@ -93,7 +93,7 @@ class Tokens(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_missing_subject_is_rejected_unless_optional(self):
-        """[R37]"""
+        """[R37] A request without a JWT subject gets `principal-missing` unless the subject is optional."""
         upstream, proxy = self.start()
         self.assert_problem(proxy.post('"k"', BODY), "principal-missing")
         self.assert_problem(proxy.post('"k"', BODY, fields=bearer(self.issuer.token(role="clerk"))),
@@ -162,7 +162,8 @@ class SignedRequests(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_authorization_header_scope_treats_new_signature_as_new_client(self):
-        """[R149] This is a documented limitation of the scope `header:Authorization`."""
+        """[R149] With the scope `header:Authorization`, a retry that is signed again has a different header value, so
+        it is executed again. This limitation is documented."""
         _, upstream, proxy = self.start(["route", "header:Authorization"])
         for number in (1, 2):
             self.assertFalse(proxy.post('"k"', BODY, fields=signed_request("AKIAONE", number)).replayed)

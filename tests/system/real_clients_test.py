@@ -44,7 +44,7 @@ def stripe(proxy, *calls, retries=0):
 @on_both_stores
 class RealClients(SystemCase):
     def test_curl_quoted_and_bare_keys_are_equivalent(self):
-        """[R29][R30][R74]"""
+        """[R29][R30][R74] A retry sent with curl gets a replay whether or not the key is quoted."""
         upstream, proxy = self.setup_pair()
         key = "8e03978e-40d5-43e8-bc93-6894a57f9324"
         first = curl(proxy, f'"{key}"')
@@ -77,7 +77,7 @@ class RealClients(SystemCase):
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
     def test_node_fetch_gets_replay_and_mismatch_error(self):
-        """[R74][R41]"""
+        """[R74][R41] A Node.js fetch client gets a replay for a retry and 422 for key reuse with a different body."""
         upstream, proxy = self.setup_pair()
         first = fetch(proxy, "fetch-key-1")
         self.assertEqual((first["status"], first["body"]), (201, '{"id":"pay_1"}'))
@@ -114,7 +114,7 @@ class Stripe(SystemCase):
         return config
 
     def test_calls_with_same_key_return_same_payment_intent(self):
-        """[R45][R141]"""
+        """[R45][R141] Two Stripe SDK calls with the same key return the same payment intent, which is created once."""
         upstream, proxy = self.stripe_pair()
         first, replay, other = stripe(proxy, (100, "order-1"), (100, "order-1"), (100, None))
         self.assertEqual(first, {"resolved": True, "id": "pi_1", "status": 200, "replayed": None})
@@ -157,7 +157,7 @@ class Stripe(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_concurrent_calls_share_response_when_duplicates_wait(self):
-        """[R145]"""
+        """[R145] With `in_flight.action: wait`, concurrent Stripe SDK calls with the same key share one response."""
         upstream, proxy = self.stripe_pair({"in_flight": {"action": "wait", "wait": "15s"}})
         command = ["node", os.path.join(NODE, "stripe_client.mjs"), str(proxy.port), '[{"amount":100,"key":"both"}]']
         processes = [subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for _ in range(2)]

@@ -133,7 +133,8 @@ class OperatorActions(RecordsCase):
         self.assertEqual(proxy.keys("show", *selector).returncode, 1)
 
     def test_record_can_be_correlated_with_logs_after_crash(self):
-        """[R67][R40] A killed proxy logs nothing, but the record has the trace ID, and `key_hash` survives restarts."""
+        """[R67][R40] A proxy that is killed during a request writes no access log entry for it. The operator can still
+        trace the request through the record's trace ID and its `key_hash`, which is the same after a restart."""
         upstream, proxy = self.setup_pair(Gate(), policy={"lease": "1s"})
         trace = "4bf92f3577b34da6a3ce929d0e0e4736"
         with proxy.connect() as client:
@@ -156,7 +157,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual(proxy.keys("show", name).returncode, 1)
 
     def test_in_flight_record_cannot_be_changed_or_erased(self):
-        """[R67]"""
+        """[R67] The admin API does not release, resolve, redeliver or erase a record whose request is in flight."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"))
         with proxy.connect() as client:
@@ -187,7 +188,7 @@ class OperatorActions(RecordsCase):
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
 
     def test_erase_by_scope_keeps_records_of_other_clients(self):
-        """[R67]"""
+        """[R67] `keys erase --scope` deletes all records of the specified client and no others."""
         upstream, proxy = self.setup_pair(policy=SCOPED)
         for number in range(25):
             proxy.post(f'"k{number}"', BODY, fields=as_client("a"))

@@ -64,7 +64,7 @@ class SuccessfulRefresh(RefreshCase):
         self.assertEqual(sorted(outcomes), ["forwarded", "refreshed", "refreshed"])
 
     def test_refresh_does_not_overwrite_recorded_response(self):
-        """[R74]"""
+        """[R74] After a successful refresh, a later failed refresh still returns the originally recorded response."""
         upstream, proxy, first = self.create_resource()
         upstream.respond_once(current())
         self.assert_marked(proxy.post('"k"', BODY), refreshed=True)
@@ -74,7 +74,7 @@ class SuccessfulRefresh(RefreshCase):
 
 class Fallback(RefreshCase):
     def test_failed_get_falls_back_to_recorded_response(self):
-        """[R74]"""
+        """[R74] A retry gets the recorded response if the refresh request fails or returns an unusable status."""
         upstream, proxy, first = self.create_resource(upstreams={"app": {"timeouts": {"response": "1500ms"}}})
         failures = {"404": (current(status=404),), "403": (current(status=403),), "500": (current(status=500),),
                     "304": (current(status=304),),
@@ -101,7 +101,7 @@ class Fallback(RefreshCase):
                 self.assertEqual(upstream.hits(), 1)
 
     def test_response_without_location_is_not_refreshed(self):
-        """[R74]"""
+        """[R74] A recorded response without a Location header is replayed without a refresh request."""
         upstream, proxy, first = self.create_resource(response_bytes(201, b"created"))
         response = proxy.post('"k"', BODY)
         self.assertEqual((response.status, response.body, response.replayed), (201, b"created", True))
@@ -109,7 +109,7 @@ class Fallback(RefreshCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_errors_and_redirects_are_not_refreshed(self):
-        """[R74][R88]"""
+        """[R74][R88] A recorded error or redirect is replayed without a refresh request."""
         for status in (303, 302, 400, 422, 500):
             with self.subTest(status):
                 upstream, proxy, first = self.create_resource(created(status=status))
@@ -121,7 +121,8 @@ class Fallback(RefreshCase):
 
 class RefreshRequest(RefreshCase):
     def test_location_is_resolved_against_request_target(self):
-        """See RFC 3986, section 5."""
+        """The proxy resolves the recorded Location header against the request URL (RFC 3986, section 5) to find the
+        resource to fetch. The client receives the header unchanged."""
         for location, target in (("/orders/7?full=1", "/orders/7?full=1"), ("http://api.example.com/pay/7", "/pay/7"),
                                  ("//API.example.com/pay/7#part", "/pay/7"), ("pay/7", "/pay/7"),
                                  ("./a%2Fb", "/a%2Fb")):
@@ -153,7 +154,7 @@ class RefreshRequest(RefreshCase):
             self.assertEqual(self.get_requests(upstream)[0].all(name), [], name)
 
     def test_fingerprint_mismatch_is_rejected_without_get(self):
-        """[R41]"""
+        """[R41] Reusing a key with a different body returns `key-reused` and does not trigger a refresh request."""
         upstream, proxy, _ = self.create_resource()
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         self.assertEqual(upstream.hits(), 1)

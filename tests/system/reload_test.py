@@ -32,7 +32,8 @@ def read_der(path):
 
 class Reload(SystemCase):
     def test_request_started_before_reload_does_not_update_health_gauge(self):
-        """If such a request fails, it must not mark the server as down or recreate the series of a removed server."""
+        """A request starts before a reload and fails after it. The failure must not mark the upstream server as down in
+        the metrics, or bring back the metric of a server that the reload removed."""
         for change, keep_server in (("timeout changed", True), ("server removed", False)):
             with self.subTest(change):
                 gate = Gate()

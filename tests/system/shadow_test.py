@@ -91,7 +91,7 @@ class ShadowOutcomes(ShadowCase):
             self.assert_counted(proxy, in_flight=1)
 
     def test_retry_after_unknown_outcome_is_forwarded(self):
-        """[R62]"""
+        """[R62] In shadow mode, a retry after an unknown outcome is forwarded and counted as `outcome_unknown`."""
         upstream, proxy = self.shadow()
         upstream.respond_once(CLOSE)
         self.assertEqual(proxy.post('"k"', BODY).status, 502)
@@ -100,7 +100,7 @@ class ShadowOutcomes(ShadowCase):
         self.assert_counted(proxy, outcome_unknown=1)
 
     def test_no_probe_or_refresh_requests_are_sent(self):
-        """[R62]"""
+        """[R62] In shadow mode, the proxy sends no outcome probes or refresh requests even if they are configured."""
         policy = {"unknown_outcome": "ask", "ask": {"get": "/payments/by-key/{key}"}, "replay": {"mode": "refresh"}}
         upstream, proxy = self.shadow(response_bytes(201, b"created", [("Location", "/pay/7")]), policy=policy)
         upstream.respond_once(CLOSE)
@@ -132,7 +132,7 @@ class ShadowOutcomes(ShadowCase):
             self.assertIn("x-checksum", repr(request.trailers).lower())
 
     def test_retry_after_oversized_response_is_forwarded(self):
-        """[R86]"""
+        """[R86] In shadow mode, a retry after an oversized response is forwarded and counted as `not_replayable`."""
         upstream, proxy = self.shadow(response_bytes(201, b"x" * 2000), policy={"record": {"body_limit": "1KiB"}})
         for _ in range(2):
             self.assert_forwarded(proxy.post('"k"', BODY), b"x" * 2000)
@@ -154,7 +154,7 @@ class ShadowOutcomes(ShadowCase):
 
 class ShadowRejections(ShadowCase):
     def test_missing_and_invalid_keys_are_forwarded_unchanged(self):
-        """[R4]"""
+        """[R4] In shadow mode, requests with missing or invalid keys are counted, logged and forwarded unchanged."""
         upstream, proxy = self.shadow(policy={"key": {"syntax": "string", "max_length": 10}})
         cases = [([], "key_missing"), ([("Idempotency-Key", "bare")], "key_invalid"),
                  ([("Idempotency-Key", '"12345678901"')], "key_invalid"),
@@ -168,7 +168,7 @@ class ShadowRejections(ShadowCase):
         self.assert_logged(proxy, *[kind for _, kind in cases for _ in range(2)])
 
     def test_request_without_principal_is_forwarded(self):
-        """[R37]"""
+        """[R37] In shadow mode, a request without the scope header is forwarded and counted as `principal_missing`."""
         upstream, proxy = self.shadow(policy={"scope": ["route", "header:Authorization"]})
         for _ in range(2):
             self.assert_forwarded(proxy.post('"k"', BODY))

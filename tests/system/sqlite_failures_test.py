@@ -130,7 +130,8 @@ class FullDisk(SqliteCase):
         raise AssertionError("the disk did not become full")
 
     def test_full_disk_rejects_claims_and_recovers(self):
-        """[R57][R70][R72] Replays keep working. A pending response is delivered, and recorded once space is freed."""
+        """[R57][R70][R72] While the disk is full, new keys get 503 but recorded responses are still replayed. A request
+        that was already forwarded gets its response, which is recorded once space is freed."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"before"', BODY)
         gate = Gate()
@@ -180,7 +181,7 @@ class CrashRecovery(SqliteCase):
         return upstream, proxy, first
 
     def test_earlier_records_survive_corrupt_wal_tail(self):
-        """[R57]"""
+        """[R57] If the end of the SQLite write-ahead log is corrupt, earlier responses are replayed after a restart."""
         rng = random.Random(7)
         for corruption in ("truncated", "overwritten", "trailing garbage"):
             with self.subTest(corruption):

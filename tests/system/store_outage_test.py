@@ -116,7 +116,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_records_survive_store_crash(self):
-        """[R57]"""
+        """[R57] Responses delivered before a PostgreSQL crash are replayed after the store and the proxy restart."""
         upstream, proxy = self.setup_pair()
         first = {number: proxy.post(f'"{number}"', BODY) for number in range(20)}
         self.postgres.crash()
@@ -128,7 +128,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 20)
 
     def test_reconnects_after_sessions_are_terminated(self):
-        """[R70][R72]"""
+        """[R70][R72] After losing its PostgreSQL sessions, the proxy reconnects and replays recorded responses."""
         upstream, proxy = self.setup_pair()
         database = self.store_url().rpartition("/")[2]
         for number in range(5):
@@ -177,7 +177,7 @@ class BlockedWrites(OutageCase):
         self.assertGreater(proxy.metric("oncegate_unrecorded_total", route="pay"), 0)
 
     def test_claim_survives_outage_shorter_than_lease(self):
-        """[R66][R72]"""
+        """[R66][R72] A request in flight during a store outage shorter than its lease completes and is recorded."""
         gate = Gate()
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT, policy={"lease": "20s"})
         upstream.respond_once(gate, response_bytes(201, b"done"))

@@ -82,7 +82,7 @@ class Streaming(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_truncated_response_never_appears_complete(self):
-        """[R147]"""
+        """[R147] If the upstream disconnects during the response body, the client gets a transfer error or a 502."""
         upstream, proxy = self.setup_pair()
         for end in (CLOSE, RESET):
             for head in (b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n",
@@ -92,7 +92,9 @@ class Streaming(SystemCase):
                     connection.send(request_bytes("GET", "/cut"))
                     try:
                         response = connection.receive()
-                        self.assert_problem(response, "upstream-failed")  # The reset can discard the unread head.
+                        # A TCP reset can discard the upstream's response head before the proxy reads it. The client
+                        # then gets a complete error response instead of a truncated one.
+                        self.assert_problem(response, "upstream-failed")
                     except (ProtocolError, ConnectionResetError):
                         pass
 

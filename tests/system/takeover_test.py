@@ -1,4 +1,5 @@
-"""Tests for takeovers and for responses that arrive after the lease has expired."""
+"""Tests takeovers, in which a retry claims the key of an attempt whose outcome is unknown, and upstream responses that
+arrive after the lease has expired."""
 
 import re
 import unittest
@@ -14,7 +15,8 @@ BODY = b'{"amount":100}'
 
 class SuspendedOwner(OnPostgres, SystemCase):
     def test_late_response_completes_unknown_record(self):
-        """[R68] The lease expires while the owner is suspended."""
+        """[R68] The proxy that forwarded the request is suspended until its lease expires and the outcome becomes
+        unknown. When it resumes, it must still record the upstream's response."""
         gate = Gate()
         upstream = self.upstream(gate, response_bytes(201, b"late"))
         config = self.config(upstream, {"lease": "1s"})
@@ -34,7 +36,8 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_late_response_is_recorded_after_inconclusive_probe(self):
-        """[R68] Another instance sends the outcome probe while the owner is suspended."""
+        """[R68] While the proxy that forwarded the request is suspended, a second proxy queries the upstream for the
+        outcome and gets 500. When the first proxy resumes, it must still record the upstream's response."""
         gate = Gate()
         upstream = self.upstream(response_bytes(500))
         upstream.respond_once(gate, response_bytes(201, b"late"))
@@ -80,7 +83,7 @@ class SuspendedOwner(OnPostgres, SystemCase):
 @on_both_stores
 class Takeover(SystemCase):
     def test_only_one_concurrent_retry_takes_over(self):
-        """[R56][R63]"""
+        """[R56][R63] With `unknown_outcome: retry`, exactly one of 50 concurrent retries is forwarded as attempt 2."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"second"), policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)

@@ -62,7 +62,7 @@ class TlsClients(TlsCase):
         self.assertIn("proto=https", request.get("Forwarded"))
 
     def test_problem_type_uses_https(self):
-        """[R95]"""
+        """[R95] The problem type URL uses the https scheme when the client connects over TLS."""
         _, _, port = self.tls_pair()
         problem = json.loads(self.curl(port, "-X", "POST", "--data", "{}", path="/pay"))
         self.assertEqual(problem["type"], f"https://127.0.0.1:{port}/.well-known/idempotency#key-missing")
@@ -110,7 +110,8 @@ class TlsClients(TlsCase):
                         try:
                             tls_socket.unwrap()
                         except OSError:
-                            pass  # The alert has been sent, and the reply is not needed.
+                            # unwrap() has sent close_notify. The test does not wait for the proxy's reply.
+                            pass
                     tls_socket.close()
         upstream.respond_with(response_bytes(200, b"still here"))
         self.assertEqual(self.curl(port), b"still here")

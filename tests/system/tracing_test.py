@@ -143,7 +143,8 @@ class StoreTimings(TracingCase):
 
 class Sampling(TracingCase):
     def test_caller_sampling_flag_overrides_sample_rate(self):
-        """An unsampled traceparent is forwarded unchanged. At rate 0, a generated one is marked as unsampled."""
+        """With `tracing.sample: 0`, spans are exported only if the caller's traceparent header has the sampled flag.
+        Other requests reach the upstream with an unsampled traceparent: the caller's own, or a generated one."""
         collector = self.collector()
         upstream, proxy = self.setup_traced(collector, sample=0)
         proxy.request("GET", "/plain", traced(FIRST, "00"))

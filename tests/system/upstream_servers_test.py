@@ -36,7 +36,7 @@ class NodeUpstream(SystemCase):
             self.assertEqual(connection.request("GET", "/connections").body, b"1")
 
     def test_early_hints_and_trailers(self):
-        """[R124][R78]"""
+        """[R124][R78] The proxy forwards 103 Early Hints responses and trailers from the upstream to the client."""
         with self.oncegate.connect() as connection:
             with_hints = connection.request("GET", "/hints")
             self.assertEqual([head.status for head in with_hints.interim], [103])

@@ -70,7 +70,7 @@ class WebhookCase(SystemCase):
 
 class AllSenders(WebhookCase):
     def test_duplicate_delivery_is_replayed(self):
-        """[R8][R109][R110][R111] The duplicate gets the original 200 response, not a 204."""
+        """[R8][R109][R110][R111] A duplicate webhook gets the original 200 response and is not forwarded."""
         upstream, proxy = self.receiver()
         for sender, messages in self.senders():
             with self.subTest(sender):
@@ -92,7 +92,7 @@ class AllSenders(WebhookCase):
                 self.assertEqual(upstream.requests[-1].body, body)
 
     def test_each_event_executes_once_in_any_order(self):
-        """[R34][R110]"""
+        """[R34][R110] Each event reaches the upstream once in any delivery order, and duplicates get a replay."""
         for order in ORDERS:
             upstream, proxy = self.receiver()
             for sender, messages in self.senders():
@@ -128,7 +128,7 @@ class AllSenders(WebhookCase):
                 self.assertEqual(upstream.hits() - before, 1)
 
     def test_redelivery_after_failure_is_executed(self):
-        """[R92][R109]"""
+        """[R92][R109] After a webhook delivery fails, the redelivery is forwarded and its response is recorded."""
         failures = {"500": (response_bytes(500, b"bug"),), "503": (response_bytes(503, b"down"),),
                     "404": (response_bytes(404, b"no"),), "410": (response_bytes(410, b"gone"),),
                     "502": (response_bytes(502, b"gateway"),), "connection closed": (CLOSE,)}
@@ -232,7 +232,8 @@ class SenderSpecific(WebhookCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_stripe_event_with_changed_amount_is_rejected(self):
-        """[R41][R50] Only ignored members may differ. The error mentions the body without quoting it."""
+        """[R41][R50] An event with a known ID but a different amount is rejected. The error says that the body differs
+        but does not reveal the amount."""
         upstream, proxy = self.receiver()
         message = load_messages("stripe")["A1"]
         self.deliver(proxy, message)

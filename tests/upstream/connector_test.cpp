@@ -131,7 +131,8 @@ TEST_CASE("an unresponsive address uses only part of the timeout and is tried la
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", silent.port());
     FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
     Connector connector(io.get_executor(), options_with_dns(dns));
-    // The second address is tried only if the process is scheduled during the second half of the timeout.
+    // The unresponsive first address uses half of the timeout. The timeout is long so that the other half is enough to
+    // try the second address, even on a busy machine.
     const auto stream = run(io, connector.connect(named_endpoint(silent.port()), 2s));
     REQUIRE(stream.has_value());
     CHECK((*stream)->peer_address() == "127.0.0.2");

@@ -146,7 +146,8 @@ TEST_CASE("failed health checks mark a server down, and 2xx or 3xx responses mar
     asio::io_context io;
     HealthEndpoint endpoint(failure.raw_response);
     Checker checker(io, {loopback_endpoint(endpoint.port())});
-    // The interval is also the timeout of a check, and a timeout would replace the expected reason.
+    // A health check times out after one interval. If the server is meant to respond, use a long interval, so that a
+    // busy machine does not report a timeout instead of the failure under test.
     if (*failure.raw_response != '\0') {
         checker.options.interval = 2s;
         checker.options.unhealthy_after = 1;
@@ -158,7 +159,8 @@ TEST_CASE("failed health checks mark a server down, and 2xx or 3xx responses mar
     CHECK(checker.events[0].reason == failure.reason);
 
     endpoint.set_response(healthy_status == 204 ? "HTTP/1.1 204 No Content\r\n\r\n" : make_response(healthy_status));
-    // A timeout only delays recovery, so this part can use the short interval.
+    // Test recovery with a new checker that has the short default interval. If a check times out here, the server is
+    // merely marked as up a little later.
     checker.stop();
     Checker recovery(io, {loopback_endpoint(endpoint.port())});
     recovery.options.health = checker.options.health;

@@ -16,7 +16,7 @@ admin:
 
 store:
   url_file: /run/secrets/oncegate/store-url
-  # Warning: any other deployment that uses this schema in the same database shares the keys.
+  # Warning: deployments that use the same schema in the same database can replay each other's responses.
   schema: oncegate
 
 upstreams:

@@ -47,9 +47,9 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             if (!is_number || query.limit == 0 || query.limit > page_max)
                 return problem(400, "The limit parameter must be an integer from 1 to 1000.");
         } else {
-            return problem(
-                400,
-                "The query has an unknown parameter. The valid parameters are 'state', 'route', 'limit' and 'cursor'.");
+            return problem(400,
+                           "The query has an unknown parameter. The valid parameters are \"state\", \"route\", "
+                           "\"limit\" and \"cursor\".");
         }
     }
     return query;

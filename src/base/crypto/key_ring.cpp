@@ -89,7 +89,8 @@ Result<std::shared_ptr<const KeyRing>, Error> KeyRing::parse(std::string_view te
     return std::shared_ptr<const KeyRing>(std::move(ring));
 }
 
-/// Parses one line and adds its key. Errors quote only a validated key ID, because any other text may be key material.
+/// Parses one KEYID:BASE64 line of the key file and adds the key to the ring. Error messages include the key ID only
+/// after it has been validated, and nothing else from the line, because any other text could be the secret key.
 Result<void, Error> KeyRing::add_line(std::string_view line) {
     const auto colon = line.find(':');
     if (colon == std::string_view::npos) return Error{"must be KEYID:BASE64"};

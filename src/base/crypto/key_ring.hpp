@@ -22,7 +22,8 @@ bool is_key_id(std::string_view id);
 /// A named 256-bit key. The key material is wiped on destruction.
 struct EncryptionKey {
     static constexpr std::size_t size = 32;
-    /// A key check value. It is stored with each ciphertext to detect that a key ID was reused for a different key.
+    /// A short checksum of the encryption key. It is stored with each ciphertext, so that decryption can detect that
+    /// the same key ID now refers to a different key.
     using Check = std::array<std::uint8_t, 4>;
 
     EncryptionKey(std::string name, const std::array<std::uint8_t, size>& secret);
@@ -62,7 +63,8 @@ class CurrentKeys {
  public:
     CurrentKeys() : keys_(std::make_shared<const KeyRing>()) {}
 
-    /// Returns a counter that replace() increments. It takes no lock, so callers can check it before every operation.
+    /// Returns a counter that increases whenever the key ring is replaced. Reading the counter takes no lock, so
+    /// callers can check before every operation whether their cached key ring is out of date.
     std::uint64_t version() const { return version_.load(std::memory_order_acquire); }
     std::shared_ptr<const KeyRing> get() const;
     void replace(std::shared_ptr<const KeyRing> keys);

@@ -10,7 +10,7 @@ void check_sha256(int status) {
 }
 
 int init_sha256(EVP_MD_CTX* context) {
-    // Fetching the algorithm takes longer than hashing a short input.
+    // Look up the OpenSSL algorithm only once, because the lookup takes longer than hashing a short input.
     static const EVP_MD* const algorithm = EVP_MD_fetch(nullptr, "SHA256", nullptr);
     return context == nullptr ? 0 : EVP_DigestInit_ex2(context, algorithm, nullptr);
 }

@@ -25,7 +25,8 @@ class Sha256 {
     }
     /// Adds `value` as 8 big-endian bytes.
     void update_uint64(std::uint64_t value);
-    /// Adds the 8-byte length and then the bytes, so that the boundaries between values affect the hash.
+    /// Hashes the length of `bytes` as an 8-byte integer, followed by `bytes`. The length prefix ensures that the
+    /// sequences ("ab", "c") and ("a", "bc") have different hashes.
     void update_prefixed(std::string_view bytes);
     /// Returns the hash of the input so far. The caller may add more input afterwards.
     Digest finish() const;
@@ -35,7 +36,7 @@ class Sha256 {
 
     void flush();
 
-    Context context_{nullptr, &EVP_MD_CTX_free};  ///< null until the buffer overflows
+    Context context_{nullptr, &EVP_MD_CTX_free};  ///< Null until the input no longer fits in `buffer_`.
     std::array<char, 512> buffer_;
     std::size_t size_ = 0;
 };

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t derivation_bytes = 12;  // nonce bytes used for key derivation; the rest is the GCM IV
 
-/// Returns the cached cipher. Fetching it by name takes longer than encrypting a small value.
+/// Returns OpenSSL's AES-256-GCM cipher. It is cached because the lookup takes longer than encrypting a small value.
 const EVP_CIPHER* aes_gcm() {
     static const EVP_CIPHER* const cipher = EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
     return cipher;

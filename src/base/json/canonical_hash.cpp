@@ -32,8 +32,10 @@ void hash_number(Sha256& hash, const Decimal& number) {
     hash.update(number.second_digits);
 }
 
-/// Hashes a value in a prefix-free encoding that starts with a type tag. Stored fingerprints depend on this encoding.
-/// json_depth_max bounds the recursion.
+/// Adds the JSON value at `node` to `hash`. Each value is encoded with a leading type tag, and no value's encoding is a
+/// prefix of another's. The recursion depth is at most json_depth_max.
+///
+/// Do not change the encoding: retries would no longer match the request fingerprints that are already stored.
 void hash_node(Sha256& hash, const JsonDocument& document, Index node, const std::vector<Index>& ignored) {
     if (std::ranges::binary_search(ignored, node)) return hash.update_byte('_');
     switch (document.kind(node)) {

@@ -27,7 +27,7 @@ class JsonDigest {
 
  private:
     const JsonDocument& document_;
-    std::vector<JsonDocument::Index> ignored_;  ///< sorted
+    std::vector<JsonDocument::Index> ignored_;  ///< The nodes to exclude from digests, sorted for binary search.
 };
 
 }  // namespace oncegate::base

@@ -10,7 +10,8 @@ namespace oncegate::base {
 
 namespace {
 
-/// Returns a copy of `json` in which every digit of every exponent is 0. Offsets and syntax errors are preserved.
+/// Returns a copy of `json` in which every digit of every number's exponent is 0, so that Boost.JSON can parse numbers
+/// with very large exponents. The copy has the same byte offsets and the same syntax errors as `json`.
 std::string zero_exponents(std::string_view json) {
     std::string copy(json);
     bool in_string = false;
@@ -27,7 +28,7 @@ std::string zero_exponents(std::string_view json) {
 
 }  // namespace
 
-/// The handler for boost::json::basic_parser. It requires the whole input in one buffer.
+/// Builds a JsonDocument from the callbacks of boost::json::basic_parser. The whole input must be in one buffer.
 class JsonDocument::Builder {
  public:
     using ErrorCode = boost::system::error_code;
@@ -36,7 +37,8 @@ class JsonDocument::Builder {
     static constexpr std::size_t max_key_size = json_bytes_max;
     static constexpr std::size_t max_string_size = json_bytes_max;
 
-    /// The parser reads `input`. The text of each number is taken from the same offset in `original`.
+    /// `input` is the text being parsed: either `original` or a copy of it made by zero_exponents(). The builder copies
+    /// each number from `original`, so the document always contains the real exponents.
     Builder(std::string_view input, std::string_view original) : input_(input), original_(original) {
         document.characters_.reserve(input.size());
     }
@@ -70,7 +72,7 @@ class JsonDocument::Builder {
         return true;
     }
 
-    /// Adds a node whose text is everything appended since the previous node.
+    /// Adds a node to the document. The node's text is everything appended to `characters_` since the previous node.
     bool add(Kind kind) {
         const auto text_end = static_cast<std::uint32_t>(document.characters_.size());
         document.nodes_.push_back({next_index() + 1, text_begin_, text_end - text_begin_, kind});
@@ -126,7 +128,9 @@ std::optional<JsonDocument> JsonDocument::read(std::string_view text) {
         return std::move(parser.handler().document);
     };
     auto document = parse(text);
-    // Boost.JSON rejects exponents beyond 32 bits, but they are valid and stored fingerprints depend on them.
+    // Boost.JSON rejects exponents that do not fit in 32 bits, although they are valid JSON. Parse again with the
+    // exponents masked, because rejecting such a body would change its fingerprint and break matching with stored
+    // records.
     if (error == boost::json::error::exponent_overflow) return parse(zero_exponents(text));
     return document;
 }

@@ -11,7 +11,9 @@
 
 namespace oncegate::base {
 
-/// Limits that bound the time and stack space used for one document. Changing them changes stored fingerprints.
+/// Limits on nesting depth and size, which bound the stack space and time needed to parse a document. A request body
+/// that exceeds a limit is fingerprinted as raw bytes, so changing a limit can make a retry differ from its stored
+/// fingerprint.
 inline constexpr std::size_t json_depth_max = 128;
 inline constexpr std::size_t json_bytes_max = 1U << 20;
 

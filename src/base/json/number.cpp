@@ -33,8 +33,9 @@ void subtract(std::string& digits, std::uint64_t amount) {
     digits.erase(0, std::min(digits.find_first_not_of('0'), digits.size() - 1));
 }
 
-/// Returns `exponent + shift` in decimal. `exponent` is source text of any length, such as "", "5", "-007" or "+12".
-/// The magnitude of `shift` is bounded by the length of the document.
+/// Returns `exponent + shift` as a decimal string. `exponent` is the text after the "e" of a JSON number, such as "",
+/// "5", "-007" or "+12", and can be of any length. `shift` is the number of places by which the decimal point moved, so
+/// its magnitude cannot exceed the length of the document.
 std::string shift_exponent(std::string_view exponent, std::int64_t shift) {
     const bool negative = exponent.starts_with('-');
     if (negative || exponent.starts_with('+')) exponent.remove_prefix(1);

@@ -11,7 +11,7 @@ namespace oncegate::base {
 /// equal if and only if their signs, concatenated digits and exponents are equal.
 struct Decimal {
     enum class Sign : std::uint8_t { negative, zero, positive };
-    Sign sign = Sign::zero;          ///< For zero, all other members are empty.
+    Sign sign = Sign::zero;          ///< If the number is zero, all other members are empty.
     std::string_view first_digits;   ///< significant digits before the decimal point in the source text
     std::string_view second_digits;  ///< significant digits after the decimal point in the source text
     std::string exponent;            ///< power of ten of the first digit, in decimal without leading zeros

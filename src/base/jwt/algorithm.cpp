@@ -59,7 +59,7 @@ std::string der_signature(const JwtAlgorithm& algorithm, std::string_view raw) {
     std::unique_ptr<BIGNUM, SignatureDeleter> r(read_scalar(0));
     std::unique_ptr<BIGNUM, SignatureDeleter> s(read_scalar(algorithm.scalar_bytes));
     if (!signature || !r || !s || ECDSA_SIG_set0(signature.get(), r.get(), s.get()) != 1) return {};
-    static_cast<void>(r.release());  // the signature owns both now
+    static_cast<void>(r.release());  // ECDSA_SIG_set0() transferred ownership of `r` and `s` to `signature`.
     static_cast<void>(s.release());
     unsigned char* der = nullptr;
     const int size = i2d_ECDSA_SIG(signature.get(), &der);
@@ -76,7 +76,7 @@ bool use_pss(EVP_PKEY_CTX* context) {
 bool verify_public(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                    std::string_view signature) {
     const std::unique_ptr<EVP_MD_CTX, SignatureDeleter> context(EVP_MD_CTX_new());
-    EVP_PKEY_CTX* parameters = nullptr;  // owned by the context
+    EVP_PKEY_CTX* parameters = nullptr;  // `context` owns this object and frees it.
     if (!context || EVP_DigestVerifyInit_ex(context.get(), &parameters, algorithm.digest, nullptr, nullptr,
                                             key.key.get(), nullptr) != 1)
         return false;

@@ -42,7 +42,7 @@ struct KeyDeleter {
 template <class T>
 using Owned = std::unique_ptr<T, KeyDeleter>;
 
-/// Decodes a base64url member. Returns nullopt if the member is missing or malformed.
+/// Decodes the base64url string in member `name` of a JSON Web Key. Returns nullopt if it is missing or malformed.
 std::optional<std::string> decode_member(const json::object& jwk, std::string_view name) {
     const auto text = string_member(jwk, name);
     if (!text) return std::nullopt;
@@ -167,7 +167,8 @@ Result<std::vector<TokenKey>, Error> parse_jwks(std::string_view text) {
         } else if (jwk.get_object().contains("d")) {
             return token_key.error();
         } else if (!first_error) {
-            first_error = token_key.error();  // An unusable key does not invalidate the set (RFC 7517, section 5).
+            // Skip the unusable key (RFC 7517, section 5). Its error is reported only if no key is usable.
+            first_error = token_key.error();
         }
     }
     if (keys.empty() && first_error) return *first_error;

@@ -19,15 +19,15 @@ struct PublicKeyDeleter {
 };
 using PublicKey = std::unique_ptr<EVP_PKEY, PublicKeyDeleter>;
 
-/// A verification key. Its type restricts the algorithms, so a public key is never used as an HMAC secret (RFC 8725,
-/// section 3.1).
+/// A key that verifies JWT signatures. The key's type determines which algorithms it can be used with, so an attacker
+/// cannot have a public key treated as an HMAC secret (RFC 8725, section 3.1).
 struct TokenKey {
     enum class Type : std::uint8_t { rsa, p256, p384, p521, ed25519, secret };
     Type type = Type::rsa;
-    std::string kid;     ///< A key with an empty ID is tried for every token.
-    std::string alg;     ///< the only permitted algorithm, or empty for no restriction
-    PublicKey key;       ///< null for a secret
-    std::string secret;  ///< set only for Type::secret
+    std::string kid;     ///< The key ID. If it is empty, the key is tried regardless of the token's `kid`.
+    std::string alg;     ///< The only algorithm that this key may be used with, or empty for no restriction.
+    PublicKey key;       ///< The public key, or null if `type` is Type::secret.
+    std::string secret;  ///< The HMAC secret. Set only if `type` is Type::secret.
 };
 
 /// Parses the contents of a key file and returns at least one key. Errors never contain key material. In a JWK Set,

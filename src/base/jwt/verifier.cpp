@@ -24,7 +24,7 @@ struct TokenParts {
     std::string_view header;
     std::string_view payload;
     std::string_view signature;
-    std::string_view signing_input;  ///< header and payload with the dot between them
+    std::string_view signing_input;  ///< The signed part of the token: "HEADER.PAYLOAD".
 };
 
 std::optional<TokenParts> split(std::string_view token) {
@@ -53,7 +53,8 @@ Result<void, Error> check_signature(const json::object& header, const TokenParts
     const auto alg = string_member(header, "alg");
     const auto kid = string_member(header, "kid");
     if (!alg || (header.contains("kid") && !kid)) return Error{malformed_token};
-    // No extensions are supported, so a token with critical extensions must be rejected (RFC 7515, section 4.1.11).
+    // The `crit` header parameter lists JWS extensions that the verifier is required to understand. This verifier
+    // supports no extensions, so it must reject the token (RFC 7515, section 4.1.11).
     if (header.contains("crit")) return Error{"The token requires an unsupported extension"};
     const auto* algorithm = find_jwt_algorithm(*alg);
     if (algorithm == nullptr || !is_allowed(rules.algorithms, *alg)) return Error{algorithm_not_allowed};

@@ -16,7 +16,8 @@ constexpr bool is_digit(char c) { return c >= '0' && c <= '9'; }
 
 constexpr bool is_alpha(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
-/// Compares two strings of equal length, ignoring case. A separate function keeps iequals() small enough to inline.
+/// Compares two strings of equal length, ignoring case. This loop is kept out of iequals() so that iequals() is small
+/// enough to be inlined.
 [[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {
     return a == b || std::equal(a.begin(), a.end(), b.begin(), [](char x, char y) { return lower(x) == lower(y); });
 }

@@ -13,7 +13,8 @@ enum class Base64 : bool {
     url,       ///< URL-safe and unpadded. The decoder accepts only the canonical form (RFC 7515, section 2).
 };
 
-/// Returns the decoded bytes, or the offset of the error. White space and partial padding are errors.
+/// Decodes base64 `text`. On failure, returns the offset in `text` at which decoding failed. White space and incomplete
+/// padding are invalid.
 Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alphabet = Base64::standard);
 /// Encodes `bytes` without line breaks.
 std::string encode_base64(std::string_view bytes, Base64 alphabet = Base64::standard);

@@ -1,6 +1,6 @@
 #pragma once
-// Appends JSON values directly to a string. Log lines and spans are produced for every request, so they avoid the cost
-// of building a document.
+// Appends JSON values directly to a string, which is cheaper than building and serialising a JSON document. These
+// functions are used for log lines and trace spans, which are produced for every request.
 
 #include <cstdint>
 #include <string>

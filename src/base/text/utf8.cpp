@@ -27,7 +27,8 @@ std::size_t utf8_sequence_length(std::string_view text) {
     return length;
 }
 
-/// Returns the length of the ASCII prefix, rounded down to a multiple of eight. This is the fast path for most input.
+/// Returns the number of leading ASCII bytes in `text`, rounded down to a multiple of eight. Most input is ASCII, so
+/// checking eight bytes at a time speeds up UTF-8 validation.
 std::size_t ascii_prefix_length(std::string_view text) {
     constexpr std::uint64_t high_bits = 0x8080'8080'8080'8080;
     std::size_t length = 0;

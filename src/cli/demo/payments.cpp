@@ -60,7 +60,8 @@ std::optional<std::string_view> parameter(std::string_view pairs, std::string_vi
     return std::nullopt;
 }
 
-/// Reads a JSON object or a form. Invalid input gives an object that lacks the required members.
+/// Parses the body of a payment request, which is a JSON object or a URL-encoded form. If the body is invalid, the
+/// returned object lacks the required members, so the caller's validation rejects it.
 json::object parse_order(const http::RequestHead& head, std::string_view body) {
     if (base::to_lower(head.fields.find("Content-Type").value_or("")).starts_with("application/json")) {
         boost::system::error_code error;
@@ -130,7 +131,7 @@ DemoResponse DemoPayments::create_payment(const http::RequestHead& head, std::st
     json::object payment{{"id", id}, {"amount", amount}, {"currency", order["currency"]}, {"execution", execution}};
     auto out = demo_response(201, payment);
     out.head.fields.add("Location", fmt::format("{}/{}", payments_path, id));
-    // Two fields with the same name show that a replay does not merge them.
+    // The demo sends two Set-Cookie headers to show that the proxy keeps them separate when it replays the response.
     out.head.fields.add("Set-Cookie", fmt::format("last_payment={}; Path=/; HttpOnly", id));
     out.head.fields.add("Set-Cookie", fmt::format("execution={}; Path=/", execution));
     payments_.push_back(std::move(payment));

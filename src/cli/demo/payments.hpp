@@ -20,7 +20,8 @@ struct DemoResponse {
     std::chrono::milliseconds delay{0};  ///< time to wait before responding
 };
 
-/// An in-memory payments service. It retains only recent payments and keys, but counts all of them. Not thread-safe.
+/// An in-memory mock of a payments service. It keeps only the most recent payments and idempotency keys, but its totals
+/// include the discarded ones. Not thread-safe.
 class DemoPayments {
  public:
     /// Handles one complete request. `unix_seconds` is the current time, for the Date header.
@@ -41,7 +42,7 @@ class DemoPayments {
     DemoResponse list_payments() const;
     DemoResponse counts() const;
 
-    /// Counts one operation and returns its number.
+    /// Counts the request as one execution for `GET /count`, and returns the new total number of executions.
     std::uint64_t execute(const http::RequestHead& head);
 
     std::uint64_t executions_ = 0;

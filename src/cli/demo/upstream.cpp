@@ -21,7 +21,8 @@ class DemoServer final : public codec::RequestHandler {
         co_await connection.close();
     }
 
-    /// The keep-alive timeout exceeds the proxy's default idle timeout, so that the proxy closes first.
+    /// Returns the demo server's limits. Its keep-alive timeout is longer than the proxy's default idle timeout, so
+    /// that the proxy does not reuse a connection just as the demo server closes it.
     codec::ServerLimits limits() const override { return {64U << 10, timeout, timeout, timeout}; }
 
     Task<void> handle(codec::ServerStream& stream) override {

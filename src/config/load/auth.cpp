@@ -35,7 +35,8 @@ std::vector<std::string> string_list(const Node& node, Diagnostics& errors, cons
     return out;
 }
 
-/// Checks a header that `authorize.forward` copies from the service's response to the request.
+/// Returns an error if the header `name` is not allowed in `authorize.forward`, the list of headers that are copied
+/// from the authorization service's response to the upstream request.
 Result<void, Error> check_forwarded_header(std::string_view name) {
     if (http::known_field(name).is(FieldTrait::framing) || base::to_lower(name).starts_with("content-")) {
         return Error{"cannot be forwarded because it describes the body of the authorization response"};
@@ -43,7 +44,8 @@ Result<void, Error> check_forwarded_header(std::string_view name) {
     return check_request_edit(name);
 }
 
-/// Checks a client header that `authorize.headers` sends to the service.
+/// Returns an error if the header `name` is not allowed in `authorize.headers`, the list of client headers that are
+/// sent to the authorization service.
 Result<void, Error> check_subrequest_header(std::string_view name) {
     const auto known = http::known_field(name);
     if (known.is(FieldTrait::framing)) return Error{"cannot be sent because authorization requests have no body"};
@@ -67,8 +69,9 @@ std::vector<std::string> read_header_list(const Node& node, Diagnostics& errors,
     return names;
 }
 
-/// Returns the index of the upstream whose only server matches `url`, so that its TLS and pool settings are reused.
-/// Otherwise adds an implicit upstream, appending apostrophes to its name until the name is unique.
+/// Returns the index of the upstream through which to reach the authorization service at `url`. If an existing upstream
+/// has that service as its only server, it is reused with its TLS and pool settings. Otherwise a new upstream named
+/// "authorize ORIGIN" is added, with apostrophes appended if that name is taken.
 std::size_t find_or_add_upstream(const ServiceUrl& url, milliseconds timeout, std::vector<Upstream>& upstreams) {
     const auto scheme = url.server.is_https() ? "https://" : "http://";
     std::string implicit_name = fmt::format("authorize {}{}", scheme, url.server.authority);
@@ -114,8 +117,9 @@ std::optional<std::string> algorithm(const Node& node, Diagnostics& errors) {
                          fmt::to_string(fmt::join(supported, ", ")));
 }
 
-/// Rejects scope and fingerprint headers that `authorize.forward` overwrites. The scope and fingerprint use the
-/// client's unverified value, so a client could forge the header to access another client's records.
+/// Reports an error if the policy's scope or fingerprint uses a header that is also listed in `authorize.forward`. The
+/// policy would read the value that the client sent, not the value from the authorization service, so a client could
+/// forge the header to access another client's records.
 void check_overridden_headers(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors) {
     if (!route.authorize) return;
     const auto overridden = [&](const std::string& name) { return contains_header(route.authorize->forward, name); };

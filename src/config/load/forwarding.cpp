@@ -18,7 +18,8 @@ namespace {
 using http::FieldId;
 using http::FieldTrait;
 
-/// Rejects the headers that the proxy manages in both directions.
+/// Returns an error if `name` is a message framing or hop-by-hop header. The proxy generates these headers itself, so a
+/// route cannot modify them in requests or responses.
 Result<void, Error> check_end_to_end(std::string_view name) {
     const auto known = http::known_field(name);
     if (known.is(FieldTrait::framing)) return Error{"cannot be modified because the proxy controls message framing"};
@@ -38,8 +39,8 @@ bool is_nginx_name(std::string_view text) {
                        [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
 }
 
-/// Detects an nginx variable. Because `$` can be a currency sign, only well-known variable names are matched, unless
-/// the variable is the entire value.
+/// Returns true if a configured value appears to contain an nginx variable. A value that consists only of `$name`
+/// always counts. Within longer text only well-known variable names count, because `$` could be a currency sign.
 bool contains_nginx_variable(std::string_view value) {
     constexpr std::array<std::string_view, 14> prefixes{"host",    "http_",  "remote_", "scheme",    "request",
                                                         "server_", "proxy_", "ssl_",    "upstream_", "arg_",
@@ -67,7 +68,8 @@ bool contains_envoy_variable(std::string_view value) {
     return false;
 }
 
-/// Detects a variable copied from an nginx, Envoy or HAProxy configuration, which would be sent literally.
+/// Returns true if `value` appears to contain a variable copied from an nginx, Envoy or HAProxy configuration. Oncegate
+/// does not expand such variables, so it would send their names as literal text.
 bool contains_variable(std::string_view value) {
     return contains_nginx_variable(value) || contains_envoy_variable(value) ||
            value.find("%[") != std::string_view::npos;
@@ -85,7 +87,8 @@ bool is_field_value(std::string_view value) {
 constexpr const char* variables_unsupported =
     "appears to contain an nginx, Envoy or HAProxy variable, which is not supported";
 
-/// Returns a hint about X-Forwarded-For if the value contains a variable for the client address.
+/// Returns a suffix for the error about an unsupported variable. If `value` refers to the client's address (as in
+/// nginx's `$remote_addr`), the suffix points out X-Forwarded-For. Otherwise it is empty.
 std::string client_hint(std::string_view value) {
     const bool is_client_address =
         value.find("remote_addr") != std::string_view::npos || value.find("forwarded_for") != std::string_view::npos ||
@@ -95,7 +98,8 @@ std::string client_hint(std::string_view value) {
 
 constexpr std::string_view empty_block = "must not be empty; add an entry or remove the key";
 
-/// Reads `set` and `remove` for one direction. Each header name must pass `check` and can appear only once.
+/// Reads the `set` and `remove` settings that modify either the request headers or the response headers of a route.
+/// Reports a header name that `check` rejects or that appears more than once.
 http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void, Error> (*check)(std::string_view)) {
     std::set<std::string> seen;
     const auto accept = [&](const std::string& name, SourceLocation location, const std::string& path) {
@@ -168,7 +172,7 @@ void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
             host.kind = kind;
             return;
         }
-        // A misspelled keyword would otherwise be sent to the upstream as a host name.
+        // Reject likely misspellings of `preserve` and `upstream`, which would otherwise be sent as the Host header.
         if (edit_distance(base::to_lower(*value), keyword) <= 1) {
             return errors.add(node, "unknown value '{}'; did you mean '{}'?", *value, keyword);
         }
@@ -188,8 +192,8 @@ void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
 
 bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::find(names, "*") != names.end(); }
 
-/// Rejects `*` if credentials are allowed, because browsers do not treat it as a wildcard in requests with credentials
-/// (Fetch standard, "CORS check").
+/// Rejects `*` in the CORS settings if `allow_credentials` is true, because browsers do not treat `*` as a wildcard in
+/// requests with credentials (Fetch standard, "CORS check").
 void check_credentials(const Node& node, const Cors& cors, Diagnostics& errors) {
     if (!cors.allow_credentials) return;
     if (has_wildcard(cors.allow_origins)) {
@@ -253,7 +257,7 @@ void load_forwarding(Section& section, Route& route, Diagnostics& errors) {
     if (const Node* headers = section.optional("headers")) load_headers(*headers, route, errors);
     if (const Node* upgrade = section.optional("upgrade")) {
         route.upgrade = flag(*upgrade, errors).value_or(false);
-        // The proxy does not inspect tunnelled bytes, so it cannot apply a policy to them.
+        // After a protocol upgrade the proxy only relays bytes, so it cannot enforce an idempotency policy.
         if (route.upgrade && has_active_policy(route)) {
             errors.add(
                 *upgrade,

@@ -13,7 +13,8 @@ void load_forwarding(Section& section, Route& route, Diagnostics& errors);
 /// Fails if the configuration is not allowed to set or remove this request header.
 Result<void, Error> check_request_edit(std::string_view name);
 
-/// Returns the key source of the route's policy that reads this header, or null.
+/// Returns the entry of the route's `key.from` setting that reads the idempotency key from the header `name`, or null
+/// if there is no such entry.
 const core::KeyLocation* find_key_header(const Route& route, std::string_view name);
 
 /// Returns true for GET, HEAD, OPTIONS and TRACE (RFC 9110, section 9.2.1).

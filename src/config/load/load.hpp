@@ -28,8 +28,11 @@ LoadResult load_file(const std::string& path, const Environment& environment);
 /// Loads a configuration from a string. `file_name` is used only in error messages.
 LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment);
 
-/// Returns the file's `admin.bind` or its default, or nullopt if the file is not readable YAML. Other errors are
-/// ignored, so that a bad edit does not fail the health check of a running process.
+/// Returns the `admin.bind` address from the configuration file at `path`, or the default address if it is not set.
+/// Returns nullopt if the file cannot be read or is not valid YAML.
+///
+/// Other configuration errors are ignored, so that `oncegate health` can still check a running process after an
+/// operator has made a mistake elsewhere in the file.
 std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment);
 
 }  // namespace oncegate::config

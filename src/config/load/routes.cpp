@@ -67,7 +67,8 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
     section.finish();
 }
 
-/// Returns the methods that a policy applies to on a route with this match.
+/// Returns the HTTP methods that a route's idempotency policy applies to: the methods in `match` other than safe ones
+/// such as GET, or POST and PATCH if `match` lists no methods.
 std::vector<std::string> enforced_methods(const http::RouteMatch& match) {
     if (match.methods.empty()) return {"POST", "PATCH"};
     std::vector<std::string> methods = match.methods;
@@ -75,7 +76,8 @@ std::vector<std::string> enforced_methods(const http::RouteMatch& match) {
     return methods;
 }
 
-/// Reports a scalar such as `idempotency: money` and suggests the equivalent mapping.
+/// Reports an `idempotency` value that is a plain name instead of a mapping. The error suggests the correct form,
+/// `idempotency: { policy: NAME }` or `idempotency: { preset: NAME }`.
 void reject_bare_policy(const Node& node, const NamedPolicies& policies, Diagnostics& errors) {
     const bool is_named_policy = std::ranges::count(policies, node.text, &NamedPolicies::value_type::first) > 0;
     const std::string key = core::preset(node.text) && !is_named_policy ? "preset" : "policy";

@@ -7,9 +7,11 @@
 namespace oncegate::config {
 
 struct RouteContext {
-    std::vector<Upstream>& upstreams;  ///< An `authorize` URL can add an upstream.
+    std::vector<Upstream>& upstreams;  ///< Loading a route can append an upstream for its `authorize.url`.
     const NamedPolicies& policies;
-    bool allow_client_cert;  ///< False if it is known that no listener requests client certificates.
+    /// Whether `scope` may contain `client_cert`. True if a listener requests client certificates, or if errors in the
+    /// `server` section make that impossible to determine.
+    bool allow_client_cert;
 };
 
 void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors);

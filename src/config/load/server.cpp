@@ -44,15 +44,17 @@ const Choice<base::ClientAuth> client_auth_modes{{{"none", base::ClientAuth::non
                                                   {"optional", base::ClientAuth::optional},
                                                   {"required", base::ClientAuth::required}}};
 
-/// The first `client_ca` and `client_auth` nodes of a listener. They can appear in any of its certificate entries.
+/// The YAML nodes at which a listener first sets `client_ca` and `client_auth`. Both settings apply to the whole
+/// listener but can be written in any of its certificate entries.
 struct ClientAuthNodes {
     const Node* ca_node = nullptr;
     const Node* auth_node = nullptr;
-    bool has_client_auth = false;  ///< True even if the value is invalid.
+    bool has_client_auth = false;  ///< True if `client_auth` is present, even if its value is invalid.
 };
 
-/// Stores the first value of a listener-wide setting and reports any later value that differs. If client authentication
-/// varied by certificate, a client could bypass it by choosing another server name.
+/// Stores a listener's first `client_ca` or `client_auth` value in `target`, and reports an error if a later
+/// certificate entry has a different value. If client authentication varied by certificate, a client could bypass it by
+/// sending another server name (SNI).
 template <class T>
 void merge_listener_value(const Node& node, const Node*& first, T& target, T value, Diagnostics& errors) {
     if (first == nullptr) {

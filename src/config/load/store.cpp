@@ -47,13 +47,14 @@ void check_store_url(const Node& node, std::string_view url, std::string_view ex
                           "%3F %40 %3A and %25");
     }
     const bool has_host = url.starts_with("sqlite://") && !url.starts_with("sqlite:///");
-    // An in-memory database would lose every key at a restart.
+    // In-memory SQLite databases are rejected because a restart would lose all idempotency records.
     if (!url.starts_with("sqlite:") || url == "sqlite:" || has_host || url.starts_with("sqlite::memory:")) {
         errors.add(node, "must {}", expected);
     }
 }
 
-/// Reads a lower-case SQL identifier, which has the same meaning whether or not it is quoted.
+/// Reads the name of the PostgreSQL schema. The name must be a lower-case SQL identifier, so that it refers to the same
+/// schema whether or not it is quoted in SQL.
 std::optional<std::string> schema_name(const Node& node, Diagnostics& errors) {
     auto value = name(node, errors);
     if (!value) return std::nullopt;
@@ -80,7 +81,8 @@ void load_url(Section& section, Store& store, Diagnostics& errors) {
     check_store_url(*url_file, store.url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
 }
 
-/// Loads `store.cache`. `max_age` is limited to 30 seconds because cache entries always expire after that time.
+/// Loads `store.cache`. `max_age` cannot exceed 30 seconds, because the response cache has a fixed 30-second limit on
+/// the age of its entries (`max_entry_age` in store/cache/response_cache.hpp).
 void load_cache(const Node& node, Store::Cache& cache, Diagnostics& errors) {
     Section section(node, errors);
     section.read("size", cache.bytes, Size{0, std::uint64_t{1} << 40});

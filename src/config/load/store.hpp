@@ -1,5 +1,5 @@
 #pragma once
-// Loads the `store` section. The backend parses the connection string in full when it connects.
+// Loads the `store` section. The database URL gets only basic checks here; it is fully parsed when the store connects.
 
 #include "config/config.hpp"
 #include "config/yaml/diagnostics.hpp"

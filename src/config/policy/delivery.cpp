@@ -1,4 +1,5 @@
-// Policy settings for background delivery: `completer`, `delivery`, `accepted` and `order`.
+// Reads the policy settings that control how the proxy sends stored requests to the upstream in the background:
+// `completer` (the retry schedule), `delivery`, `accepted` and `order`.
 
 #include <fmt/format.h>
 

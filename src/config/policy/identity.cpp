@@ -22,12 +22,14 @@ using core::FingerprintRule;
 using core::Policy;
 using core::ScopePart;
 
-/// The syntax of a scope or fingerprint part: `KEYWORD[:ARGUMENT][?]`.
+/// Describes one kind of entry in the `scope` or `fingerprint.include` list. An entry has the form
+/// `KEYWORD[:ARGUMENT][?]`, as in `header:Authorization?`, where `?` marks the value as optional.
 template <class Kind>
 struct PartSyntax {
     std::string keyword;
     Kind kind;
-    std::string argument{};  ///< The placeholder shown in hints. Empty if the part takes no argument.
+    /// The argument's placeholder in error messages, such as ":NAME". Empty if the keyword takes no argument.
+    std::string argument{};
     bool can_be_optional = false;
 };
 
@@ -61,7 +63,8 @@ Result<void, Error> check_argument(std::string_view placeholder, const std::opti
     return {};
 }
 
-/// Suggests a replacement for the unknown `keyword` of `part`.
+/// Returns a hint for the error message about `part`, a `scope` or `fingerprint.include` entry whose `keyword` is not
+/// recognised.
 template <class Kind>
 std::string part_hint(const std::string& keyword, const std::string& part,
                       const std::vector<PartSyntax<Kind>>& grammar) {
@@ -110,7 +113,7 @@ std::optional<Part> read_part(const Node& node, Diagnostics& errors, const std::
                          name ? "is already optional" : "is always present");
 }
 
-/// Reads a list of scope or fingerprint parts. Returns nullopt if any part is invalid or duplicated.
+/// Reads the `scope` or `fingerprint.include` list. Returns nullopt if any entry is invalid or duplicated.
 template <class Part, class Kind>
 std::optional<std::vector<Part>> read_parts(const Node& node, Diagnostics& errors,
                                             const std::vector<PartSyntax<Kind>>& grammar,
@@ -131,7 +134,8 @@ std::optional<std::vector<Part>> read_parts(const Node& node, Diagnostics& error
     return parts;
 }
 
-/// Returns true for claims that change with every token. A retry with a refreshed token would have a different scope.
+/// Returns true for JWT claims that change whenever a token is issued. Such claims must not be used in `scope`, because
+/// a retry with a refreshed token would be treated as a new request.
 bool is_volatile_claim(std::string_view claim) {
     return claim == "exp" || claim == "iat" || claim == "nbf" || claim == "jti";
 }
@@ -149,7 +153,8 @@ std::optional<std::vector<ScopePart>> read_scope(const Node& node, Diagnostics& 
     return parts;
 }
 
-/// Reads only whether the fingerprint is enabled. The keys inside the mapping are separate settings.
+/// Reads whether request fingerprinting is disabled (`fingerprint: off`) or enabled (the value is a mapping). Nested
+/// settings such as `fingerprint.body` are read separately.
 void read_fingerprint(const Node& node, Diagnostics& errors, Policy& policy) {
     if (node.kind == Node::Kind::mapping) {
         policy.fingerprint.off = false;

@@ -48,7 +48,8 @@ std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
                   name_hint(kind, {"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"}));
 }
 
-/// Returns true if `locations` contains `location`. Only header names are compared case-insensitively.
+/// Returns true if `locations` contains `location`. Header names are compared case-insensitively, and all other names,
+/// such as those of query parameters, are compared exactly.
 bool contains_location(const Locations& locations, const KeyLocation& location) {
     return std::ranges::any_of(locations, [&](const KeyLocation& other) {
         if (other.kind != location.kind) return false;
@@ -62,7 +63,8 @@ bool same_locations(const Locations& a, const Locations& b) {
            std::ranges::all_of(a, [&](const KeyLocation& location) { return contains_location(b, location); });
 }
 
-/// Reads the list in `{all: [...]}`. Each source supplies one required part of the key.
+/// Reads an `{all: [...]}` list in `key.from`, which builds the idempotency key from several request values. A request
+/// must supply every value in the list.
 Locations read_compound_key(const Node& list, Diagnostics& errors) {
     Locations parts;
     for (const Node* item : list_items(list, errors, "must contain at least one key source")) {
@@ -139,7 +141,7 @@ void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
 
 const Choice<KeySyntax> syntaxes{core::named_values<KeySyntax>()};
 
-/// The upper limit for configured key lengths, in bytes. Longer header values are impractical.
+/// The largest idempotency key length that a policy can allow, in bytes. Longer keys are impractical in a header.
 constexpr std::uint64_t max_key_length = 4096;
 
 }  // namespace

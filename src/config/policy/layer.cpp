@@ -61,8 +61,8 @@ bool applies_to(const Rule& rule, std::string_view path) {
     return rule.path.ends_with('.') ? path.starts_with(rule.path) : path == rule.path;
 }
 
-/// Returns the index of the last layer that sets `path`, falling back to the last layer that selects a preset. Returns
-/// nullopt if the setting has its default value.
+/// Returns the index in `chain` of the policy layer that determines the setting `path`. That is the last layer that
+/// sets it explicitly or, if none does, the last layer that selects a preset. Returns nullopt if neither exists.
 std::optional<std::size_t> find_defining_layer(const PolicyChain& chain, std::string_view path) {
     std::optional<std::size_t> preset_layer;
     for (auto i = chain.size(); i-- > 0;) {
@@ -74,7 +74,9 @@ std::optional<std::size_t> find_defining_layer(const PolicyChain& chain, std::st
     return preset_layer;
 }
 
-/// Returns true if a later layer disables the value that `layer` sets at `path`. `merged` has all layers applied.
+/// Returns true if the setting `path`, inherited from `chain[layer]`, has no effect because of a later layer. For
+/// example, a route's `in_flight.action: reject` disables an inherited `in_flight.wait`. `merged` is the policy that
+/// results from applying the whole chain.
 bool is_overridden(const PolicyChain& chain, std::size_t layer, std::string_view path, const Policy& merged) {
     return std::ranges::any_of(rules, [&](const Rule& rule) {
         if (!applies_to(rule, path) || !rule.disables(merged)) return false;
@@ -111,7 +113,8 @@ void read_preset(PolicyLayer& layer, Section& section, Diagnostics& errors) {
     }
 }
 
-/// Reads the settings of a group such as "key" or "record". An empty `group` selects the top-level settings.
+/// Reads into `layer` the policy settings that are nested under `group`. For example, the group "key" contains
+/// `key.from`. An empty `group` selects the top-level settings.
 void read_group(PolicyLayer& layer, Section& section, const std::string& group, Diagnostics& errors) {
     const std::string prefix = group.empty() ? "" : group + ".";
     for (const auto& setting : policy_settings()) {
@@ -119,13 +122,14 @@ void read_group(PolicyLayer& layer, Section& section, const std::string& group, 
             group.empty() ? setting.path.find('.') == std::string::npos : setting.path.starts_with(prefix);
         if (!in_group) continue;
         const Node* node = find_value(section, setting.path.substr(prefix.size()), setting.blank);
-        // An invalid value is recorded too, so that it is not also reported as missing.
+        // Record the setting even if its value is invalid, so that later checks do not also report it as missing.
         if (node != nullptr) layer.assignments.push_back({&setting, node, accepts(setting, *node, errors)});
     }
 }
 
-/// Reports a scalar where a group is expected, as in `in_flight: wait`, and suggests the first key in the group that
-/// accepts the value. Keys that accept arbitrary strings are skipped because they would always match.
+/// Reports a single value where a mapping is expected. For example, the error for `in_flight: wait` suggests
+/// `in_flight: { action: wait }`. The suggestion names the first nested setting that accepts the value, ignoring
+/// settings that accept any string.
 void reject_bare_value(const Node& node, const std::string& group, Diagnostics& errors) {
     const std::string prefix = group + ".";
     Diagnostics ignored;
@@ -219,7 +223,8 @@ PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& 
     read_group(layer, section, "", errors);
     for (const auto& group : groups()) {
         const Node* inner = section.optional(group);
-        // `fingerprint` is both a setting (`off`) and a group. Values other than mappings were validated above.
+        // `fingerprint` can be either `off` or a mapping of nested settings. If it is not a mapping, it has already
+        // been validated with the top-level settings.
         if (inner == nullptr || (group == "fingerprint" && inner->kind != Node::Kind::mapping)) continue;
         if (inner->kind == Node::Kind::scalar) {
             reject_bare_value(*inner, group, errors);
@@ -242,7 +247,8 @@ NamedPolicies read_named_policies(const Node& node, Diagnostics& errors) {
     for (const auto& entry : node.entries) {
         named.emplace_back(entry.key, read_policy_layer(entry.value, "policy " + entry.key, errors));
     }
-    for (const auto& policy : named) build_chain(policy.second, named, errors);  // Also validates unused policies.
+    // Report unknown or circular `policy` references now, so that they are found even in policies that no route uses.
+    for (const auto& policy : named) build_chain(policy.second, named, errors);
     return named;
 }
 
@@ -276,8 +282,9 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
         }
     }
 
-    // Asynchronous delivery always needs a completer, because the client does not retry an accepted request. With the
-    // default backoff, 200 attempts cover an upstream outage that lasts most of a day.
+    // With `delivery: async`, the client does not retry once its request is accepted, so the proxy must retry in the
+    // background. The `completer` block configures those retries. If the block is absent, allow up to 200 delivery
+    // attempts instead of the usual default of 5. With the default backoff, they span about 16 hours.
     if (out.policy.delivery == core::Delivery::async && !out.policy.completer) {
         out.policy.completer.emplace().attempts = 200;
     }

@@ -28,17 +28,18 @@ struct PolicyLayer {
         const Node* node;
         bool valid;
     };
-    std::string title;           ///< "policy NAME" or "route NAME".
+    std::string title;           ///< The name of this layer in messages: "policy NAME" or "route NAME".
     const Node* node = nullptr;  ///< The mapping that defines the layer.
     std::optional<std::string> preset;
     const Node* preset_node = nullptr;
-    const Node* base_node = nullptr;  ///< The value of `policy: NAME`, or null.
+    const Node* base_node = nullptr;  ///< The `policy: NAME` value that names the inherited policy, or null.
     std::vector<Assignment> assignments;
 };
 
 using NamedPolicies = std::vector<std::pair<std::string, PolicyLayer>>;
 
-/// Reads a layer and validates each value individually. `node` must outlive the layer.
+/// Reads one named policy or one route's `idempotency` block. Each value is validated separately; check_combinations()
+/// detects conflicts between values later. `node` must outlive the result.
 PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& errors);
 
 /// Reads the top-level `policies` section. `node` must outlive the result.
@@ -46,9 +47,11 @@ NamedPolicies read_named_policies(const Node& node, Diagnostics& errors);
 
 struct ResolvedPolicy {
     core::Policy policy;
-    std::vector<PolicyValue> values;           ///< Each value and its origin, starting with `preset`.
-    std::map<std::string, const Node*> nodes;  ///< The nodes of explicitly set values, by setting path.
-    const Node* block = nullptr;               ///< The route's `idempotency` block.
+    /// The final value of each setting and where it was defined. The first entry is the `preset` setting.
+    std::vector<PolicyValue> values;
+    /// The YAML node of each setting that the file sets explicitly, indexed by a name such as "in_flight.wait".
+    std::map<std::string, const Node*> nodes;
+    const Node* block = nullptr;  ///< The route's `idempotency` block.
 
     /// Returns the YAML node at which to report an error about the setting `path`. If `path` is not set explicitly,
     /// returns the node of the setting `fallback`, or `block` if neither is set.

@@ -62,7 +62,8 @@ void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
     policy.ask = std::move(rule);
 }
 
-/// Formats the `ask` block, or returns an empty string if outcome probes are disabled.
+/// Formats the `ask` block, which configures the GET request that asks the upstream whether it executed an earlier
+/// request. Returns an empty string unless the policy has `unknown_outcome: ask` and sets `ask.get`.
 std::string show_ask(const Policy& policy) {
     if (policy.ask.get.empty() || policy.unknown_outcome != UnknownOutcome::ask) return {};
     return fmt::format("{{get: {}, done: {}, not_done: {}, not_done_after: {}}}", yaml_text(policy.ask.get),

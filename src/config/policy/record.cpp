@@ -28,7 +28,8 @@ std::optional<StatusSet> statuses(const Node& node, Diagnostics& errors) {
     return status_set(list_items(node, errors), errors);
 }
 
-/// Returns true for headers that the replay marker must not overwrite, including hop-by-hop and framing headers.
+/// Returns true if `name` cannot be used for `replay.marker`, the header that marks a response as a replay, because it
+/// would overwrite a header that HTTP or the proxy relies on.
 bool is_reserved_header(std::string_view name) {
     constexpr std::array connection{"Connection", "Keep-Alive",      "TE", "Trailer", "Transfer-Encoding",
                                     "Upgrade",    "Proxy-Connection"};

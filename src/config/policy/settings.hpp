@@ -16,15 +16,16 @@
 namespace oncegate::config {
 
 struct Setting {
-    std::string path;  ///< For example, "in_flight.wait".
+    std::string path;  ///< The full name of the setting, such as "in_flight.wait".
 
-    /// Stores the node's value in the policy. After an error, the caller must discard the policy.
+    /// Parses the YAML node and stores the value in the policy. If an error is reported, the caller must discard the
+    /// policy.
     std::function<void(const Node&, Diagnostics&, core::Policy&)> read;
 
-    /// Formats the value as YAML. An empty result omits the setting from `explain`.
+    /// Formats the setting's value as YAML. If the result is empty, `oncegate explain` omits the setting.
     std::function<std::string(const core::Policy&)> show;
 
-    /// How a key without a value is treated: as an error, as if it were absent, or as an empty string.
+    /// How a YAML key without a value is treated: as an error, as if it were absent, or as an empty string.
     enum class Blank : std::uint8_t { invalid, ignored, empty };
     Blank blank = Blank::invalid;
 };
@@ -47,24 +48,26 @@ std::string format_value(const auto& reader, const auto& value) {
     }
 }
 
-/// Defines a setting that `reader` reads into one field. `members` is the path from core::Policy to that field.
+/// Creates a Setting that parses its YAML value with `reader` and stores the result in one field of core::Policy.
+/// `members` are the member pointers that lead to the field, such as `&Policy::replay, &ReplayRule::marker`.
 template <auto... members, class Reader>
 Setting field(std::string path, Reader reader, Setting::Blank blank = Setting::Blank::invalid) {
     const auto read = [reader](const Node& node, Diagnostics& errors, core::Policy& policy) {
-        auto& target = (policy.*....*members);  // Folds to (policy.*first).*second.
+        // This fold expression applies each member pointer in turn, as in (policy.*first).*second.
+        auto& target = (policy.*....*members);
         if (auto value = reader(node, errors)) target = std::move(*value);
     };
     const auto show = [reader](const core::Policy& policy) { return format_value(reader, (policy.*....*members)); };
     return {std::move(path), read, show, blank};
 }
 
-/// Omits the setting from `explain` unless `applies` is true for the policy.
+/// Returns a copy of `setting` that `oncegate explain` shows only if `applies(policy)` is true.
 inline Setting shown_if(bool (*applies)(const core::Policy&), Setting setting) {
     setting.show = [applies, show = setting.show](const core::Policy& p) { return applies(p) ? show(p) : ""; };
     return setting;
 }
 
-/// Returns true if a list of key, scope or fingerprint parts has one of this kind.
+/// Returns true if any element of `parts` has the given `kind`, for example if a `scope` list has a header entry.
 template <class Part>
 bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
     return std::ranges::find(parts, kind, &Part::kind) != parts.end();

@@ -76,7 +76,8 @@ bool is_inside(const std::string& inner, const std::string& outer) {
     return inner.size() > outer.size() && inner.starts_with(outer) && inner[outer.size()] == '/';
 }
 
-/// Checks that each ignored pointer is nested inside a value that the fingerprint includes.
+/// Checks that each JSON pointer in `fingerprint.ignore` points inside a value that `fingerprint.include` selects.
+/// Ignoring any other value would have no effect.
 void check_ignore(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
     if (rule.off || rule.ignore.empty()) return;
@@ -103,14 +104,15 @@ void check_ignore(const ResolvedPolicy& resolved, Diagnostics& errors) {
 void check_body_comparison(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
     if (rule.off || rule.body == core::BodyComparison::bytes || !resolved.is_explicit("fingerprint.body")) return;
-    if (!rule.ignore.empty()) return;  // check_ignore() reports this case.
+    if (!rule.ignore.empty()) return;  // If `fingerprint.ignore` is set, check_ignore() reports the conflict instead.
     using Kind = core::FingerprintPart::Kind;
     if (has_kind(rule.include, Kind::body) || has_kind(rule.include, Kind::json)) return;
     errors.add(resolved.node_for("fingerprint.body"),
                "has no effect because fingerprint.include does not contain 'body'");
 }
 
-/// Reports settings that are incompatible with outcome probes.
+/// Reports settings that conflict with `unknown_outcome: ask`, which makes the proxy ask the upstream whether it
+/// executed a request whose response was lost.
 void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (policy.unknown_outcome != core::UnknownOutcome::ask) return;
@@ -127,8 +129,9 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
                    "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
 }
 
-/// Reports key sources and scope parts that conflict with `status_endpoint`. A status query is a separate GET request,
-/// so it cannot supply the body, method or path of the original request.
+/// Reports `key.from` and `scope` entries that conflict with `status_endpoint`. A client queries the status of an
+/// idempotency key with a separate GET request, so the key and scope cannot depend on the body, method or path of the
+/// original request.
 void check_status_endpoint(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     if (!policy.status_endpoint) return;
@@ -142,7 +145,8 @@ void check_status_endpoint(const ResolvedPolicy& resolved, Diagnostics& errors) 
     }
 }
 
-/// Checks that the completer's delays are shorter than the TTL, so that a stored request is sent before it expires.
+/// Checks that the background retry delays in the `completer` block are shorter than `ttl`. Otherwise a stored request
+/// would expire before the proxy sends it.
 void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
     const auto check = [&](const char* label, milliseconds time) {
@@ -154,7 +158,8 @@ void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) 
     check("the maximum of completer.backoff", policy.completer->backoff_max);
 }
 
-/// Reports explicit, non-default `in_flight` and `replay` settings, which asynchronous delivery ignores.
+/// Reports `in_flight.*` and `replay.*` settings that are explicitly set to a non-default value, because they have no
+/// effect with `delivery: async`.
 void check_async_replay_settings(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy defaults;
     for (const auto& setting : policy_settings()) {

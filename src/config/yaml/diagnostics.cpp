@@ -26,7 +26,7 @@ std::string escape_controls(std::string_view message) {
     return line;
 }
 
-/// Replaces the user name and password of each quoted URL in `message`, because configuration errors are logged.
+/// Replaces the credentials of each quoted URL in `message` with "***", because configuration errors are logged.
 std::string redact_credentials(std::string message) {
     for (auto start = message.find("://"); start != std::string::npos; start = message.find("://", start)) {
         start += 3;

@@ -31,13 +31,13 @@ class Diagnostics {
     void add(SourceLocation location, std::string_view message);
     /// Adds an error prefixed with the node's path, as in "server.threads: has no value".
     void add(const Node& node, std::string_view message);
-    /// Formats the message with fmt. `where` is a Node or a SourceLocation.
+    /// Adds an error whose message is built with fmt::format(). `where` is a Node or a SourceLocation.
     template <class Where, class First, class... Rest>
     void add(const Where& where, fmt::format_string<const First&, const Rest&...> format, const First& first,
              const Rest&... rest) {
         add(where, fmt::format(format, first, rest...));
     }
-    /// Adds an error and returns nullopt, so that a reader can fail with `return errors.reject(...)`.
+    /// Adds an error and returns nullopt, so that a parsing function can fail with `return errors.reject(...)`.
     template <class... Args>
     std::nullopt_t reject(const Node& node, fmt::format_string<const Args&...> format, const Args&... args) {
         add(node, fmt::format(format, args...));
@@ -47,11 +47,11 @@ class Diagnostics {
     /// Suppresses further errors at this location, which would only be consequences of an error already reported.
     void mute(SourceLocation location) { muted_.insert(location); }
 
-    /// Returns the number of errors added, including muted and duplicate ones. Callers compare the count before and
-    /// after a step to detect failure.
+    /// Returns the number of errors added, including duplicates and errors suppressed by mute(). Callers compare the
+    /// count before and after a step to detect whether the step failed.
     std::size_t count() const { return count_; }
 
-    /// Records that `key` is valid in `section`, whether or not the file sets it.
+    /// Adds `key` to known_keys() as a valid setting of `section`, whether or not the configuration file sets it.
     void register_key(const Node& section, std::string_view key);
     const std::set<std::string>& known_keys() const { return known_keys_; }
 

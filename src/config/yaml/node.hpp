@@ -1,6 +1,7 @@
 #pragma once
 // A YAML tree that records the source location and path of each node. Scalars store only their text and quoting style.
-// The readers convert them, so values such as `010` and `yes` are never implicitly typed.
+// The functions in readers.hpp convert the text to the type that each setting expects, so `010` or `yes` never becomes
+// a number or a boolean by accident.
 
 #include <compare>
 #include <cstdint>
@@ -26,7 +27,7 @@ struct Node {
     Kind kind = Kind::blank;  ///< A blank node is a missing value, `~` or `null`.
     Style style = Style::plain;
     SourceLocation location;
-    std::string path;            ///< For example, "routes[0].match.path". Empty for the root.
+    std::string path;            ///< The position in the tree, such as "routes[0].match.path". Empty for the root.
     std::string text;            ///< A scalar's text, with environment variables expanded.
     std::vector<Node> items;     ///< A list's items.
     std::vector<Entry> entries;  ///< A mapping's entries in source order. Keys are unique.

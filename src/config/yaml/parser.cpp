@@ -13,7 +13,8 @@ namespace oncegate::config {
 
 namespace {
 
-/// Limits alias expansion, because nested aliases can grow exponentially (the "billion laughs" attack).
+/// The maximum number of nodes after YAML aliases are expanded. Nested aliases can make a small file grow exponentially
+/// (the "billion laughs" attack).
 constexpr std::size_t max_nodes = 100'000;
 
 SourceLocation to_location(const YAML::Mark& mark) {
@@ -156,7 +157,8 @@ class TreeBuilder final : public YAML::EventHandler {
         } else if (const auto* first = frame.node.find(key.text)) {
             errors_.add(key.location, "duplicate key '{}'; first defined on line {}", key.text, first->location.line);
         } else {
-            // yaml-cpp reports a missing value at the next token, which belongs to another key.
+            // If a key has no value, yaml-cpp gives the empty value the position of the next token. Use the key's
+            // position instead, so that error messages point to the correct line.
             if (value.kind == Node::Kind::blank) value.location = key.location;
             frame.node.entries.push_back({key.text, key.location, std::move(value)});
         }
@@ -195,8 +197,8 @@ void expand_variables(Node& node, const Environment& environment, Diagnostics& e
     node.style = Node::Style::plain;
 }
 
-/// Reports the first control character, if any, and returns false. YAML forbids control characters other than tabs and
-/// line breaks, but yaml-cpp accepts them.
+/// Returns true if `yaml` has no control characters other than tabs and line breaks. Otherwise reports the first one
+/// and returns false. The YAML specification forbids these characters, but yaml-cpp accepts them.
 bool check_characters(std::string_view yaml, Diagnostics& errors) {
     SourceLocation location{1, 1};
     for (const char c : yaml) {
@@ -218,7 +220,7 @@ std::string syntax_hint(std::string_view yaml, const YAML::ParserException& erro
     for (int number = 0; number < error.mark.line; ++number)
         line.remove_prefix(std::min(line.size(), line.find('\n') + 1));
     line = line.substr(0, line.find('\n'));
-    // The hint does not repeat the value, which can be a URL with a password.
+    // The hint uses fixed examples instead of the user's value, which could be a URL that contains a password.
     const auto column = static_cast<std::size_t>(error.mark.column);
     if (column > 0 && column < line.size() && line[column - 1] != ' ') {
         constexpr std::string_view hint =

@@ -9,10 +9,12 @@
 
 namespace oncegate::config {
 
-/// Parses a document and returns its root, or nullopt on a syntax error. An empty document yields a blank node.
-/// Resolves anchors, aliases and `<<` merge keys. Reports tags, multiple documents, and duplicate or non-string keys.
-/// A scalar that contains a variable is treated as unquoted after expansion. An unquoted scalar that expands to an
-/// empty string becomes a blank node.
+/// Parses a YAML document and returns its root, or nullopt on a syntax error. An empty document yields a blank node.
+/// Anchors, aliases and `<<` merge keys are resolved. YAML tags, multiple documents, and duplicate or non-string keys
+/// are reported as errors.
+///
+/// Environment variables in scalars are expanded. The expanded scalar is treated as unquoted, so "${PORT}" can be read
+/// as a number. A scalar that was written without quotes and expands to an empty string becomes a blank node.
 std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors);
 
 }  // namespace oncegate::config

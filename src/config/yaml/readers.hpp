@@ -25,13 +25,13 @@ std::optional<std::string> name(const Node& node, Diagnostics& errors);
 /// Returns the contents of a file, or the system's error message.
 Result<std::string, Error> read_file(const std::string& path);
 
-/// Reads the path of a file that can be opened.
+/// Reads a file path from `node`, and reports an error if the file cannot be opened.
 std::optional<std::string> readable_file(const Node& node, Diagnostics& errors);
 
-/// Reads a path and returns the file's contents without trailing newlines. An empty file is an error.
+/// Returns the contents of the file that `node` names, without trailing newlines. An empty file is an error.
 std::optional<std::string> read_secret(const Node& node, Diagnostics& errors);
 
-/// Converts a scalar with `parse`, and reports its error at the node.
+/// Converts the text of `node` with `parse`. If parsing fails, reports the error at the node and returns nullopt.
 template <class T>
 std::optional<T> parse_scalar(const Node& node, Diagnostics& errors, Result<T, Error> (*parse)(std::string_view)) {
     const auto input = text(node, errors);
@@ -51,7 +51,7 @@ std::optional<double> fraction(const Node& node, Diagnostics& errors);
 /// If `if_empty` is given, an empty list is reported with that message.
 std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::string_view if_empty = {});
 
-/// Like list_items(), but treats any other node as a list of one item.
+/// Like list_items(), but a node that is not a list is treated as a list of one item.
 std::vector<const Node*> one_or_more(const Node& node, Diagnostics& errors, std::string_view if_empty);
 
 /// Reads statuses (`404`), ranges (`500-504`) and classes (`5xx`).

@@ -10,7 +10,8 @@ namespace oncegate::config {
 
 namespace {
 
-/// Keys that are often indented incorrectly, by the section that they belong to.
+/// Maps a configuration section to those of its keys that users often put in the wrong section by indenting them
+/// incorrectly.
 const std::map<std::string_view, std::set<std::string_view>> keys_by_section{
     {"server", {"listeners", "trusted_proxies", "limits"}},
     {"upstreams.NAME", {"servers", "health", "balance", "pool", "ejection"}},
@@ -22,7 +23,8 @@ const std::map<std::string_view, std::set<std::string_view>> keys_by_section{
 
 /// Returns a hint to check the indentation if `key` belongs to another section, and otherwise an empty string.
 std::string indentation_hint(std::string_view key, std::string_view path) {
-    // In a deeply nested section, the name probably has another meaning, such as `key` for a TLS private key.
+    // Suggest an indentation error only in outer sections and in a route's `match` and `idempotency` blocks. Elsewhere
+    // the hint would mislead: a user who writes `key` under `tls` means `private_key`, not `idempotency.key`.
     const bool is_shallow =
         path.find('.') == std::string_view::npos || path.ends_with(".match") || path.ends_with(".idempotency");
     if (!is_shallow) return {};

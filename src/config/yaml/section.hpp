@@ -1,6 +1,6 @@
 #pragma once
-// Reads a YAML mapping with a fixed set of keys. Each lookup registers its key as valid. finish() reports the remaining
-// keys as unknown and suggests the closest valid name.
+// Reads a YAML mapping that has a fixed set of valid keys. The caller looks up every key that it supports and then
+// calls finish(), which reports any other key in the mapping as unknown and suggests the closest valid name.
 
 #include <string>
 #include <string_view>

@@ -13,7 +13,8 @@ namespace {
 constexpr std::string_view urlencoded_type = "application/x-www-form-urlencoded";
 constexpr std::string_view multipart_type = "multipart/form-data";
 
-/// Hashes the decoded text with a length prefix. A separate pass computes the length, which avoids a copy.
+/// Adds the URL-decoded form of `encoded` to `hash`, preceded by its length. The text is decoded twice, first to
+/// measure it and then to hash it, so that no buffer is needed.
 void hash_decoded(base::Sha256& hash, std::string_view encoded) {
     std::uint64_t length = 0;
     for (UrlencodedBytes bytes(encoded); !bytes.at_end(); bytes.next()) ++length;
@@ -68,7 +69,8 @@ std::vector<std::string> urlencoded_values(std::string_view text, std::string_vi
     return values;
 }
 
-/// Returns the values of the field `name`. Reads the whole body, because a later syntax error invalidates every field.
+/// Returns the values of the form field `name` in a multipart body. Parsing continues after a match, because the result
+/// must be empty if any part of the body is malformed.
 std::vector<std::string> multipart_values(std::string_view boundary, std::string_view body, std::string_view name) {
     std::vector<std::string> values;
     MultipartReader reader(boundary, body);

@@ -20,9 +20,10 @@ inline constexpr std::size_t urlencoded_bytes_max = 1U << 20;
 /// not copy the values.
 std::optional<base::Digest> form_digest(std::string_view content_type, std::string_view body);
 
-/// The maximum number of values returned for one name. Two are enough to detect a duplicate key.
+/// The maximum number of values that form_values() and query_values() return. Two values are enough to detect that a
+/// request supplies its idempotency key more than once.
 inline constexpr std::size_t form_values_max = 2;
-/// Values are truncated to this size, which is larger than any valid idempotency key.
+/// form_values() and query_values() truncate each value to this size, which exceeds that of any valid idempotency key.
 inline constexpr std::size_t form_value_bytes_max = 64U << 10;
 
 /// Returns the decoded values of the field `name` in order, or an empty list if the body is not a valid form.

@@ -20,7 +20,8 @@ std::size_t find_substring(std::string_view text, std::string_view needle) {
     return match == nullptr ? std::string_view::npos : static_cast<std::size_t>(match - text.data());
 }
 
-/// Returns true for 1 to 70 permitted characters without a trailing space (RFC 2046, section 5.1.1).
+/// Returns true if `text` is a valid multipart boundary: 1 to 70 permitted characters without a trailing space
+/// (RFC 2046, section 5.1.1).
 bool is_boundary(std::string_view text) {
     constexpr std::size_t max_length = 70;
     const auto allowed = [](char c) {
@@ -99,7 +100,8 @@ MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
         case Line::another_part: break;
     }
     if (++parts_ > parts_max || !take_headers(part)) return PartStatus::malformed;
-    // A boundary directly after the headers is ambiguous: some parsers treat it as a delimiter and others as data.
+    // Reject a boundary that directly follows a part's headers. Some parsers treat it as a delimiter and others as
+    // data, so the proxy and the upstream could see different form fields.
     if (rest_.starts_with(std::string_view(delimiter_).substr(line_end.size()))) return PartStatus::malformed;
     const auto end = find_substring(rest_, delimiter_);
     if (end == std::string_view::npos) return PartStatus::malformed;

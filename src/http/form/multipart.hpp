@@ -15,7 +15,7 @@ struct MultipartPart {
     /// The Content-Disposition parameters in order; `name` is always present. The escape sequences that browsers use
     /// (%22, %0D and %0A) are decoded in `name` and `filename`.
     std::vector<FieldParameter> disposition;
-    /// The remaining header fields in order, with lower-case names.
+    /// The part's headers other than Content-Disposition, in order and with lower-case names.
     std::vector<std::pair<std::string, std::string_view>> headers;
     std::string_view content;
 
@@ -39,7 +39,7 @@ class MultipartReader {
     bool take_headers(MultipartPart& part);
     bool take_header(std::string_view line, MultipartPart& part) const;
 
-    std::string delimiter_;  ///< CRLF, two dashes, the boundary
+    std::string delimiter_;  ///< the separator between parts: CRLF, then "--", then the boundary
     std::string_view rest_;  ///< unread input after the most recent delimiter
     bool valid_ = false;
     std::size_t parts_ = 0;

@@ -42,7 +42,8 @@ struct UrlencodedPair {
 /// Iterates over name-value pairs. Empty pairs are skipped but count towards `pairs_max`.
 class UrlencodedReader {
  public:
-    /// Bounds the parsing time, so that one request cannot stall the others on its thread.
+    /// The maximum number of name-value pairs to read. It limits the parsing time, so that one request cannot stall
+    /// other requests on the same thread.
     static constexpr std::size_t pairs_max = 10'000;
 
     explicit UrlencodedReader(std::string_view text) : rest_(text) {}

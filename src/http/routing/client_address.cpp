@@ -15,8 +15,9 @@ bool is_port(std::string_view text) {
     return !text.empty() && text.size() <= 5 && std::all_of(text.begin(), text.end(), base::is_digit);
 }
 
-/// Returns the canonical address of a node such as `192.0.2.7`, `192.0.2.7:80`, `2001:db8::1` or `[2001:db8::1]:80`.
-/// Returns nullopt for a host name, `unknown` or an obfuscated identifier such as `_hidden`.
+/// Returns the canonical IP address in `node`, which is one entry of X-Forwarded-For or a `for` value of Forwarded,
+/// such as `192.0.2.7:80` or `2001:db8::1`. Returns nullopt for a host name, `unknown` or an obfuscated identifier such
+/// as `_hidden`.
 std::optional<std::string> parse_node_address(std::string_view node) {
     if (node.starts_with('[')) {
         const auto end = node.find(']');
@@ -33,7 +34,8 @@ std::optional<std::string> parse_node_address(std::string_view node) {
     return base::canonical_address(node);
 }
 
-/// Sets `client` to the address in `node`, if it has one. Returns true if that address is a trusted proxy.
+/// Sets `client` to the IP address in `node`, one entry of a forwarding header, if the entry is an address. Returns
+/// true if the address belongs to a trusted proxy, in which case the caller continues with the preceding entry.
 bool follow_hop(std::string_view node, const std::vector<base::Cidr>& trusted, std::string& client) {
     auto address = parse_node_address(node);
     if (!address) return false;
@@ -41,7 +43,8 @@ bool follow_hop(std::string_view node, const std::vector<base::Cidr>& trusted, s
     return base::contains_address(client, trusted);
 }
 
-/// Follows X-Forwarded-For from right to left and updates `client`. Returns false if the field has no elements.
+/// Reads X-Forwarded-For from right to left, skipping trusted proxies, and sets `client` to the last address read.
+/// Returns false if the header is absent or empty.
 bool follow_forwarded_for(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
     bool found = false;
     for (auto line = fields.size(); line-- > 0;) {
@@ -58,7 +61,8 @@ bool follow_forwarded_for(const Fields& fields, const std::vector<base::Cidr>& t
     return found;
 }
 
-/// Follows Forwarded from right to left and updates `client`. Returns `proto` of the last element that was read.
+/// Reads the Forwarded header from right to left, skipping trusted proxies, and sets `client` to the last address read.
+/// Returns the `proto` parameter (the URL scheme) of the element at which the search stopped.
 std::string follow_forwarded(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
     const auto elements = parse_forwarded(fields);
     if (!elements || elements->empty()) return {};

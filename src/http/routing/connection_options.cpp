@@ -22,7 +22,8 @@ ConnectionOptions::ConnectionOptions(const Fields& fields) {
         for_each_element(field.value, [this](std::string_view option) {
             const auto known = known_field(option);
             if (known.id == FieldId::upgrade) upgrade_ = true;
-            // Listing these fields has no effect: hop-by-hop fields are always removed, end-to-end fields never.
+            // Ignore a name in the Connection header if its handling is fixed: the proxy always removes `hop_by_hop`
+            // headers and always forwards `end_to_end` headers.
             const bool ignored = known.is(FieldTrait::hop_by_hop | FieldTrait::end_to_end);
             if (!option.empty() && !ignored) nominated_.push_back(option);
         });

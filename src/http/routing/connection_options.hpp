@@ -8,13 +8,14 @@
 
 namespace oncegate::http {
 
-/// The connection options of one message. `fields` must outlive this object and must not be modified. The common
-/// options (close, keep-alive, upgrade and te) need no allocation.
+/// The parsed Connection header of one message. `fields` must outlive this object and must not be modified. Parsing
+/// allocates no memory for the common values (close, keep-alive, upgrade and te).
 class ConnectionOptions {
  public:
     explicit ConnectionOptions(const Fields& fields);
 
-    /// Returns true if the field is hop-by-hop only because Connection lists it. The comparison is case-insensitive.
+    /// Returns true if the header `name` must be removed only because the Connection header lists it. Returns false for
+    /// headers that are always hop-by-hop. The comparison is case-insensitive.
     bool nominates(std::string_view name) const { return !nominated_.empty() && is_listed(name); }
 
     bool upgrade() const { return upgrade_; }
@@ -22,7 +23,8 @@ class ConnectionOptions {
  private:
     bool is_listed(std::string_view name) const;
 
-    /// Sorted case-insensitively for binary search, to avoid quadratic time with many options and many fields.
+    /// The header names listed in Connection. They are sorted case-insensitively for binary search, so that a message
+    /// with many headers and a long Connection list does not take quadratic time.
     std::vector<std::string_view> nominated_;
     bool upgrade_ = false;
 };

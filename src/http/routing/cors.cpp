@@ -110,7 +110,8 @@ Fields PreflightResponse::fields() const {
     out.add("Vary", "Origin, Access-Control-Request-Method, Access-Control-Request-Headers");
     if (cors.allow_origin.empty()) return out;
     cors.apply(out);
-    out.remove(expose_field);  // Scripts cannot read a preflight response.
+    // Access-Control-Expose-Headers is unnecessary here, because browser scripts cannot read a preflight response.
+    out.remove(expose_field);
     out.add("Access-Control-Allow-Methods", methods);
     if (!headers.empty()) out.add("Access-Control-Allow-Headers", headers);
     out.add("Access-Control-Max-Age", std::to_string(max_age_s));

@@ -12,8 +12,8 @@
 
 namespace oncegate::http {
 
-/// Checks that a browser could send `text` as Origin: lower-case `scheme://host[:port]` with no path or default port.
-/// The error message starts with a verb, so the caller should prefix it with the value.
+/// Checks that a browser could send `text` in an Origin header: lower-case `scheme://host[:port]` with no path or
+/// default port. The error message has no subject, so the caller must put the rejected value in front of it.
 Result<void, Error> validate_origin(std::string_view text);
 
 /// Returns the Origin header, or nullopt if it is missing, empty or repeated.
@@ -25,16 +25,16 @@ std::optional<std::string_view> preflight_method(const RequestHead& head);
 
 enum class Credentials : std::uint8_t { omitted, included };
 
-/// Returns the Access-Control-Allow-Origin value for `origin`, or nullopt if it is not allowed. Origins must match
-/// exactly. A `*` entry matches every origin, but only if credentials are omitted.
+/// Returns the Access-Control-Allow-Origin value for `origin`, or nullopt if `origin` is not in `allowed`. Origins must
+/// match exactly. A `*` in `allowed` matches every origin, but only with Credentials::omitted.
 std::optional<std::string> allowed_origin(const std::vector<std::string>& allowed, Credentials credentials,
                                           std::string_view origin);
 
 /// The CORS headers for the final response to one request.
 struct CorsHeaders {
-    std::string allow_origin;  ///< empty if the origin is missing or not allowed
+    std::string allow_origin;  ///< Access-Control-Allow-Origin value; empty if Origin is missing or not allowed
     Credentials credentials = Credentials::omitted;
-    std::string expose;  ///< list of field names that scripts may read
+    std::string expose;  ///< comma-separated names of the response headers that browser scripts may read
 
     /// Adds the CORS headers to a response and appends Origin to Vary. Existing headers of the same names are removed,
     /// because the route's configuration takes precedence over the upstream.

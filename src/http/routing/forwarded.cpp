@@ -7,7 +7,8 @@ namespace oncegate::http {
 
 namespace {
 
-/// Parses `[ forwarded-pair ] *( ";" [ forwarded-pair ] )`. Fails if `for` or `proto` is empty or repeated.
+/// Consumes one element of a Forwarded header, such as `for=192.0.2.7;proto=https`, from `rest`. Returns false if the
+/// element is malformed, or if its `for` or `proto` parameter is empty or repeated.
 bool take_element(std::string_view& rest, ForwardedElement& element) {
     do {
         base::skip_ows(rest);

@@ -10,7 +10,7 @@
 
 namespace oncegate::http {
 
-/// The element added by one proxy. Missing parameters are empty strings.
+/// The element that one proxy added to the Forwarded header. Missing parameters are empty strings.
 struct ForwardedElement {
     std::string node;   ///< value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden"
     std::string proto;  ///< value of `proto`, unquoted

@@ -16,7 +16,7 @@ struct HeaderEdits {
     bool empty() const { return set.empty() && remove.empty(); }
 };
 
-/// Applies the removals first, then the `set` entries in order.
+/// Removes the headers in `edits.remove` from `fields`, then adds or overwrites the headers in `edits.set` in order.
 void apply(const HeaderEdits& edits, Fields& fields);
 
 }  // namespace oncegate::http

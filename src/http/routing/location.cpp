@@ -30,7 +30,7 @@ std::string_view strip_query(std::string_view target) { return target.substr(0, 
 /// Resolves "." and ".." (RFC 3986, section 5.2.4). Percent escapes are not decoded, so %2F is not a separator.
 std::string remove_dot_segments(std::string_view path) {
     std::vector<std::string_view> segments;
-    bool is_dot_segment = true;  // A final dot segment produces a trailing slash.
+    bool is_dot_segment = true;  // If the last segment is "." or ".." then the result ends with a slash.
     path.remove_prefix(1);
     for (bool more = true; more;) {
         const auto end = path.find('/');
@@ -48,7 +48,7 @@ std::string remove_dot_segments(std::string_view path) {
 
 enum class Authority : std::uint8_t { none, present };
 
-/// Resolves the path of a reference against `base` (RFC 3986, sections 5.2.2 and 5.2.3).
+/// Resolves `path`, which may be relative, against the path `base` (RFC 3986, sections 5.2.2 and 5.2.3).
 std::string resolve_path(std::string_view path, Authority authority, std::string_view base) {
     if (path.empty()) return authority == Authority::present ? "/" : std::string(base);
     if (path.front() == '/') return remove_dot_segments(path);

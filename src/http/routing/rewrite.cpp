@@ -21,7 +21,8 @@ void reserve_for(Fields& copy, const Fields& source, std::size_t added_lines, st
     copy.reserve(source.size() + added_lines, bytes);
 }
 
-/// Adds the upstream's upgrade protocols to a 101 or 426 response (RFC 9110, sections 7.8 and 15.5.22).
+/// If `received` is a 101 or 426 response, copies the protocols that the proxy can tunnel from its Upgrade header to
+/// `fields` and adds `Connection: upgrade` (RFC 9110, sections 7.8 and 15.5.22).
 void add_upgrade(Fields& fields, const ResponseHead& received) {
     if (received.status != 101 && received.status != 426) return;
     const auto protocols = tunnel_protocols(received.fields);
@@ -73,7 +74,8 @@ namespace {
 constexpr std::size_t added_lines = 8;
 constexpr std::size_t added_bytes = 512;
 
-/// Converts an absolute-form target to origin-form. Its authority is sent in Host instead (RFC 9112, section 3.2).
+/// Returns the request target to send upstream. An absolute URL such as `http://host/path?query` becomes `/path?query`,
+/// because the host is sent in the Host header instead (RFC 9112, section 3.2).
 std::string origin_target(const RequestHead& head) {
     if (head.target.starts_with('/') || head.target == "*" || head.method == "CONNECT") return head.target;
     const auto parts = split_target(head.target);
@@ -85,9 +87,9 @@ std::string origin_target(const RequestHead& head) {
 
 /// Decrements Max-Forwards (RFC 9110, section 7.6.2). Zero and non-numeric values are not decremented.
 std::string decrement_max_forwards(std::string_view value) {
-    constexpr std::size_t digits_max = 9;  // prevents 32-bit overflow
+    constexpr std::size_t digits_max = 9;  // Any number of up to nine digits fits in 32 bits.
     if (value.empty() || !std::all_of(value.begin(), value.end(), base::is_digit)) return std::string(value);
-    if (value.size() > digits_max) return std::string(digits_max, '9');  // the maximum supported value
+    if (value.size() > digits_max) return std::string(digits_max, '9');  // Cap longer values at 999999999.
     std::uint32_t hops = 0;
     for (const char c : value) hops = hops * 10 + static_cast<std::uint32_t>(c - '0');
     return std::to_string(hops == 0 ? 0 : hops - 1);
@@ -97,7 +99,8 @@ bool is_http_scheme(std::string_view text) { return base::iequals(text, "http") 
 
 std::string_view first_element(std::string_view list) { return base::trim_ows(list.substr(0, list.find(','))); }
 
-/// Tracks the lines of a list-valued field, so that they can be merged and extended after the other fields are copied.
+/// Records where a comma-separated header such as X-Forwarded-For occurs in a request. After the other headers are
+/// copied, the proxy merges those occurrences into one line and appends its own element.
 struct ListField {
     std::size_t first = 0;  ///< index of the field's first line
     std::size_t lines = 0;
@@ -220,13 +223,15 @@ class UpstreamFields {
     const std::string_view host_;
     Fields& out_;
     bool host_written_ = false;
-    std::optional<bool> preserve_proto_;  ///< determined by the first X-Forwarded-Proto line
+    /// Whether the received X-Forwarded-Proto header is forwarded. Unset until its first occurrence has been checked.
+    std::optional<bool> preserve_proto_;
     std::optional<bool> preserve_host_;
     ListField forwarded_for_;
     ListField forwarded_;
 };
 
-/// Returns the length of the first Via element. Comments can nest and contain commas (RFC 9110, section 5.6.5).
+/// Returns the length of the first comma-separated element of a Via header. Commas inside parenthesised comments, which
+/// can be nested, do not end the element (RFC 9110, section 5.6.5).
 std::size_t via_element_end(std::string_view value) {
     std::size_t depth = 0;
     for (std::size_t i = 0; i < value.size(); ++i) {
@@ -236,11 +241,12 @@ std::size_t via_element_end(std::string_view value) {
         if (c == ')' && depth > 0) --depth;
         if (c == ',' && depth == 0) return i;
     }
-    // An unclosed comment must not hide later elements from loop detection.
+    // If a "(" is never closed, end the element at the first comma. Otherwise a malformed element could hide this
+    // proxy's own Via entry, and a forwarding loop would go undetected.
     return depth == 0 ? value.size() : std::min(value.size(), value.find(','));
 }
 
-/// Returns the received-by part of `received-protocol RWS received-by [ RWS comment ]`.
+/// Returns the proxy name (`received-by` in RFC 9110) of a Via element, such as "edge" for "1.1 edge (comment)".
 std::string_view received_by(std::string_view element) {
     element = base::trim_ows(element);
     const auto gap = element.find_first_of(" \t");

@@ -39,8 +39,8 @@ struct ForwardingRule {
 /// - Max-Forwards is decremented for OPTIONS and TRACE (RFC 9110, section 7.6.2).
 /// - An absolute-form target becomes origin-form, and its authority replaces Host (RFC 9112, section 3.2.2).
 ///
-/// The caller must read the key and scope from `received`, because a client can remove their fields from the result by
-/// listing them in Connection.
+/// The caller must read the idempotency key and the scope headers from `received`, not from the result. A client can
+/// remove a header from the result by listing it in Connection.
 RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::string_view pseudonym,
                          const ForwardingRule& rule = {});
 

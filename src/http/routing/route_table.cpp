@@ -20,7 +20,8 @@ int encoded_byte(std::string_view text, std::size_t offset) {
     return text[offset] == '%' ? base::hex_byte(text.substr(offset + 1)) : -1;
 }
 
-/// Decodes unreserved characters and converts other escapes to upper case (RFC 3986, sections 6.2.2.1 and 6.2.2.2).
+/// Decodes the percent escapes of unreserved characters ("%41" becomes "A") and converts all other escapes to upper
+/// case ("%2f" becomes "%2F"). See RFC 3986, sections 6.2.2.1 and 6.2.2.2.
 std::string decode_unreserved(std::string_view text) {
     std::string out;
     out.reserve(text.size());
@@ -54,7 +55,8 @@ bool is_normalised(std::string_view path) {
 
 bool may_hide_separator(std::string_view path) { return path.find_first_of("%\\") != std::string_view::npos; }
 
-/// One way in which an upstream might interpret ambiguous path separators. Any combination of options is possible.
+/// Describes how an upstream server might treat `%2F`, backslashes and `%00` when it splits a path into segments.
+/// Servers differ, so any combination of these options is possible.
 struct PathDecoding {
     enum class Nul : std::uint8_t { literal, separator, terminator };
     bool slash = false;      ///< `%2F` is a separator.
@@ -62,7 +64,8 @@ struct PathDecoding {
     Nul nul = Nul::literal;
 };
 
-/// All combinations except the default, in which only a literal slash is a separator.
+/// Every combination of PathDecoding options except the default one, in which only a literal slash separates segments.
+/// A request is rejected as ambiguous if any of these decodings would select a different route.
 constexpr std::array<PathDecoding, 11> alternative_decodings{{{true, false, PathDecoding::Nul::literal},
                                                               {false, true, PathDecoding::Nul::literal},
                                                               {true, true, PathDecoding::Nul::literal},
@@ -99,7 +102,8 @@ bool is_placeholder(std::string_view segment) {
            segment.find_first_of("{}", 1) == segment.size() - 1;
 }
 
-/// Checks that a normalised path can contain the literal `segment`.
+/// Validates a literal segment of a route's path pattern. Rejects misplaced wildcards and segments such as ".." that
+/// could never match a normalised request path.
 Result<void, Error> validate_literal(std::string_view segment) {
     if (segment.find('*') != std::string_view::npos)
         return Error{"'*' is only allowed in a trailing /**; use {name} to match one segment"};
@@ -160,7 +164,7 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
 }
 
 bool PathPattern::matches(std::string_view path) const {
-    // Asterisk-form and authority-form targets have no path, so they match only the catch-all pattern.
+    // The targets of `OPTIONS *` and `CONNECT host:port` have no path, so they match only the pattern `/**`.
     if (!path.starts_with('/')) return subtree_ && segments_.empty();
     auto rest = path.substr(1);
     bool more = true;
@@ -181,7 +185,8 @@ std::string normalise_path(std::string_view raw_path) {
         const auto segment = take_segment(rest, more);
         if (segment.empty() || segment == ".") continue;
         if (segment == "..") {
-            // `out` ends in a slash here: drop it and the segment before it, but never the root.
+            // For a ".." segment, remove the last segment of `out`, so "/a/b/" becomes "/a/". The root "/" is
+            // unchanged.
             if (out.size() > 1) out.erase(out.rfind('/', out.size() - 2) + 1);
             continue;
         }

@@ -25,13 +25,14 @@ class PathPattern {
 
  private:
     std::string text_;
-    std::vector<std::string> segments_;  ///< "{}" matches any non-empty segment.
+    std::vector<std::string> segments_;  ///< The pattern's segments. "{}" is a placeholder for any non-empty segment.
     bool subtree_ = false;
 };
 
 /// The match conditions of a route. An empty condition matches every request.
 struct RouteMatch {
-    std::string host;  ///< lower case, without a port; a leading "*." matches one or more labels
+    /// The host name to match, in lower case and without a port. A leading "*." matches subdomains at any depth.
+    std::string host;
     std::vector<std::string> methods;
     std::optional<PathPattern> path;
 };

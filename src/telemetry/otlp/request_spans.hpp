@@ -19,7 +19,7 @@ struct SpanInput {
     std::string_view scheme;  ///< The client's scheme: "http" or "https".
     const config::Config& config;
     std::chrono::steady_clock::time_point start;
-    std::chrono::nanoseconds epoch{};  ///< The result of steady_epoch().
+    std::chrono::nanoseconds epoch{};  ///< Unix time of the steady clock's epoch, used to compute span timestamps.
 };
 
 /// Returns the current offset that converts a steady clock time to Unix time.

@@ -65,7 +65,8 @@ TEST_CASE("a request with a scheduled retry is listed as in_flight instead of un
     CHECK(list_states(fixture, "state=unknown") == std::vector<std::string>{"unknown"});
     CHECK(fixture.get("/v1/records/" + hex_id(1)).at("delivery").at("next_attempt_at").is_string());
 
-    // A release discards the queued request, so the operator must confirm the in_flight state.
+    // Releasing this record discards a request that still awaits delivery. The API therefore returns 409 unless the
+    // operator confirms by sending "state":"in_flight".
     const auto release = "/v1/records/" + hex_id(1) + "/release";
     CHECK(fixture.send("POST", release, R"({"reason":"r"})").status == 409);
     CHECK(fixture.send("POST", release, R"({"reason":"r","state":"unknown"})").status == 409);

@@ -115,7 +115,8 @@ TEST_CASE("moving characters between adjacent strings changes the JSON digest", 
     CHECK_FALSE(same_digest(R"({"a":"b","c":"d"})", R"({"a":"b\",\"c\":\"d"})"));
     CHECK_FALSE(same_digest(R"(["a","b"])", R"(["a\"b"])"));
     CHECK_FALSE(same_digest(R"({"a":"b","c":[]})", R"({"a":"b\"c","":[]})"));
-    // One string embeds the 256-byte encoding of two others. The digests would collide with a one-byte length prefix.
+    // Each string is hashed with a length prefix. The second array's string is "x" plus the 256 bytes that encode the
+    // two filler strings. If the prefix were one byte, the length 257 would wrap to 1 and the digests would be equal.
     const std::string filler(126, 'y');
     CHECK_FALSE(
         same_digest("[\"x\",\"" + filler + "\",\"" + filler + "\"]", "[\"x\\\"~" + filler + "\\\"~" + filler + "\"]"));

@@ -206,7 +206,8 @@ TEST_CASE("an incomplete line is not searched again when more input arrives") {
     const auto input = "GET / HTTP/1.1\r\nX: " + std::string(16U << 20, 'x');
     Parser<true> parser(2 * input.size());
     const auto start = std::clock();
-    // Repeated searches would read 512 GiB.
+    // If the parser rescanned the line from its start on each call, this loop would read 512 GiB and exceed the time
+    // limit below.
     for (std::size_t size = 1; size < input.size(); size += 256) {
         if (!parser.parse_head({input.data(), size})) FAIL("The head was rejected.");
     }

@@ -23,7 +23,7 @@ const std::string app = "  app: { servers: [http://127.0.0.1:9000] }\n";
 
 }  // namespace
 
-TEST_CASE("authorize URLs with the same origin share an upstream with the shortest connect timeout") {
+TEST_CASE("routes whose authorize.url has the same origin share one upstream with the shortest connect timeout") {
     const auto config =
         load_valid(with_routes(app, route("a", "{ url: 'http://auth.internal:9100/one?x=1' }") +
                                         route("b", "{ url: 'http://auth.internal:9100', timeout: 300ms }") +

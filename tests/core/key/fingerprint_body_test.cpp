@@ -104,7 +104,7 @@ TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]
     CHECK(compute(rule, R"({"amount":5.0,"metadata":{"sent_at":"10:07"}})") == original);
     CHECK(compute(rule, R"({"metadata":{},"amount":5})") == original);
     CHECK(differing_part(original, compute(rule, R"({"amount":6,"metadata":{}})")) == "body");
-    // The ignore list affects the comparison, so it is part of the spec.
+    // `spec` records the settings that a fingerprint was computed with, so it must reflect the ignored members.
     CHECK(original.spec != compute(body_rule(BodyComparison::json), "{}").spec);
 }
 
@@ -182,7 +182,7 @@ TEST_CASE("the full request body is needed only for fingerprint rules that parse
     rule.include = {{Kind::method, {}, false}};
     CHECK_FALSE(reads_body(rule));
 
-    // Byte comparison needs only the digest.
+    // By default, bodies are compared byte for byte, so fingerprint() needs only the body's hash, not the body.
     const FingerprintRule bytes;
     CHECK(fingerprint(bytes, post(), BodyView{hash("x"), {}}) == compute(bytes, "x"));
 }

@@ -46,7 +46,8 @@ TEST_CASE("malformed and non-canonical attempt tokens are rejected", "[R68]") {
     CHECK_FALSE(read_attempt_token(token + "A"));
     CHECK_FALSE(read_attempt_token(token.substr(1)));
     CHECK_FALSE(read_attempt_token(std::string(71, '\0')));
-    // The last character has two unused bits.
+    // The token's last base64 character has two unused bits, so four characters would decode to the same bytes. The
+    // parser must accept only one of them.
     const std::string alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     int valid_encodings = 0;
     for (const char last : alphabet) {

@@ -240,7 +240,9 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
                            }});
     ProxyUnderTest proxy(upstream.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
-    arrived.wait();  // Under `hold`, the message is marked as a dead letter before each attempt.
+    // With `unknown_outcome: hold`, the proxy marks the message as a dead letter before sending it, so that a crash
+    // cannot cause a resend. Wait until that write is done, so that the injected failures affect only later writes.
+    arrived.wait();
     proxy.store().fail_next(make_store_error(when), when, "reschedule", 3);
     resume.open();
     const auto deadline = std::chrono::steady_clock::now() + seconds(20);
@@ -269,7 +271,8 @@ TEST_CASE("a message stays queued if its store write is unconfirmed, since a dup
     proxy.store().fail_next(make_store_error(When::after_applying), When::after_applying, "claim");
     CHECK(status_code(proxy.send(pay("k")).head) == 503);
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
-    // The lease of "slow" is renewed every 200 ms. Three renewals leave time for a wrong release of "k" to happen.
+    // The proxy must not delete the acknowledged message "k" when it cleans up after the failed claim. Give the cleanup
+    // time to run by waiting for three lease renewals of the message "slow", which are 200 ms apart.
     const auto deadline = std::chrono::steady_clock::now() + seconds(20);
     const auto renewals = proxy.store().call_count("renew");
     while (proxy.store().call_count("renew") < renewals + 3 && std::chrono::steady_clock::now() < deadline)

@@ -185,7 +185,8 @@ TEST_CASE("messages for a saturated upstream stay in the store and do not delay 
     while (proxy.metrics().find(all_delivered) == std::string::npos) {
         if (std::chrono::steady_clock::now() > deadline) FAIL("the backlog was not delivered");
         wait_for_calls(proxy, "dequeue_due", proxy.store().call_count("dequeue_due") + 3);
-        proxy.store().advance(seconds(2));  // Messages dequeued in excess of the free capacity were rescheduled.
+        // The proxy postpones messages that it has no capacity to send. Advance the clock to make them due again.
+        proxy.store().advance(seconds(2));
     }
 }
 

@@ -167,7 +167,7 @@ TEST_CASE("a TLS write to a stalled peer times out and reports an upper bound of
     CHECK(result.bytes > 0);
     CHECK(result.bytes < text.size());
     CHECK(pair.stream->bytes_written() == result.bytes);
-    // The pending record must not be sent as part of a later write.
+    // The timeout left a TLS record unfinished. A later write must fail instead of sending the rest of that record.
     pair.stream->deadline(10s);
     CHECK(run(io, write_text(*pair.stream, "more")).error == asio::error::broken_pipe);
     pair.stream->close();

@@ -235,7 +235,8 @@ TEST_CASE("a full cache evicts the least recently used record") {
 }
 
 TEST_CASE("a record larger than a quarter of its shard is not cached") {
-    constexpr std::size_t bytes = 1U << 20;  // one shard
+    // A cache of this size has a single shard, so the largest cacheable entry is bytes / 4.
+    constexpr std::size_t bytes = 1U << 20;
     CacheFixture fixture(bytes);
     auto& cache = fixture.cache;
     const auto overhead = cache_entry_size(completed_record(1, 1'000)) - 1'000;

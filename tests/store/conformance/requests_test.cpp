@@ -464,7 +464,8 @@ TEST_CASE("the reaper deletes only expired stored requests", "[R107]") {
     }
     sut->advance(5h);
     reap_all(client);
-    sut->advance(-5h);  // makes any expired request that was not deleted visible again
+    // FindRequest hides expired requests. Set the clock back to check that they were really deleted.
+    sut->advance(-5h);
     for (std::uint32_t number = 0; number < 4; ++number)
         CHECK(client.execute(FindRequest{make_id(number)}).has_value() == (number % 2 != 0));
 }
@@ -507,7 +508,8 @@ TEST_CASE("DropRequest deletes the stored request but not its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claimed = require_claimed(client.claim(with_request(make_claim(make_id(1)))));
-    CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms - 1}) == WriteResult::applied);  // no match
+    // With the wrong creation time, DropRequest reports success but deletes nothing.
+    CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms - 1}) == WriteResult::applied);
     CHECK(client.execute(FindRequest{make_id(1)}));
     CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms}) == WriteResult::applied);
     CHECK_FALSE(client.execute(FindRequest{make_id(1)}));

@@ -195,7 +195,7 @@ TEST_CASE("an operation on a hung server times out promptly", "[R70]") {
 
     server.resume();
     wait_until_available(client, 100);
-    // The uncertain claim was applied either completely or not at all.
+    // The claim that timed out may or may not have been committed. If its record exists, it must be at attempt 1.
     Client verifier(*setup);
     const auto record = verifier.lookup(make_id(2));
     REQUIRE(record.has_value());
@@ -251,7 +251,8 @@ TEST_CASE("statements use indexes even if the tables were tiny when they were an
     };
     claim_and_complete(*std::make_unique<Client>(*database), 0, 3);
     server.query("ANALYZE " + schema + ".records_0, " + schema + ".responses_0");
-    // Wait for earlier sessions to exit before reading the baseline. They may not report their scans until then.
+    // PostgreSQL may not add a session's table scans to its statistics until the session exits, so wait for the earlier
+    // sessions to exit before reading the initial count.
     const auto exit_deadline = Clock::now() + 20s;
     while (server.query("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'oncegate'") != "0")
         REQUIRE(Clock::now() < exit_deadline);
@@ -386,7 +387,8 @@ TEST_CASE("in a retry storm, a batch needs one round trip and new keys can still
     CHECK(round_trips == 1);
     CHECK(count_claimed(claim_from(keys / 2)) == keys / 2);
     CHECK(count_claimed(claim_from(keys * 2)) == keys);
-    CHECK(round_trips == 1);  // the strategy is insert_first again
+    // Now that keys are new again, the backend inserts them without looking them up first.
+    CHECK(round_trips == 1);
 }
 
 TEST_CASE("an expiry cleanup step that times out does not cause claims to fail", "[R70]") {

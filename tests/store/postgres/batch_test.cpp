@@ -301,7 +301,7 @@ TEST_CASE("operations are retried with an updated partition list after the parti
     const auto fresh = statement_cache().update(later);
     run.set_snapshot(fresh);
     CHECK_FALSE(run.needs_snapshot());
-    // The pending reads use the new snapshot.
+    // The remaining reads use the updated partition list, so their replies carry its sequence number, 8.
     run.next_round();
     run.handle_replies(make_replies(rows(20, {not_found_row(8)}), rows(6, {verify_row(2, 2, State::in_flight, 2, 8)}),
                                     rows(20, {not_found_row(8)})));

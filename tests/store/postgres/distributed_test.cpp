@@ -95,7 +95,8 @@ TEST_CASE("every write in a WITH clause has a RETURNING clause") {
 }
 
 TEST_CASE("no write applies interval arithmetic to a timestamp column") {
-    // Such an expression is stable rather than immutable, because it can depend on the session's time zone.
+    // Citus allows a write to apply only IMMUTABLE functions to columns. Adding an interval to a timestamp is not
+    // IMMUTABLE, because the result can depend on the session's time zone.
     const RE2 interval_arithmetic(R"(\b\w\.\w+ [+-] [^,<>=]*\binterval\b)");
     for (const auto& [name, query, access] : statements()) {
         for (auto part : split_ctes(*query.sql)) {
@@ -108,7 +109,8 @@ TEST_CASE("no write applies interval arithmetic to a timestamp column") {
 }
 
 TEST_CASE("only the statement that cleans up expired records modifies the same table twice") {
-    // CockroachDB allows this only with a setting (deploy/distributed/cockroachdb.sql).
+    // By default, CockroachDB rejects a statement that modifies a table twice. deploy/distributed/cockroachdb.sql lifts
+    // that restriction for the sake of the cleanup statement.
     for (const auto& [name, query, access] : statements()) {
         std::vector<std::string> tables;
         for (const auto& part : split_ctes(*query.sql))
@@ -129,8 +131,9 @@ TEST_CASE("distributed tables are keyed by record ID") {
     std::size_t distributed = 0;
     while (RE2::FindAndConsume(&rest, R"(CREATE TABLE (\w+) \(([^;]*)\);)", &name, &columns)) {
         const bool is_replicated = name == "schema_migrations" || name == "generations" || name == "log_secret";
-        if (is_replicated) continue;    // these tables have only a few rows
-        if (name == "turns") continue;  // keyed by entity
+        if (is_replicated) continue;  // these tables have only a few rows
+        // `turns` holds the locks for ordered delivery, so its primary key is an entity ID instead of a record ID.
+        if (name == "turns") continue;
         ++distributed;
         INFO(name);
         CHECK(RE2::PartialMatch(columns, R"(\bid +bytea +NOT NULL PRIMARY KEY|PRIMARY KEY \(id\b)"));

@@ -300,7 +300,8 @@ TEST_CASE("a long-running reader delays truncation but does not block claims", "
     CHECK(fixture.partitions_containing(make_id(1)) == "1");
 
     const store::PgResult commit(PQexec(backup.get(), "COMMIT"));
-    fixture.sut->advance(1s);  // truncation backs off after a lock timeout, because waiting blocks other queries
+    // TRUNCATE timed out waiting for the backup's lock. Advance the clock past the delay before it is retried.
+    fixture.sut->advance(1s);
     reap_all(client);
     CHECK(fixture.query("SELECT pg_relation_size('" + fixture.table("records_0") + "')") == "0");
     CHECK(require_record(client.lookup(make_id(1))).state == State::in_flight);

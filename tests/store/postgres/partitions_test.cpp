@@ -86,7 +86,8 @@ TEST_CASE("a half-expired partition is scanned for cleanup if no partition is fr
     for (std::int64_t number = 7; number > 0; --number) samples.push_back(make_sample(number, 20 * hour_ms, 60, 40));
     CHECK(is_idle(next_maintenance_step(samples, partition_count)));
     samples.front().age_ms = 12 * hour_ms;
-    CHECK(is_idle(next_maintenance_step(samples, partition_count)));  // over half the rows would have to move
+    // No partition is cleaned up yet, because 60% of the rows in each are unexpired and would have to be moved.
+    CHECK(is_idle(next_maintenance_step(samples, partition_count)));
     samples[3] = make_sample(samples[3].number, 20 * hour_ms, 50, 50);
     const auto step = next_maintenance_step(samples, partition_count);
     REQUIRE(std::holds_alternative<ScanPartition>(step));

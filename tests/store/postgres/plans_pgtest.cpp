@@ -147,8 +147,8 @@ void fill(const std::string& schema, int partition) {
 
 void check_plans(const std::string& schema, const store::StatementCache& cache) {
     Planner planner(PostgresServer::shared().url());
-    // Partitions lack statistics after every rotation, so check the plans before ANALYZE too. With a single partition,
-    // this happens only once.
+    // Each rotation starts a partition that has no planner statistics, so the plans must also be good before ANALYZE. A
+    // schema that does not rotate is exempt, because it lacks statistics only just after it is created.
     if (cache.latest()->partitions.rotates()) CHECK(plan_errors(planner, cache) == "");
     PostgresServer::shared().query("ANALYZE");
     CHECK(plan_errors(planner, cache) == "");

@@ -164,7 +164,8 @@ TEST_CASE("a migration that waits for a backup does not block claims", "[R70]") 
     for (int observed = 0; observed < 3 && std::chrono::steady_clock::now() < deadline;) {
         if (server.query(lock_waiters_sql) == "0") continue;
         ++observed;
-        // This takes the same lock as a claim. If the migration had no lock timeout, it would wait for the backup.
+        // This INSERT needs the same table lock as a claim, so it queues behind the waiting migration. Without the
+        // migration's lock timeout, the INSERT would be blocked until the backup ended.
         server.query("SET statement_timeout = '5s'; INSERT INTO " + schema + ".records_0 SELECT * FROM " + schema +
                      ".records_0 WHERE false");
     }

@@ -64,7 +64,8 @@ TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL
     Client client(*database);
     wait_until_available(client, 1);
     set_synchronous_standby(server, "missing");
-    // Claim until the backend reaches its limit, and then check that further claims open no more sessions.
+    // Each claim leaves a session waiting for the missing standby. Send claims until the backend reaches its limit of
+    // such sessions, and then check that further claims open no more.
     const auto deadline = Clock::now() + 30s;
     std::uint32_t number = 10;
     for (bool limit_reached = false; !limit_reached; ++number) {

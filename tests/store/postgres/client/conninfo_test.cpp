@@ -66,7 +66,8 @@ TEST_CASE("the default keepalive settings detect a dead server within 30 seconds
 }
 
 TEST_CASE("tcp_user_timeout defaults to at most 10 seconds", "[R70]") {
-    // A claim that is retransmitted long after its request was rejected would block the key.
+    // Without this timeout, TCP could deliver a claim to PostgreSQL long after the proxy had rejected the request. The
+    // key would then be marked as in flight, and the client's retries would be rejected.
     CHECK(std::stoi(keyword_value(pg_servers("postgresql://h/db")[0].keywords, "tcp_user_timeout")) <= 10'000);
     CHECK(keyword_value(pg_servers("postgresql://h/db?tcp_user_timeout=99")[0].keywords, "tcp_user_timeout") == "99");
 }
