@@ -15,7 +15,7 @@ mount -t tmpfs tmpfs "$layer"
 mkdir "$layer/upper" "$layer/work" "$root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$layer/upper,workdir=$layer/work" "$root"
 cd "$root"
-mkdir shared old_root
+mkdir -p shared old_root
 mount --bind "$shared" shared
 mount -t proc proc proc
 mount -t sysfs sysfs sys
