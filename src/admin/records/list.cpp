@@ -106,11 +106,12 @@ Task<Response> show(const Request& request, core::RecordId id, std::string_view 
 Task<Response> list_records(const Request& request) {
     auto query = read_list_query(request);
     if (query.has_error()) co_return std::move(query).error();
-    const auto read = query->state == undelivered ? read_dead_letter_page : read_page;
     const auto deadline = std::chrono::steady_clock::now() + search_time_limit;
     std::vector<std::string> records;
     do {
-        const auto page = co_await read(request.services.store, *query);
+        // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
+        auto read = (query->state == undelivered ? read_dead_letter_page : read_page)(request.services.store, *query);
+        const auto page = co_await std::move(read);
         if (page.has_error()) co_return page.error();
         for (const auto& record : page->records) {
             const auto details = co_await load_details(request.services.store, record, Detail::summary);

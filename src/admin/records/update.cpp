@@ -258,8 +258,9 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
 
 /// Handles a request to release, resolve or redeliver a record, and writes the audit log line. `read` parses the
 /// action-specific members of the JSON body, and `apply` uses the result to change the record.
-template <class Read, class Apply>
-Task<Response> update_record(const Request& request, std::string_view action, Read read, Apply apply) {
+/// They are template arguments because GCC 14 crashes if the coroutine stores them as function pointers.
+template <auto read, auto apply>
+Task<Response> update_record(const Request& request, std::string_view action) {
     const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
     JsonBody body(request.body);
@@ -277,15 +278,15 @@ Task<Response> update_record(const Request& request, std::string_view action, Re
 }  // namespace
 
 Task<Response> release_record(const Request& request) {
-    return update_record(request, "release", read_expected_state, try_release);
+    return update_record<read_expected_state, try_release>(request, "release");
 }
 
 Task<Response> resolve_record(const Request& request) {
-    return update_record(request, "resolve", read_response, try_resolve);
+    return update_record<read_response, try_resolve>(request, "resolve");
 }
 
 Task<Response> redeliver_record(const Request& request) {
-    return update_record(request, "redeliver", read_allow_duplicate, try_redeliver);
+    return update_record<read_allow_duplicate, try_redeliver>(request, "redeliver");
 }
 
 }  // namespace oncegate::admin
