@@ -12,6 +12,7 @@
 #include "base/cidr.hpp"
 #include "base/endpoint.hpp"
 #include "core/policy/policy.hpp"
+#include "http/handoff.hpp"
 #include "http/routing/header_edits.hpp"
 #include "http/routing/route_table.hpp"
 
@@ -136,6 +137,7 @@ struct Upstream {
     } timeouts;
     std::size_t max_connections = 256;
     base::Balance balance = base::Balance::round_robin;
+    http::Handoff handoff = http::Handoff::automatic;
     std::optional<Health> health;
     base::Ejection ejection;
     UpstreamTls tls;

@@ -40,14 +40,21 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
         if (*checkpoint) head.fields.set("Idempotency-Recovery-Point", (*checkpoint)->name);
     }
 
-    const auto connected = co_await upstream_.connect();
-    if (!connected) co_return co_await record_failure(connected.error());
-    // Check the lease immediately before sending. If this process was paused or could not reach the store, the lease
-    // may have expired and another instance may now own the key.
-    const bool owns_claim = co_await confirm_lease();
-    if (!owns_claim) co_return co_await record_unsent("lease expired before forwarding");
-    const auto response =
-        co_await upstream_.send(std::move(head), std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
+    using OnRefused = proxy::UpstreamRequest::OnRefused;
+    // Shadow mode must not change how a request is sent, and stored requests have their own retry schedule.
+    const auto on_refused = transparent_ || policy_.stores_requests() ? OnRefused::fail : OnRefused::retry;
+    upstream_.prepare(std::move(head), body.length, transparent_ ? http::Handoff::reuse : request_.upstream().handoff);
+    do {
+        const auto connected = co_await upstream_.connect(on_refused);
+        if (!connected) co_return co_await record_failure(connected.error());
+        // Check the lease immediately before sending. If this process was paused or could not reach the store, the
+        // lease may have expired and another instance may now own the key.
+        const bool owns_claim = co_await confirm_lease();
+        // With `handoff: expect`, the upstream may already have responded to the head alone.
+        const bool unsent = upstream_.stream().send_state() == http::SendState::not_sent;
+        if (!owns_claim && unsent) co_return co_await record_unsent("lease expired before forwarding");
+    } while (upstream_.needs_new_connection());
+    const auto response = co_await upstream_.send(std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
     if (!response) co_return co_await record_failure(response.error());
     co_return co_await receive(*response);
 }

@@ -176,6 +176,11 @@ class SocketStream final : public Stream {
                would_block(last_socket_error());
     }
 
+    const PeerSocket* peer_socket() override {
+        if (!peer_socket_) peer_socket_ = PeerSocket::find(socket_.native_handle());
+        return peer_socket_->get();
+    }
+
     std::uint64_t bytes_written() const override { return written_; }
     const std::string& peer_address() const override { return peer_address_; }
     void set_peer_address(std::string address) override { peer_address_ = std::move(address); }
@@ -259,6 +264,7 @@ class SocketStream final : public Stream {
 
     Socket socket_;
     std::string peer_address_;
+    std::optional<std::unique_ptr<PeerSocket>> peer_socket_;  ///< Unset until the first lookup.
     Deadline deadline_;
     std::uint64_t written_ = 0;
     bool more_expected_ = false;  ///< The last read filled its buffer.

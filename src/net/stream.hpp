@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "net/peer_socket.hpp"
 
 namespace oncegate::net {
 
@@ -93,6 +94,12 @@ class Stream {
 
     /// Returns the peer's verified TLS certificate, or null if there is no such certificate.
     virtual const PeerCertificate* peer_certificate() const { return nullptr; }
+
+    /// Returns the stream below TLS, or this stream if it does not use TLS.
+    virtual Stream& transport() { return *this; }
+
+    /// Returns the peer's socket, or null if this process cannot inspect it. Call it on transport().
+    virtual const PeerSocket* peer_socket() { return nullptr; }
 
     virtual Executor executor() = 0;
 };

@@ -52,9 +52,10 @@ struct ForwardOptions {
 
 Task<Result<void, core::Failure>> forward_once(RequestContext& request, UpstreamRequest& upstream,
                                                const RequestBody& body, ForwardOptions options) {
+    upstream.prepare(request.upstream_head(options.upgrade), body.length);
     auto result = co_await upstream.connect();
     if (!result) co_return result;
-    const auto response = co_await upstream.send(request.upstream_head(options.upgrade), body, options.on_disconnect);
+    const auto response = co_await upstream.send(body, options.on_disconnect);
     if (response) {
         result = co_await relay_response(request, upstream, *response);
     } else {

@@ -10,10 +10,13 @@ namespace oncegate::proxy {
 namespace {
 
 using ErrorKind = codec::StreamError::Kind;
+using upstream::HandoffResult;
 
 /// How long to wait for the upstream's response before also watching for a client disconnect. Watching costs a system
 /// call and two coroutines, which requests with a fast response avoid.
 constexpr codec::Timeout watch_client_after{500};
+/// How long a handoff waits for the server to read. This delays every request to a server that only peeks at its input.
+constexpr codec::Timeout handoff_wait{500};
 
 }  // namespace
 
@@ -38,29 +41,87 @@ std::string_view span_error(std::optional<ErrorKind> kind) {
     return kind == ErrorKind::malformed ? "malformed" : "";
 }
 
-Task<Result<void, core::Failure>> UpstreamRequest::connect() {
+void UpstreamRequest::prepare(http::RequestHead head, codec::BodyLength length, http::Handoff handoff) {
+    head_ = std::move(head);
+    has_host_ = head_.fields.contains("Host");
+    length_ = length;
+    // Without a body, the head is the whole request, so `expect` has nothing to withhold.
+    handoff_ = handoff == http::Handoff::expect && length == 0U ? http::Handoff::automatic : handoff;
     timer_.emplace(request_.info.upstream);
-    auto& pool = request_.worker_config.pool(request_.route.upstream);
-    connection_ = pool.try_acquire();
-    if (!connection_) {
-        auto acquired = co_await pool.acquire();
-        if (!acquired) {
-            timer_.reset();
-            log_upstream_failure(request_, request_.route.upstream, std::nullopt, acquired.error().text);
-            co_return core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
-        }
-        connection_.emplace(std::move(*acquired));
-    }
-    request_.info.upstream.current().server = &connection_->server();
-    co_return Result<void, core::Failure>();
 }
 
-Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(http::RequestHead head, RequestBody body,
-                                                                      OnDisconnect on_disconnect) {
+Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused) {
+    auto& pool = request_.worker_config.pool(request_.route.upstream);
+    auto reuse = upstream::reuse_for(handoff_);
+    if (connection_) {
+        const auto& server = connection_->server().authority;
+        if (!connection_->reused() && handoff_result_ != HandoffResult::unsupported) connection_->report_failure();
+        connection_.reset();
+        const bool retry = co_await back_off();
+        if (!retry)
+            co_return fail_unsent(
+                fmt::format("{}: the server closed the connection before the request was sent", server));
+        head_.fields.remove("Connection");
+        head_.fields.remove("Expect");
+        reuse = upstream::Reuse::none;  // The other idle connections probably lead to the same process.
+    }
+    connection_ = pool.try_acquire(reuse);
+    while (!connection_) {
+        auto acquired = co_await pool.acquire(reuse);
+        if (acquired) {
+            connection_.emplace(std::move(*acquired));
+            break;
+        }
+        // During a long outage, fail immediately. Waiting requests would use up the limits that all routes share.
+        bool retry = on_refused == OnRefused::retry && acquired.error().kind == upstream::AcquireError::Kind::refused &&
+                     !pool.is_unreachable();
+        if (retry) retry = co_await back_off();
+        if (!retry) co_return fail_unsent(acquired.error().text);
+    }
+    const auto& server = connection_->server();
+    request_.info.upstream.current().server = &server;
+    if (!has_host_) head_.fields.set("Host", server.authority);
+    stream().start_request(head_, length_);
+    if (handoff_ == http::Handoff::reuse) co_return Result<void, core::Failure>();
+
+    const upstream::HandoffTimeouts timeouts{request_.upstream().timeouts.response, handoff_wait};
+    handoff_result_ = co_await upstream::hand_off(*connection_, head_, handoff_, timeouts);
+    if (handoff_result_ == HandoffResult::unsupported) handoff_ = http::Handoff::automatic;
+    if (handoff_result_ != HandoffResult::not_accepted) co_return Result<void, core::Failure>();
+    connection_->report_failure();
+    co_return fail_unsent(fmt::format("{}: the server did not accept the connection in time", server.authority));
+}
+
+bool UpstreamRequest::needs_new_connection() {
+    if (handoff_ == http::Handoff::reuse) return false;
+    if (handoff_result_ == HandoffResult::stale || handoff_result_ == HandoffResult::unsupported) return true;
+    if (connection_->request().was_dropped()) return true;
+    if (handoff_result_ == HandoffResult::unconfirmed)
+        request_.warn("handoff on route", "cannot confirm that the upstream is reading; sending the request anyway");
+    return false;
+}
+
+/// Waits before the next connection attempt. Returns false if the connect timeout has passed since the first failure.
+Task<bool> UpstreamRequest::back_off() {
+    using namespace std::chrono_literals;
+    const auto now = std::chrono::steady_clock::now();
+    if (!first_retry_) first_retry_ = now;
+    const auto elapsed = now - *first_retry_;
+    if (elapsed >= request_.upstream().timeouts.connect) co_return false;
+    const auto executor = co_await asio::this_coro::executor;
+    Timer timer(executor, std::clamp<std::chrono::nanoseconds>(elapsed, 2ms, 100ms));
+    co_await timer.async_wait(use_task);
+    co_return true;
+}
+
+core::Failure UpstreamRequest::fail_unsent(std::string_view message) {
+    timer_.reset();
+    log_upstream_failure(request_, request_.route.upstream, std::nullopt, message);
+    return {core::Failure::Cause::unreachable, http::SendState::not_sent};
+}
+
+Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBody body, OnDisconnect on_disconnect) {
     const auto write_idle = request_.server().timeouts.write_idle;
-    head_ = std::move(head);
-    if (!head_.fields.contains("Host")) head_.fields.add("Host", connection_->server().authority);
-    stream().start_request(head_, body.length);
     if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
     if (body.first.last && body.first.data.size() <= max_inline_bytes) {
         co_await stream().write(body.first, write_idle);

@@ -5,6 +5,7 @@
 #include "core/record/classify.hpp"
 #include "net/spool.hpp"
 #include "proxy/request_context.hpp"
+#include "upstream/handoff.hpp"
 
 namespace oncegate::proxy {
 
@@ -26,6 +27,7 @@ class UpstreamRequest {
     /// A body up to this size fits in the socket buffer and is sent before the response is read.
     static constexpr std::size_t max_inline_bytes = 64U << 10;
     enum class OnDisconnect : std::uint8_t { proceed, cancel };
+    enum class OnRefused : std::uint8_t { fail, retry };
 
     explicit UpstreamRequest(RequestContext& request) : request_(request) {}
 
@@ -36,12 +38,17 @@ class UpstreamRequest {
         return async::on_exception(std::move(work), [this] { return finish(); });
     }
 
-    /// Acquires an upstream connection without sending any part of the request.
-    Task<Result<void, core::Failure>> connect();
-    /// Sends the request and returns the final response head, or a 101 if `head` requested an upgrade. Other 1xx
+    /// Sets the request to send. Call it once, before connect().
+    void prepare(http::RequestHead head, codec::BodyLength length, http::Handoff handoff = http::Handoff::reuse);
+    /// Acquires an upstream connection and performs the handoff. The request still counts as not sent afterwards. With
+    /// OnRefused::retry, the call waits up to the connect timeout for an upstream that is restarting.
+    Task<Result<void, core::Failure>> connect(OnRefused on_refused = OnRefused::fail);
+    /// Returns true if the request is not sent and its connection is unusable. The caller should then call connect()
+    /// again, which fails once the connect timeout has passed. Call this function immediately before send().
+    bool needs_new_connection();
+    /// Sends the request and returns the final response head, or a 101 if the request asked for an upgrade. Other 1xx
     /// responses are relayed to the client. The data of `body` must stay valid until finish().
-    Task<Result<http::ResponseHead, core::Failure>> send(http::RequestHead head, RequestBody body,
-                                                         OnDisconnect on_disconnect);
+    Task<Result<http::ResponseHead, core::Failure>> send(RequestBody body, OnDisconnect on_disconnect);
     /// Reads the next part of the response body. The data is valid until the next read or finish().
     Task<Result<codec::BodyPart, core::Failure>> read();
     /// Like read(), but returns an empty part instead of waiting.
@@ -56,6 +63,8 @@ class UpstreamRequest {
     bool response_started() const { return response_started_; }
 
  private:
+    Task<bool> back_off();
+    core::Failure fail_unsent(std::string_view message);
     Task<void> pump_body(RequestBody body);
     Task<void> abort_request();
     Task<void> stop_pump();
@@ -66,6 +75,11 @@ class UpstreamRequest {
 
     RequestContext& request_;
     http::RequestHead head_;
+    codec::BodyLength length_;
+    http::Handoff handoff_ = http::Handoff::reuse;
+    upstream::HandoffResult handoff_result_ = upstream::HandoffResult::ready;
+    std::optional<std::chrono::steady_clock::time_point> first_retry_;
+    bool has_host_ = false;
     std::optional<telemetry::ScopedTimer> timer_;
     std::optional<upstream::PooledConnection> connection_;
     std::optional<async::ChildTask> pump_;

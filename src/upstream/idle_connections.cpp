@@ -17,14 +17,15 @@ void IdleConnections::put(std::size_t server, std::unique_ptr<net::BufferedStrea
     if (expires_at < next_sweep_) arm(expires_at);
 }
 
-std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, clock::time_point now) {
+std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, clock::time_point now, Reuse reuse) {
     Entries& entries = servers_[server];
-    while (!entries.empty()) {
-        const auto expires_at = entries.back().expires_at;
+    while (!entries.empty() && reuse != Reuse::none) {
+        const bool usable = now < entries.back().expires_at && entries.back().connection->stream().is_idle();
+        if (usable && reuse == Reuse::local && !is_local(*entries.back().connection)) break;
         auto connection = std::move(entries.back().connection);
         entries.pop_back();
         --size_;
-        if (now < expires_at && connection->stream().is_idle()) return connection;
+        if (usable) return connection;
         connection->stream().close();
     }
     return nullptr;

@@ -12,6 +12,14 @@
 
 namespace oncegate::upstream {
 
+/// The idle connections that a request may use. `local` allows those for which is_local() is true.
+enum class Reuse : std::uint8_t { any, local, none };
+
+/// Returns true if this process can inspect the server's end of `connection`.
+inline bool is_local(net::BufferedStream& connection) {
+    return connection.stream().transport().peer_socket() != nullptr;
+}
+
 /// Holds open connections for reuse until they expire. Use it only on the executor's thread.
 class IdleConnections {
  public:
@@ -27,7 +35,7 @@ class IdleConnections {
              clock::time_point expires_at);
 
     /// Removes and returns the newest usable connection, or null. Closes any unusable connections that it skips.
-    std::unique_ptr<net::BufferedStream> take(std::size_t server, clock::time_point now);
+    std::unique_ptr<net::BufferedStream> take(std::size_t server, clock::time_point now, Reuse reuse);
 
     std::size_t size() const { return size_; }
 

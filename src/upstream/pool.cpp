@@ -4,12 +4,13 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/detached.hpp>
 #include <utility>
 
 #include "async/coarse_clock.hpp"
 #include "async/semaphore.hpp"
 #include "upstream/connector.hpp"
-#include "upstream/idle_connections.hpp"
 
 namespace oncegate::upstream {
 
@@ -40,6 +41,21 @@ AcquireError exhausted() {
     return {AcquireError::Kind::exhausted, {}, "the connection pool is exhausted; consider raising max_connections"};
 }
 
+/// Closes `stream` after the server has closed its end, or resets it after a short wait. The side that closes first
+/// holds the port in TIME_WAIT for a minute, which would limit the proxy to about 470 connections per second and
+/// server.
+Task<void> close_after_server(std::unique_ptr<net::Stream> stream, std::shared_ptr<std::size_t> closing) {
+    std::array<char, 1> unexpected{};
+    stream->deadline(std::chrono::milliseconds(250));
+    const auto read = co_await stream->read_some(asio::buffer(unexpected));
+    if (read.error == asio::error::eof) {
+        stream->close();
+    } else {
+        stream->reset();
+    }
+    --*closing;
+}
+
 }  // namespace
 
 struct Pool::State {
@@ -48,6 +64,7 @@ struct Pool::State {
         const net::Resolver::CacheEntry* dns = nullptr;  ///< Null for an IP literal or a unix socket.
         std::uint64_t dns_version_seen = 0;  ///< The DNS version that idle connections were checked against.
         std::uint64_t down_count_seen = 0;
+        HandoffWaits handoff_waits;
     };
     State(Executor io_executor, PoolOptions pool_options)
         : executor(std::move(io_executor)),
@@ -90,6 +107,9 @@ struct Pool::State {
     std::vector<Server> servers;
     std::size_t next_server = 0;  ///< The round-robin cursor.
     std::uint64_t down_count_seen = 0;
+    std::optional<clock::time_point> unreachable_since;
+    /// The number of running close_after_server() tasks, which can outlive the pool.
+    std::shared_ptr<std::size_t> closing = std::make_shared<std::size_t>(0);
     bool is_shut_down = false;
 };
 
@@ -156,12 +176,12 @@ Pool::Pool(Executor executor, PoolOptions options)
 
 Pool::~Pool() = default;
 
-PooledConnection Pool::check_out(std::size_t server, clock::time_point now) {
+PooledConnection Pool::check_out(std::size_t server, clock::time_point now, Reuse reuse) {
     state_->refresh_dns(server, now);
     PooledConnection acquired;
     acquired.pool_ = this;
     acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
-    acquired.connection_.reset(state_->idle.take(server, now).release());
+    acquired.connection_.reset(state_->idle.take(server, now, reuse).release());
     acquired.server_ = &state_->servers[server].address;
     acquired.index_ = server;
     acquired.dns_version_ = state_->servers[server].dns_version_seen;
@@ -169,13 +189,13 @@ PooledConnection Pool::check_out(std::size_t server, clock::time_point now) {
     return acquired;
 }
 
-std::optional<PooledConnection> Pool::try_acquire() {
+std::optional<PooledConnection> Pool::try_acquire(Reuse reuse) {
     State& state = *state_;
     if (state.idle.size() == 0 || in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
     state.close_unhealthy();
     const std::size_t server = state.preferred(now).value_or(state.round_robin_index(0));
-    auto acquired = check_out(server, now);
+    auto acquired = check_out(server, now, reuse);
     if (!acquired.reused_) return std::nullopt;
     state.options.health->admit(server, now);
     state.next_server = server + 1;
@@ -183,8 +203,8 @@ std::optional<PooledConnection> Pool::try_acquire() {
     return acquired;
 }
 
-Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
-    if (auto reused = try_acquire()) co_return std::move(*reused);
+Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse) {
+    if (auto reused = try_acquire(reuse)) co_return std::move(*reused);
     State& state = *state_;
     auto permit = co_await state.permits.acquire(state.options.connect);
     if (!permit) co_return exhausted();
@@ -199,7 +219,7 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
         for (const std::size_t server : order) {
             if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
             if (tried++ == 0) state.next_server = server + 1;
-            auto acquired = check_out(server, clock::now());
+            auto acquired = check_out(server, clock::now(), reuse);
             if (!acquired.reused_) {
                 auto stream = co_await state.connect(server);
                 if (!stream) {
@@ -209,10 +229,16 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire() {
                 acquired.connection_.reset(stream->release());
             }
             acquired.permit_ = std::move(permit);
+            state.unreachable_since.reset();
             co_return std::move(acquired);
         }
     }
+    if (!state.unreachable_since) state.unreachable_since = clock::now();
     co_return error;
+}
+
+bool Pool::is_unreachable() const {
+    return state_->unreachable_since && clock::now() - *state_->unreachable_since > state_->options.connect;
 }
 
 std::size_t Pool::idle() const { return state_->idle.size(); }
@@ -231,8 +257,18 @@ void PooledConnection::Close::operator()(net::BufferedStream* connection) const 
 void PooledConnection::report_success() { pool_->state_->options.health->report_success(index_); }
 void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(index_, clock::now()); }
 
+HandoffWaits& PooledConnection::handoff_waits() { return pool_->state_->servers[index_].handoff_waits; }
+
 void PooledConnection::finish() && {
-    if (request_ && request_->is_reusable()) std::move(*this).release(request_->keep_alive_timeout());
+    if (!closes_) {
+        if (request_ && request_->is_reusable()) std::move(*this).release(request_->keep_alive_timeout());
+        return;
+    }
+    auto& state = *pool_->state_;
+    auto stream = std::unique_ptr<net::BufferedStream>(connection_.release())->release_stream();
+    if (*state.closing >= state.options.max_connections) return stream->reset();
+    ++*state.closing;
+    asio::co_spawn(state.executor, close_after_server(std::move(stream), state.closing), asio::detached);
 }
 
 void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) && {

@@ -18,6 +18,7 @@
 #include "net/resolver.hpp"
 #include "net/tls/client_context.hpp"
 #include "upstream/health.hpp"
+#include "upstream/idle_connections.hpp"
 
 namespace oncegate::upstream {
 
@@ -43,19 +44,28 @@ struct AcquireError {
     std::string text;  ///< A message for the error log, with the last server tried and the cause.
 };
 
+/// Counts the requests of one thread that have waited for a server to read their first byte.
+struct HandoffWaits {
+    std::int64_t started = 0;
+    std::int64_t finished = 0;
+};
+
 class Pool;
 
 /// A connection in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
     /// Returns the request stream. The caller may send one request each time it acquires a connection.
-    codec::ClientStream& request() {
+    codec::http1::ClientRequest& request() {
         if (!request_) request_ = codec::http1::open_request(*connection_);
         return *request_;
     }
     net::BufferedStream& connection() { return *connection_; }
     const base::Endpoint& server() const { return *server_; }
     bool reused() const { return reused_; }
+    HandoffWaits& handoff_waits();
+    /// Makes finish() close the connection. The request must have `Connection: close`.
+    void close_after_response() { closes_ = true; }
 
     /// Reports to passive health checking that a response head arrived, whatever its status.
     void report_success();
@@ -87,6 +97,7 @@ class PooledConnection {
     std::size_t index_ = 0;
     std::uint64_t dns_version_ = 0;  ///< The version of the DNS result that supplied the address.
     bool reused_ = false;
+    bool closes_ = false;
 };
 
 /// Selects a server for each request and provides a new or reused connection to it.
@@ -103,11 +114,14 @@ class Pool {
 
     /// Returns a reusable idle connection to the selected server, or nullopt. This fast path needs no coroutine, so
     /// callers should try it before acquire().
-    std::optional<PooledConnection> try_acquire();
+    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any);
 
     /// Returns an idle connection or opens a new one. Each server is tried once with the `connect` timeout. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
-    Task<Result<PooledConnection, AcquireError>> acquire();
+    Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any);
+
+    /// Returns true if no server has accepted a connection for longer than the `connect` timeout.
+    bool is_unreachable() const;
 
     std::size_t idle() const;
     std::size_t in_use() const;
@@ -120,7 +134,7 @@ class Pool {
     friend class PooledConnection;
     struct State;
     /// Returns a handle for `server`. It holds an idle connection if there is one; otherwise, the caller must connect.
-    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now);
+    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now, Reuse reuse);
     std::unique_ptr<State> state_;
 };
 

@@ -11,10 +11,10 @@ INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are re
 class Proxy:
     """Oncegate with a keyed route (POST /pay) and a pass-through route. Like Nginx, it has `pid`, `port` and `stop`."""
 
-    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h"):
+    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h", handoff="reuse"):
         self._proxy = Oncegate(directory, {
             "server": {"threads": threads}, "store": store, "log": {"file": os.devnull},
-            "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
+            "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "handoff": handoff}},
             "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay"}, "upstream": "app",
                         "idempotency": {"scope": ["route"], "ttl": ttl}},
                        {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}, name).start()

@@ -21,7 +21,7 @@ from baselines import PgBench, SqliteNaive  # noqa: E402
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000
-GROUPS = ("plain", "postgres", "replay", "latency", "sqlite")
+GROUPS = ("plain", "postgres", "replay", "latency", "sqlite", "handoff")
 
 
 class Bench:
@@ -52,8 +52,9 @@ class Bench:
     def cluster(self):
         return self._get_or_start("cluster", lambda: Cluster(self.directory), "remove")
 
-    def proxy(self, name, store):
-        return self._get_or_start(name, lambda: Proxy(self.directory, self.upstream(), name, store, self.options.threads))
+    def proxy(self, name, store, **settings):
+        return self._get_or_start(
+            name, lambda: Proxy(self.directory, self.upstream(), name, store, self.options.threads, **settings))
 
     def on_sqlite(self):
         return self.proxy("sqlite", {"url": f"sqlite:{self.directory}/bench.db"})
@@ -122,6 +123,14 @@ def sqlite(bench):
     first = bench.load("first seen, SQLite", proxy, ["first", "q{}"])
     bench.load("replay, SQLite", proxy, ["replay", "cached", HOT_KEYS])
     bench.target("first seen, SQLite: requests/s", first, "rate", naive, 10, at_least=True)
+
+
+def handoff(bench):
+    """Adds first-seen keys with each handoff mode. All other groups use `reuse`, as nginx does."""
+    for mode in ("reuse", "confirm", "fresh", "expect"):
+        proxy = bench.proxy(mode, {"url": bench.cluster().new_database()}, handoff=mode)
+        bench.load(f"handoff {mode}", proxy, ["first", "h{}"], bench.cluster())
+        bench.load(f"handoff {mode}, one client", proxy, ["first", "o{}"], bench.cluster(), connections=1)
 
 
 def measure(options, bench):

@@ -169,6 +169,10 @@ class Cluster:
         link = self._upstream_links[index]
         return self._apply_all([(link.cut, link.restore)])
 
+    def _upstream_restarts(self, index):
+        self._upstream_links[index].set_restarting(True)
+        return lambda: self._upstream_links[index].set_restarting(False)
+
     def _upstream_refuses(self, index):
         link = self._upstream_links[index]
         return self._apply_all([(link.refuse, link.accept)])

@@ -20,6 +20,7 @@
 #include "idempotency/lease_renewer.hpp"
 #include "store/postgres/sql/fragments.hpp"
 #include "store/record_codec.hpp"
+#include "upstream/handoff.hpp"
 
 #ifndef ONCEGATE_FAULT
 #define ONCEGATE_FAULT ""
@@ -28,12 +29,13 @@
 namespace oncegate {
 namespace {
 
-constexpr std::array<std::string_view, 10> fault_names{
+constexpr std::array<std::string_view, 11> fault_names{
     "expired-lease-runs-again",   // A key with an expired lease is taken over regardless of the policy.
     "unknown-releases-key",       // An unknown outcome releases the key.
     "stale-response-overwrites",  // A superseded attempt can still record its response.
     "attempt-not-counted",        // A takeover does not increment the attempt number.
     "lease-not-checked",          // The lease is not checked before the request is sent.
+    "handoff-skipped",            // The whole request is written before the upstream has read any of it.
     "scope-ignored",              // The record ID does not include the scope.
     "fields-merged",              // Repeated header fields are combined in the record.
     "failure-stays-in-flight",    // A failed attempt leaves its key in flight.
@@ -135,6 +137,22 @@ bool faulty_is_valid(const LeaseRenewer* renewer, std::uint64_t lease_id) {
 }
 
 }  // namespace idempotency
+
+namespace upstream {
+
+// clang-format off
+Task<HandoffResult> real_hand_off(PooledConnection&, http::RequestHead&, http::Handoff, HandoffTimeouts) __asm__(
+    "__real__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionERNS_4http11RequestHeadENS3_7HandoffENS0_15HandoffTimeoutsE");
+Task<HandoffResult> faulty_hand_off(PooledConnection&, http::RequestHead&, http::Handoff, HandoffTimeouts) __asm__(
+    "__wrap__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionERNS_4http11RequestHeadENS3_7HandoffENS0_15HandoffTimeoutsE");
+// clang-format on
+
+Task<HandoffResult> faulty_hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
+                                    HandoffTimeouts timeouts) {
+    return real_hand_off(connection, head, active_fault == "handoff-skipped" ? http::Handoff::reuse : mode, timeouts);
+}
+
+}  // namespace upstream
 
 namespace store {
 

@@ -15,6 +15,7 @@ FAULTS = {
     "attempt-not-counted": ("attempts-counted", "upstream", 1),
     "lease-not-checked": ("attempts-in-order", "woken", 4),
     "unknown-releases-key": ("executed-once", "upstream", 1),
+    "handoff-skipped": ("unsent-not-blocked", "deploy", 1),
     "scope-ignored": ("correct-response", "calm", 1),
     "fields-merged": ("same-response", "calm", 1),
     "failure-stays-in-flight": ("released-in-time", "upstream", 1),

@@ -18,7 +18,7 @@ PROMPT, SLOW, LATE, LARGE, HALF, CLOSED, RESET, GATEWAY, FREE = BEHAVIOURS = (
 PROXY_FAULTS = {"kill": (0.0, 0.5), "stop": (0.2, 3.0), "restart": (0.0, 0.0), "reload": (0.0, 0.0),
                 "clock": (1.0, 3.0)}
 LINK_FAULTS = {"store link held": (0.2, 3.0), "store link cut": (0.2, 1.0), "upstream link held": (0.2, 2.0),
-               "upstream link cut": (0.2, 1.0), "upstream refuses": (0.2, 1.0)}
+               "upstream link cut": (0.2, 1.0), "upstream refuses": (0.2, 1.0), "upstream restarts": (0.1, 0.5)}
 POSTGRES_FAULTS = {"store killed": (0.0, 0.5), "store paused": (0.2, 2.5), "sessions ended": (0.0, 0.0),
                    "disk full": (0.5, 2.0)}
 SQLITE_FAULTS = {"store locked": (0.2, 2.5)}
@@ -50,6 +50,7 @@ MODES = {
     "store": Mode({"store paused": 1, "sessions ended": 1}, {PROMPT: 1}, (0.1, 0.3)),
     "inbox": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("inbox",)),
     "ask": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("ask",)),
+    "deploy": Mode({"upstream restarts": 1}, {PROMPT: 1}, (0.1, 0.3), routes=("hold",)),
     "calm": Mode({}, {PROMPT: 1}),
 }
 

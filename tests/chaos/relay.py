@@ -15,6 +15,7 @@ class Relay:
         self.port, self._target = free_port(), target
         self._peers = {}
         self._held, self._cut = False, False
+        self._restarting = False
         self._lock = threading.RLock()
         self._selector = selectors.DefaultSelector()
         self._wakeup_reader, self._wakeup_writer = socket.socketpair()
@@ -40,6 +41,10 @@ class Relay:
 
     def restore(self):
         self._cut = False
+
+    def set_restarting(self, restarting):
+        """While set, started requests finish, but a connection on which a new POST begins is reset without a read."""
+        self._restarting = restarting
 
     def refuse(self):
         """Resets all existing connections and closes the listener until accept() is called."""
@@ -91,6 +96,8 @@ class Relay:
         if self._held:
             return self._selector.unregister(sock)  # The data stays in the kernel's buffer until release().
         try:
+            if self._restarting and sock.recv(6, socket.MSG_PEEK) in (b"P", b"POST /"):
+                return self._drop(sock)
             data = sock.recv(1 << 18)
             if data:
                 self._peers[sock].sendall(data)

@@ -48,10 +48,10 @@ class HistoryIndex:
         for execution in sorted(self.events["execution"], key=lambda execution: execution["number"]):
             self.keys[key_id(execution)].executions.append(execution)
 
-    def near_fault(self, request, seconds):
+    def near_fault(self, request, seconds, ignored_kind=None):
         """Returns whether a fault was active during the request or up to `seconds` before it."""
         return any(fault["from"] <= request["to"] and fault["to"] + seconds >= request["from"]
-                   for fault in self.events["fault"])
+                   for fault in self.events["fault"] if fault["kind"] != ignored_kind)
 
 
 def key_id(event):
@@ -142,6 +142,15 @@ def released_in_time(index):
                 break
 
 
+def unsent_not_blocked(index):
+    """A graceful restart of the upstream does not cause an unknown outcome for a request that the upstream never read."""
+    for name, key in index.keys.items():
+        for request in key.requests if name[0] == "hold" and not key.executions else ():
+            if (request.get("problem") == "upstream-failed"
+                    and not index.near_fault(request, index.run["grace"], "upstream restarts")):
+                yield f"{name}: never reached the upstream, but its outcome became unknown at {request['to']}"
+
+
 def eventually_resolved(index):
     """After recovery, every key has a response, a recorded failure (`fail`) or an unknown outcome (`hold`)."""
     for name, key in index.keys.items() if index.events["end"] else ():
@@ -185,7 +194,7 @@ def never_crashed(index):
 
 RULES = {rule.__name__.replace("_", "-"): rule for rule in (
     executed_once, attempts_counted, attempts_in_order, same_response, correct_response, released_in_time,
-    eventually_resolved, eventually_delivered, documented_errors, bounded, never_crashed)}
+    unsent_not_blocked, eventually_resolved, eventually_delivered, documented_errors, bounded, never_crashed)}
 
 
 def find_violations(events):

@@ -62,6 +62,12 @@ class Rules(unittest.TestCase):
         self.assert_violates("attempts-in-order", second, first)
         self.assert_violates(None, second, first, {**fault(1.0, 3.9), "kind": "upstream link held"})
 
+    def test_unsent_not_blocked(self):
+        failed = rejected(1.0, "upstream-failed", 502)
+        self.assert_violates("unsent-not-blocked", failed, {**fault(0.5, 1.5), "kind": "upstream restarts"})
+        self.assert_violates(None, failed, {**fault(0.5, 1.5), "kind": "upstream link cut"})
+        self.assert_violates(None, failed, execution(1))
+
     def test_same_response(self):
         self.assert_violates("same-response", execution(1), request(), request(2.0, response_digest="other head, same body"))
         self.assert_violates("same-response", execution(1), request(), rejected(2.0, "outcome-unknown"))

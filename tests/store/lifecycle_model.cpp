@@ -17,6 +17,7 @@ std::string describe(Invariant invariant) {
         case Invariant::one_execution_per_attempt: return "an attempt is never executed twice";
         case Invariant::one_response: return "the recorded response of a key never changes";
         case Invariant::completed_is_final: return "a completed record is never replaced";
+        case Invariant::unsent_is_released: return "a first attempt that was not sent releases its key";
         case Invariant::lease_expires: return "an expired lease makes the outcome unknown";
     }
     std::abort();

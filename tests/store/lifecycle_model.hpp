@@ -4,7 +4,7 @@
 // the handler code between them. The search reports the shortest trace that violates an invariant.
 //
 // The model excludes expiry and tombstones (transitions_test), the response cache (response_cache_history_test) and
-// fingerprint mismatches. The lease check and the first write to the upstream count as one step.
+// fingerprint mismatches. The lease check and the write that follows it count as one step.
 
 #include <cstddef>
 #include <functional>
@@ -15,6 +15,7 @@
 
 #include "core/record/classify.hpp"
 #include "core/record/decide.hpp"
+#include "http/handoff.hpp"
 #include "store/transitions.hpp"
 
 namespace oncegate::lifecycle_model {
@@ -38,6 +39,7 @@ struct Rules {
         store::effective_state;
     std::function<store::ClaimDecision(const store::StoredRecord*, const store::Claim&, std::string_view, std::int64_t)>
         decide_claim = store::decide_claim;
+    std::function<http::SendState(std::uint64_t)> send_state_after = http::send_state_after;
     TransitionRule<store::Complete> complete = DefaultTransition{};
     TransitionRule<store::Release> release = DefaultTransition{};
     TransitionRule<store::MarkUnknown> mark_unknown = DefaultTransition{};

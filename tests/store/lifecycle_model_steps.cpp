@@ -183,7 +183,7 @@ void Steps::handle_existing(World& world, Client& client, State existing) const 
     end_request(client);
 }
 
-/// Models idempotency/execute, which checks the lease before it sends the first byte.
+/// Models idempotency/execute, which checks the lease before it sends more than the first byte.
 void Steps::send(const World& world, std::uint8_t index, const Visit& visit) const {
     const auto number = static_cast<std::uint8_t>(index + 1);
     World renewed = world;
@@ -198,6 +198,19 @@ void Steps::send(const World& world, std::uint8_t index, const Visit& visit) con
     };
     if (!owns_claim) return finish(connect_failure(), "has lost its claim and is not sent");
     for (const auto& result : send_results()) finish(result, result.description);
+
+    // The connection fails during the handoff or just after it. Some servers execute a request from a truncated head.
+    for (const std::string_view written : {"P", "POST / HTTP/1.1"}) {
+        const core::Failure failure{core::Failure::Cause::broken, rules_.send_state_after(written.size())};
+        const bool executed = written.size() > 1;
+        finish({{}, failure, executed}, executed ? "is executed from a truncated head" : "fails after its first byte");
+        World next = renewed;
+        if (executed) execute(next, next.clients[index].token);
+        if (failure.state == http::SendState::not_sent) visit(next, {number, "moves to another connection"});
+        if (executed || rules_.classify(policy_, failure, 1) == Disposition::release) continue;
+        next.violated = Invariant::unsent_is_released;
+        visit(next, {number, "blocks its key after sending one byte"});
+    }
 }
 
 /// Models idempotency/recorder.

@@ -62,6 +62,7 @@ enum class Invariant : std::uint8_t {
     one_response,
     completed_is_final,
     lease_expires,
+    unsent_is_released,
 };
 
 struct World {

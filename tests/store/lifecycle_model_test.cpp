@@ -91,6 +91,18 @@ TEST_CASE("the model checker detects a key that is released after a takeover") {
     CHECK(find_violation(UnknownOutcome::retry, rules) == "an attempt is never executed twice");
 }
 
+TEST_CASE("the model checker detects a wrong limit on the bytes that count as not sent") {
+    const auto violation_with_limit = [](std::uint64_t limit) {
+        Rules rules;
+        rules.send_state_after = [limit](std::uint64_t bytes) {
+            return bytes <= limit ? http::SendState::not_sent : http::SendState::maybe_processed;
+        };
+        return find_violation(UnknownOutcome::hold, rules);
+    };
+    CHECK(violation_with_limit(0) == "a first attempt that was not sent releases its key");
+    CHECK(violation_with_limit(64) == "a request is never executed twice");
+}
+
 TEST_CASE("the model checker detects a missing lease check before sending") {
     Rules rules;
     rules.renew = [](const store::Renew&, const store::StoredRecord*) { return store::Transition::repeat; };

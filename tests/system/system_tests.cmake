@@ -10,6 +10,13 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   oncegate_python_test("system: ${name}" system system/${name}_test.py)
 endforeach()
 
+oncegate_python_test("system: handoff" system system/handoff_test.py)
+oncegate_python_test("system: upstream restarts" system system/upstream_restart_test.py)
+if(NOT ONCEGATE_SANITIZE)
+  oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long FULL)
+  set_tests_properties("${build_prefix}system: 100 upstream restarts" PROPERTIES RUN_SERIAL ON)
+endif()
+
 # Raw HTTP/1.1 request and response cases, grouped by topic. See `python3 -B tests/system/wire/run.py --help`.
 foreach(group request_framing chunked_requests request_lines request_fields hosts_and_targets hop_by_hop expectations
         trailers interim_responses response_heads response_framing connections segments mutated_requests

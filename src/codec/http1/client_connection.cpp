@@ -7,6 +7,7 @@
 #include "codec/http1/message_stream.hpp"
 #include "codec/http1/validate.hpp"
 #include "http/field_list.hpp"
+#include "http/handoff.hpp"
 
 namespace oncegate::codec::http1 {
 
@@ -31,13 +32,56 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     using MessageStream::MessageStream;
 
     void start_request(const http::RequestHead& head, BodyLength length) override {
+        first_byte_ = head.method.front();
         is_head_ = head.method == "HEAD";
         const bool no_body = length == 0U && !head.fields.contains("Content-Length");
         serializer_.emplace(head, no_body ? Framing{} : Framing{length, !length});
         parser_.emplace(max_response_head_bytes, is_head_);
     }
 
+    Task<void> write_first_byte(Timeout timeout) override {
+        const std::array<asio::const_buffer, 1> buffers{asio::buffer(&first_byte_, 1)};
+        connection_.stream().deadline(timeout);
+        const auto written = co_await connection_.stream().write(buffers);
+        connection_.stream().no_deadline();
+        skip_first_byte_ = true;
+        if (written.error) cancel();
+    }
+
+    Task<std::optional<int>> write_head_and_wait(Timeout timeout) override {
+        const BodyPart no_data;
+        co_await write(no_data, timeout);
+        expect_head_bytes_ = bytes_written();
+        sent_at_ = async::coarse_now();
+        auto head = co_await read_head(timeout);
+        while (head && head->status > 101 && head->status < 200) head = co_await read_head(timeout);
+        sent_at_.reset();
+        head_timeout_.reset();
+        connection_.stream().no_deadline();
+        std::optional<int> status;
+        if (head) status = head->status;
+        if (!head && head.error().kind == StreamError::Kind::closed) {
+            cancel();
+        } else if (head ? status != 100 : head.error().kind != StreamError::Kind::timeout) {
+            // The server responded without the body, so it may have executed the request.
+            expect_head_bytes_ = 0;
+            write_failed_ = true;
+            early_response_ = std::move(head);
+        }
+        co_return status;
+    }
+
+    bool was_dropped() override {
+        if (expect_head_bytes_ > 0) {
+            const auto filled = connection_.try_fill(max_response_head_bytes);
+            if (!connection_.buffered().empty()) expect_head_bytes_ = 0;  // A response has started.
+            return expect_head_bytes_ > 0 && (write_failed_ || !net::would_block(filled.error));
+        }
+        return send_state() == http::SendState::not_sent && (write_failed_ || !connection_.stream().is_idle());
+    }
+
     Task<HeadResult> read_head(Timeout timeout) override {
+        if (early_response_) co_return *std::exchange(early_response_, std::nullopt);
         const bool follows_informational = parser_->is_done();
         if (follows_informational) {
             parser_.emplace(max_response_head_bytes, is_head_);
@@ -66,9 +110,9 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         MessageStream::cancel();
     }
 
-    /// An HTTP/1.1 server cannot signal that it ignored a request, so the outcome is uncertain once any byte is sent.
     http::SendState send_state() const override {
-        return bytes_written() == 0 ? http::SendState::not_sent : http::SendState::maybe_processed;
+        return bytes_written() == expect_head_bytes_ ? http::SendState::not_sent
+                                                     : http::send_state_after(bytes_written());
     }
 
     bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
@@ -108,6 +152,9 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     std::optional<std::chrono::steady_clock::time_point> sent_at_;
     std::optional<Timeout> head_timeout_;
     std::optional<std::chrono::seconds> idle_timeout_;
+    std::optional<HeadResult> early_response_;
+    std::uint64_t expect_head_bytes_ = 0;  ///< The size of a head that was sent alone and has no final response.
+    char first_byte_ = 0;
     bool is_head_ = false;
     bool keep_alive_ = false;
 };

@@ -60,7 +60,9 @@ class MessageStream : public Interface {
 
     Task<void> write(BodyPart part, Timeout idle) override {
         if (write_failed_) co_return;
-        const auto buffers = serializer_->encode(part, outgoing_trailers_);
+        auto buffers = serializer_->encode(part, outgoing_trailers_);
+        if (std::exchange(skip_first_byte_, false))
+            (buffers.front().size() > 0 ? buffers.front() : buffers.back()) += 1;
         // Yield before the last write of a response, so that the responses of one event loop iteration are sent
         // together. This reduces cache misses and client wake-ups, and keeps a pipelining client from starving other
         // connections.
@@ -96,6 +98,7 @@ class MessageStream : public Interface {
     std::optional<StreamError> read_error_;
     std::optional<Timeout> write_timeout_;  ///< Set while a write is in progress.
     bool write_failed_ = false;
+    bool skip_first_byte_ = false;  ///< The first byte of the head was sent separately.
 
  private:
     void fail_read(const error_code& error) {

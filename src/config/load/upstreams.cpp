@@ -27,6 +27,12 @@ void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
 const Choice<base::Balance> balance_methods{
     {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
 
+const Choice<http::Handoff> handoff_modes{{{"auto", http::Handoff::automatic},
+                                           {"confirm", http::Handoff::confirm},
+                                           {"fresh", http::Handoff::fresh},
+                                           {"expect", http::Handoff::expect},
+                                           {"reuse", http::Handoff::reuse}}};
+
 void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Health& health = upstream.health.emplace();
     Section section(node, errors, "{ path: /healthz }");
@@ -91,6 +97,7 @@ void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
     if (const Node* servers = section.required("servers")) load_servers(*servers, upstream, errors);
     const auto servers_valid = errors.count() == errors_before;
     section.read("balance", upstream.balance, balance_methods);
+    section.read("handoff", upstream.handoff, handoff_modes);
     if (const Node* timeouts = section.optional("timeouts")) {
         Section inner(*timeouts, errors, "{ connect: 2s }");
         inner.read("connect", upstream.timeouts.connect, upstream_timeout_range);

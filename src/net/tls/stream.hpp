@@ -49,6 +49,7 @@ class TlsStream final : public Stream {
     void reset() override;
     bool is_idle() override;
     std::uint64_t bytes_written() const override { return written_ + partial_record_bytes_; }
+    Stream& transport() override { return *transport_.stream; }
     const std::string& peer_address() const override { return transport_.stream->peer_address(); }
     void set_peer_address(std::string address) override { transport_.stream->set_peer_address(std::move(address)); }
     IoResult try_read(asio::mutable_buffer buffer) override;

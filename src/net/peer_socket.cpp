@@ -1,0 +1,166 @@
+#include "net/peer_socket.hpp"
+
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+#include <linux/sockios.h>
+#include <linux/unix_diag.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+#include <optional>
+#include <string_view>
+
+namespace oncegate::net {
+
+namespace {
+
+template <class T>
+std::optional<T> struct_at(std::string_view bytes, std::size_t offset = 0) {
+    if (bytes.size() < offset + sizeof(T)) return std::nullopt;
+    T value;
+    std::memcpy(&value, bytes.data() + offset, sizeof value);
+    return value;
+}
+
+/// Returns the payload of the netlink attribute `type`, or an empty view. The attributes start at `offset`.
+std::string_view diag_attribute(std::string_view reply, std::size_t offset, int type) {
+    while (const auto header = struct_at<nlattr>(reply, offset)) {
+        if (header->nla_len < sizeof(nlattr)) break;
+        if (header->nla_type == type) return reply.substr(offset + sizeof(nlattr), header->nla_len - sizeof(nlattr));
+        offset += (header->nla_len + 3U) & ~3U;
+    }
+    return {};
+}
+
+/// The netlink socket of one thread. The kernel replies before send() returns, so the event loop is not needed.
+class SockDiag {
+ public:
+    ~SockDiag() {
+        if (descriptor_ >= 0) ::close(descriptor_);
+    }
+
+    /// Returns the reply without its netlink header, or an empty view on failure. It is valid until the next query.
+    template <class Request>
+    std::string_view query(const Request& request) {
+        if (descriptor_ < 0) descriptor_ = ::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
+        const struct {
+            nlmsghdr header;
+            Request body;
+        } message{{sizeof(nlmsghdr) + sizeof(Request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, request};
+        if (descriptor_ < 0 || ::send(descriptor_, &message, sizeof message, MSG_DONTWAIT) < 0) return {};
+        const auto size = std::max<ssize_t>(::recv(descriptor_, buffer_.data(), buffer_.size(), MSG_DONTWAIT), 0);
+        const std::string_view reply(buffer_.data(), static_cast<std::size_t>(size));
+        const auto header = struct_at<nlmsghdr>(reply);
+        if (!header || header->nlmsg_type != SOCK_DIAG_BY_FAMILY) return {};
+        return reply.substr(sizeof(nlmsghdr));
+    }
+
+ private:
+    int descriptor_ = -1;
+    std::array<char, 1024> buffer_{};
+};
+
+thread_local SockDiag sock_diag;
+
+union SocketAddress {
+    sockaddr any;
+    sockaddr_in v4;
+    sockaddr_in6 v6;
+};
+
+class TcpPeer final : public PeerSocket {
+ public:
+    TcpPeer(const SocketAddress& local, const SocketAddress& remote) {
+        request_.sdiag_family = static_cast<std::uint8_t>(local.any.sa_family);
+        request_.sdiag_protocol = IPPROTO_TCP;
+        request_.idiag_ext = 1U << (INET_DIAG_INFO - 1);
+        auto& id = request_.id;
+        std::ranges::fill(id.idiag_cookie, INET_DIAG_NOCOOKIE);
+        id.idiag_sport = remote.v4.sin_port;  // The port has the same offset in both address families.
+        id.idiag_dport = local.v4.sin_port;
+        if (local.any.sa_family == AF_INET) {
+            id.idiag_src[0] = remote.v4.sin_addr.s_addr;
+            id.idiag_dst[0] = local.v4.sin_addr.s_addr;
+        } else {
+            std::memcpy(id.idiag_src, &remote.v6.sin6_addr, sizeof id.idiag_src);
+            std::memcpy(id.idiag_dst, &local.v6.sin6_addr, sizeof id.idiag_dst);
+        }
+    }
+
+    bool exists() const { return open_socket(sock_diag.query(request_)).has_value(); }
+
+    bool has_unread(std::uint64_t bytes_written) const override {
+        constexpr std::size_t bytes_received_offset = 128;  // In the kernel's tcp_info; glibc's version is shorter.
+        const auto reply = sock_diag.query(request_);
+        const auto peer = open_socket(reply);
+        if (!peer) return false;
+        if (peer->idiag_state == TCP_SYN_RECV || peer->idiag_rqueue > 0) return true;
+        // The receive queue is also empty if a busy kernel has not delivered the data yet.
+        const auto info = diag_attribute(reply, sizeof(inet_diag_msg), INET_DIAG_INFO);
+        return struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written) < bytes_written;
+    }
+
+    bool is_queued() const override {
+        const auto peer = open_socket(sock_diag.query(request_));
+        return peer && peer->idiag_inode == 0;  // A socket gets its inode in accept().
+    }
+
+ private:
+    /// If no connection matches, the kernel returns any listener on the same port, so the state must be checked.
+    static std::optional<inet_diag_msg> open_socket(std::string_view reply) {
+        const auto peer = struct_at<inet_diag_msg>(reply);
+        if (peer && (peer->idiag_state == TCP_ESTABLISHED || peer->idiag_state == TCP_SYN_RECV)) return peer;
+        return std::nullopt;
+    }
+
+    inet_diag_req_v2 request_{};
+};
+
+class UnixPeer final : public PeerSocket {
+ public:
+    explicit UnixPeer(int descriptor) : descriptor_(descriptor) {}
+
+    bool has_unread(std::uint64_t /*bytes_written*/) const override {
+        int queued = 0;  // On a unix socket, data counts toward the sender's queue until the peer reads it.
+        return ::ioctl(descriptor_, SIOCOUTQ, &queued) == 0 && queued > 0;
+    }
+
+    bool is_queued() const override {
+        struct stat status {};
+        if (::fstat(descriptor_, &status) != 0) return false;
+        unix_diag_req request{};
+        request.sdiag_family = AF_UNIX;
+        request.udiag_ino = static_cast<std::uint32_t>(status.st_ino);
+        request.udiag_show = UDIAG_SHOW_PEER;
+        std::ranges::fill(request.udiag_cookie, INET_DIAG_NOCOOKIE);
+        const auto peer_inode = diag_attribute(sock_diag.query(request), sizeof(unix_diag_msg), UNIX_DIAG_PEER);
+        return struct_at<std::uint32_t>(peer_inode) == 0U;
+    }
+
+ private:
+    int descriptor_;
+};
+
+}  // namespace
+
+std::unique_ptr<PeerSocket> PeerSocket::find(int descriptor) {
+    SocketAddress local{};
+    SocketAddress remote{};
+    socklen_t size = sizeof local;
+    if (::getsockname(descriptor, &local.any, &size) != 0) return nullptr;
+    if (local.any.sa_family == AF_UNIX) return std::make_unique<UnixPeer>(descriptor);
+    if (::getpeername(descriptor, &remote.any, &size) != 0) return nullptr;
+    auto peer = std::make_unique<TcpPeer>(local, remote);
+    if (!peer->exists()) return nullptr;
+    return peer;
+}
+
+}  // namespace oncegate::net

@@ -1,0 +1,25 @@
+#pragma once
+// Inspects the other end of a local connection through the kernel's sock_diag(7) interface, which needs no privilege.
+
+#include <cstdint>
+#include <memory>
+
+namespace oncegate::net {
+
+/// The socket that the peer process holds. No function blocks.
+class PeerSocket {
+ public:
+    /// Returns the peer of the connected TCP or unix socket `descriptor`, which must stay open while the result is in
+    /// use. Returns null if the peer is in another network namespace or on another host, or if a sandbox blocks
+    /// netlink.
+    static std::unique_ptr<PeerSocket> find(int descriptor);
+    virtual ~PeerSocket() = default;
+
+    /// Returns true if the peer's socket is open and its process has not read all data. `bytes_written` is the total
+    /// that was written to the connection.
+    virtual bool has_unread(std::uint64_t bytes_written) const = 0;
+    /// Returns true if the connection is in the listener's accept queue.
+    virtual bool is_queued() const = 0;
+};
+
+}  // namespace oncegate::net

@@ -1,0 +1,76 @@
+#include "upstream/handoff.hpp"
+
+#include <algorithm>
+
+namespace oncegate::upstream {
+
+namespace {
+
+/// Returns the time until the next check of the server's socket, for which the kernel offers no event. A synchronous
+/// server is idle between its read and that check, so the oldest requests are checked most often.
+std::chrono::nanoseconds poll_interval(std::chrono::nanoseconds elapsed, std::int64_t requests_ahead) {
+    using namespace std::chrono_literals;
+    const auto longest = 200us * (1 + std::max<std::int64_t>(requests_ahead, 0)) + elapsed / 500;
+    return std::clamp<std::chrono::nanoseconds>(elapsed / 2, 30us, longest);
+}
+
+Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeouts timeouts) {
+    auto& socket = connection.connection().stream().transport();
+    const auto& peer = *socket.peer_socket();
+    const auto start = std::chrono::steady_clock::now();
+    auto deadline = start + timeouts.read;
+    auto& waits = connection.handoff_waits();
+    const auto position = waits.started++;
+    auto result = HandoffResult::ready;
+    Timer timer(socket.executor());
+    while (result == HandoffResult::ready && peer.has_unread(socket.bytes_written())) {
+        const auto now = std::chrono::steady_clock::now();
+        if (now < deadline) {
+            timer.expires_at(std::min(deadline, now + poll_interval(now - start, position - waits.finished)));
+            co_await timer.async_wait(use_task);
+        } else if (!peer.is_queued()) {
+            // A process that is shutting down may keep idle connections open until its last request has finished.
+            result = connection.reused() ? HandoffResult::stale : HandoffResult::unconfirmed;
+        } else if (now - start < timeouts.accept) {
+            deadline = now + timeouts.read;  // Sending the rest would not make the server accept any sooner.
+        } else {
+            result = HandoffResult::not_accepted;
+        }
+    }
+    ++waits.finished;
+    co_return result;
+}
+
+}  // namespace
+
+Reuse reuse_for(http::Handoff mode) {
+    if (mode == http::Handoff::fresh) return Reuse::none;
+    return mode == http::Handoff::reuse || mode == http::Handoff::expect ? Reuse::any : Reuse::local;
+}
+
+Task<HandoffResult> hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
+                             HandoffTimeouts timeouts) {
+    auto& request = connection.request();
+    if (mode == http::Handoff::reuse) co_return HandoffResult::ready;
+    if (mode == http::Handoff::expect) {
+        head.fields.add("Expect", "100-continue");
+        const auto status = co_await request.write_head_and_wait(timeouts.read);
+        if (status == 417) co_return HandoffResult::unsupported;
+        co_return status ? HandoffResult::ready : HandoffResult::unconfirmed;
+    }
+    if (mode == http::Handoff::fresh || !is_local(connection.connection())) {
+        head.fields.add("Connection", "close");
+        connection.close_after_response();
+        co_return mode == http::Handoff::confirm ? HandoffResult::unconfirmed : HandoffResult::ready;
+    }
+    co_await request.write_first_byte(timeouts.read);
+    const auto result = co_await wait_until_read(connection, timeouts);
+    if (result == HandoffResult::unconfirmed) {
+        // The server may only peek at its input. On a pooled connection, the next request would then wait twice.
+        head.fields.add("Connection", "close");
+        connection.close_after_response();
+    }
+    co_return result;
+}
+
+}  // namespace oncegate::upstream

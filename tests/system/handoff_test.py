@@ -1,0 +1,260 @@
+"""Tests each `handoff` mode against a server socket that the test operates step by step."""
+
+import concurrent.futures
+import contextlib
+import http.server
+import select
+import socket
+import types
+import unittest
+
+from harness.cases import OnPostgres, SystemCase
+from harness.http import SocketReader, reset, response_bytes
+from harness.ports import free_port, listen
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
+
+BODY = b'{"amount":100}'
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+
+
+class HandoffCase(SystemCase):
+    def listen(self):
+        listener = listen()
+        return listener, f"http://127.0.0.1:{listener.getsockname()[1]}"
+
+    def start(self, policy=None, **settings):
+        self.listener, url = self.listen()
+        self.listener.settimeout(DEFAULT_TIMEOUT)
+        self.addCleanup(self.listener.close)
+        self.clients = self.enterContext(concurrent.futures.ThreadPoolExecutor())
+        upstream = {"servers": [url], "timeouts": {"connect": "10s"}, **settings}
+        self.gate = self.proxy(self.config(types.SimpleNamespace(port=0), policy, server={"threads": 1},
+                                           upstreams={"app": upstream}))
+
+    def post(self, key, body=BODY):
+        return self.clients.submit(self.gate.post, key, body)
+
+    def accept(self):
+        connection = self.enterContext(self.listener.accept()[0])
+        connection.settimeout(DEFAULT_TIMEOUT)
+        return connection
+
+    def serve(self, connection, pending, body=BODY):
+        """Reads a whole request, responds, checks that the client gets the response and returns the request head."""
+        reader = SocketReader(connection)
+        head = reader.read_until(b"\r\n\r\n")
+        self.assertTrue(head.startswith(b"POST /pay HTTP/1.1\r\n"), head)
+        if b"Expect: 100-continue" in head:
+            connection.sendall(CONTINUE)
+        self.assertEqual(reader.read_exactly(len(body)), body)
+        connection.sendall(response_bytes(201))
+        self.assertEqual(pending.result().status, 201)
+        return head
+
+    def pooled_connection(self):
+        pending = self.post("earlier")
+        connection = self.accept()
+        self.serve(connection, pending)
+        return connection
+
+    def assert_unknown(self, pending, key):
+        self.assert_problem(pending.result(), "upstream-failed")
+        self.assert_problem(self.gate.post(key), "outcome-unknown")
+        self.assertEqual(select.select([self.listener], [], [], 0)[0], [], "the proxy opened another connection")
+
+
+def peek(connection):
+    return connection.recv(65536, socket.MSG_PEEK)
+
+
+class Confirm(HandoffCase):
+    def test_a_request_moves_when_the_server_closes_without_reading(self):
+        self.start()
+        connection = self.pooled_connection()
+        for size in (0, 10, 10_000, 2 << 20):
+            pending = self.post(f"k{size}", b"x" * size)
+            self.assertEqual(peek(connection), b"P")
+            connection.close()
+            connection = self.accept()
+            self.serve(connection, pending, b"x" * size)
+
+    def test_a_request_moves_when_a_pooled_connection_is_never_read(self):
+        self.start()
+        ignored = self.pooled_connection()
+        pending = self.post("k")
+        self.serve(self.accept(), pending)
+        self.assertEqual(SocketReader(ignored).read_to_end(), b"P")
+
+    def test_a_response_to_the_first_byte_is_not_recorded(self):
+        self.start()
+        pending = self.post("k")
+        connection = self.accept()
+        connection.sendall(response_bytes(400))
+        connection.recv(1)
+        self.serve(self.accept(), pending)
+
+    def test_a_server_that_only_peeks_is_served(self):
+        self.start()
+        pending = self.post("k")
+        connection = self.accept()
+        wait_until(lambda: peek(connection).endswith(BODY), "the whole request arrives")
+        self.serve(connection, pending)
+
+    def test_a_timeout_in_the_accept_queue_releases_the_key(self):
+        self.start(timeouts={"response": "1s"})
+        self.assert_problem(self.gate.post("k"), "upstream-unreachable")
+        self.assertEqual(SocketReader(self.accept()).read_to_end(), b"P")
+        pending = self.post("k")
+        self.serve(self.accept(), pending)
+
+    def test_a_reset_after_the_second_byte_is_an_unknown_outcome(self):
+        self.start()
+        pending = self.post("k")
+        connection = self.accept()
+        self.assertEqual(connection.recv(1), b"P")
+        peek(connection)
+        reset(connection)
+        self.assert_unknown(pending, "k")
+
+
+class ConfirmOnUnixSocket(Confirm):
+    def listen(self):
+        path = f"{self.directory}/app.sock"
+        return socket.create_server(path, family=socket.AF_UNIX), f"unix:{path}"
+
+
+class Retries(HandoffCase):
+    def test_retries_end_after_the_connect_timeout_and_release_the_key(self):
+        self.start(timeouts={"connect": "300ms"})
+        pending = self.post("k")
+        while not pending.done():
+            if select.select([self.listener], [], [], 0.01)[0]:
+                self.accept().close()
+        self.assert_problem(pending.result(), "upstream-unreachable")
+        pending = self.post("k")
+        self.serve(self.accept(), pending)
+
+    def test_a_queued_request_survives_a_restart(self):
+        self.start()
+        pending = self.post("k")
+        select.select([self.listener], [], [], DEFAULT_TIMEOUT)
+        port = self.listener.getsockname()[1]
+        self.listener.close()
+        self.assert_problem(self.gate.request("GET", "/"), "upstream-unreachable")
+        restarted = self.upstream(port=port)
+        self.assertEqual((pending.result().status, restarted.hits()), (201, 1))
+
+    def test_http_server_executes_a_truncated_head_but_not_an_abandoned_handoff(self):
+        executions = []
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                executions.append(self.path)
+
+            def log_message(self, *_):
+                pass
+
+        server = self.enterContext(http.server.HTTPServer(("127.0.0.1", free_port()), Handler))
+        server.handle_error = lambda *_: None
+        self.start(servers=[f"http://127.0.0.1:{server.server_port}"], timeouts={"response": "100ms"})
+        self.assert_problem(self.gate.post("k"), "upstream-unreachable")
+        server.handle_request()
+        with socket.create_connection(server.server_address) as connection:
+            connection.sendall(b"POST /truncated HTTP/1.1\r\n")
+        server.handle_request()
+        self.assertEqual(executions, ["/truncated"])
+
+
+class Lease(OnPostgres, HandoffCase):
+    def test_a_request_is_not_sent_if_its_key_was_taken_over_during_the_handoff(self):
+        policy = {"lease": "1s", "unknown_outcome": "retry"}
+        self.start(policy)
+        other = self.proxy(self.config(self.upstream(), policy))
+        pending = self.post("k")
+        connection = self.accept()
+        self.assertEqual(peek(connection), b"P")
+        with self.gate.suspended():
+            self.assertEqual(self.retry_while_in_flight(lambda: other.post("k")).status, 201)
+        self.assertEqual(connection.recv(65536), b"P")
+        with contextlib.suppress(ConnectionResetError):
+            self.assertEqual(connection.recv(65536), b"")
+        self.assertEqual(pending.result().body, other.post("k").body)
+
+
+class Fresh(HandoffCase):
+    def test_each_request_has_its_own_connection(self):
+        self.start(handoff="fresh")
+        for key in ("k1", "k2"):
+            pending = self.post(key)
+            self.assertIn(b"\r\nConnection: close\r\n", self.serve(self.accept(), pending))
+
+    def test_the_proxy_never_sends_the_first_fin(self):
+        """The side that sends the first FIN holds the port in TIME_WAIT (RFC 9293, section 3.6.1)."""
+        self.start(handoff="fresh")
+        connection = self.pooled_connection()
+        self.assertRaises(ConnectionResetError, connection.recv, 1)
+
+    def test_a_reset_without_a_read_is_an_unknown_outcome(self):
+        for mode in ("fresh", "reuse"):
+            self.use_new_store()
+            self.start(handoff=mode)
+            pending = self.post("k")
+            connection = self.accept()
+            self.assertTrue(peek(connection).endswith(BODY))
+            connection.close()
+            self.assert_unknown(pending, "k")
+
+
+class Expect(HandoffCase):
+    def receive_head(self, body=BODY):
+        self.start(handoff="expect")
+        pending = self.post("k", body)
+        connection = self.accept()
+        self.assertIn(b"\r\nExpect: 100-continue\r\n", connection.recv(65536))
+        return pending, connection
+
+    def test_a_request_moves_when_the_server_closes_before_the_body(self):
+        pending, connection = self.receive_head(b"x" * 100_000)
+        connection.close()
+        self.assertEqual(self.serve(self.accept(), pending, b"x" * 100_000).count(b"Expect"), 1)
+
+    def test_a_server_that_ignores_expect_gets_the_body(self):
+        pending, connection = self.receive_head()
+        self.assertEqual(connection.recv(65536), BODY)
+        connection.sendall(response_bytes(201))
+        self.assertEqual(pending.result().status, 201)
+
+    def test_417_repeats_the_request_without_expect(self):
+        pending, connection = self.receive_head()
+        connection.sendall(response_bytes(417))
+        self.assertNotIn(b"Expect", self.serve(self.accept(), pending))
+
+    def test_a_response_before_the_body_is_recorded(self):
+        for prefix in (b"", CONTINUE):
+            self.use_new_store()
+            pending, connection = self.receive_head()
+            connection.sendall(prefix + response_bytes(201, b"early"))
+            self.assertEqual(pending.result().body, b"early")
+            self.assert_replay_of(pending.result(), self.gate.post("k"))
+
+    def test_a_partial_response_before_the_body_is_an_unknown_outcome(self):
+        pending, connection = self.receive_head()
+        connection.sendall(b"HTTP/1.1 201")
+        connection.close()
+        self.assert_unknown(pending, "k")
+
+    def test_a_close_after_the_body_is_an_unknown_outcome(self):
+        pending, connection = self.receive_head()
+        connection.sendall(CONTINUE)
+        peek(connection)
+        connection.close()
+        self.assert_unknown(pending, "k")
+
+    def test_an_empty_body_is_sent_without_expect(self):
+        self.start(handoff="expect")
+        pending = self.post("k", b"")
+        self.assertNotIn(b"Expect", self.serve(self.accept(), pending, b""))
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
