@@ -77,8 +77,22 @@ Result<base::Endpoint, Error> parse_unix_server(std::string_view url) {
 
 }  // namespace
 
+std::string redact_url(std::string_view url) {
+    const auto at = url.rfind('@');
+    if (at == std::string_view::npos) return std::string(url);
+    auto rest = url;
+    const auto scheme = base::take_while(rest, base::is_alpha);
+    if (!rest.starts_with("://")) return fmt::format("***{}", url.substr(at));
+    rest.remove_prefix(3);
+    // A password can contain an unescaped "/", so the "@" belongs to the path only if a valid host precedes it.
+    if (is_host_with_port(rest.substr(0, rest.find_first_of("/?#")))) return std::string(url);
+    return fmt::format("{}://***{}", scheme, url.substr(at));
+}
+
 Result<BindAddress, Error> parse_bind(std::string_view text) {
-    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", text, reason)}; };
+    const auto invalid = [&](std::string_view reason) {
+        return Error{fmt::format("'{}'{}", redact_url(text), reason)};
+    };
     if (const auto parts = split_host(text); parts && parts->port) {
         const auto address = base::canonical_address(parts->host);
         if (address || parts->host.empty() || parts->host == "*")
@@ -110,7 +124,7 @@ bool has_invalid_port(std::string_view address) {
 
 Result<base::Endpoint, Error> parse_server(std::string_view url) {
     if (url.starts_with("unix:")) return parse_unix_server(url);
-    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", url, reason)}; };
+    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", redact_url(url), reason)}; };
     if (!has_http_scheme(url)) return invalid(" must start with http://, https:// or unix:");
     auto authority = url.substr(url.find("//") + 2);
     if (authority.ends_with('/')) authority.remove_suffix(1);
@@ -131,11 +145,13 @@ Result<base::Endpoint, Error> parse_server(std::string_view url) {
 }
 
 Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
-    const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}' {}", url, reason)}; };
+    const auto invalid = [&](std::string_view reason) {
+        return Error{fmt::format("'{}' {}", redact_url(url), reason)};
+    };
     if (!has_http_scheme(url)) return invalid("is not an http:// or https:// URL");
     if (url.find('#') != std::string_view::npos) return invalid("must not contain a fragment");
     const auto origin = url.substr(0, url.find_first_of("/?", url.find("//") + 2));
-    if (origin.find('@') != std::string_view::npos) return invalid("must not contain credentials");
+    if (redact_url(url) != url) return invalid("must not contain credentials");
     const auto server = parse_server(origin);
     if (!server) return server.error();
     const auto target = url.substr(origin.size());

@@ -33,6 +33,10 @@ bool binds_overlap(std::string_view a, std::string_view b);
 /// Returns true if the address ends in a numeric port that is 0, exceeds 65535 or has a leading zero.
 bool has_invalid_port(std::string_view address);
 
+/// Replaces the user name and password in a URL or address with "***". The input may be malformed. Every error message
+/// that quotes a URL must use this function, because configuration errors are logged.
+std::string redact_url(std::string_view url);
+
 /// Parses `http[s]://HOST[:PORT][/]` or `unix:/PATH`.
 Result<base::Endpoint, Error> parse_server(std::string_view url);
 

@@ -178,13 +178,13 @@ void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
         }
     }
     if (contains_variable(*value)) {
-        return errors.add(node, "'{}' {}; use 'host: preserve' to forward the client's Host header", *value,
+        return errors.add(node, "'{}' {}; use 'host: preserve' to forward the client's Host header", redact_url(*value),
                           variables_unsupported);
     }
     if (has_invalid_port(*value))
-        return errors.add(node, "'{}' has an invalid port; use a port between 1 and 65535", *value);
+        return errors.add(node, "'{}' has an invalid port; use a port between 1 and 65535", redact_url(*value));
     if (!is_host_with_port(*value)) {
-        return errors.add(node, "must be 'preserve', 'upstream' or a host name, not '{}'", *value);
+        return errors.add(node, "must be 'preserve', 'upstream' or a host name, not '{}'", redact_url(*value));
     }
     host.kind = HostRule::Kind::name;
     host.name = *value;
@@ -212,7 +212,7 @@ void load_origins(const Node& node, std::vector<std::string>& origins, Diagnosti
          list_items(node, errors, "must contain at least one origin; remove the cors block to disable CORS")) {
         if (!text(*item, errors)) continue;
         if (const auto valid = http::validate_origin(item->text); item->text != "*" && !valid) {
-            errors.add(*item, "'{}' {}", item->text, valid.error().message);
+            errors.add(*item, "'{}' {}", redact_url(item->text), valid.error().message);
             continue;
         }
         if (std::ranges::count(origins, item->text) > 0) errors.add(*item, "is already in this list");

@@ -51,7 +51,7 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
             errors.add(
                 *host,
                 "'{}' is not a valid host pattern; use a name such as api.example.com or *.example.com, without a port",
-                *value);
+                redact_url(*value));
         }
         match.host = base::to_lower(value.value_or(""));
     }

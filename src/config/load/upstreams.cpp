@@ -73,7 +73,7 @@ void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid,
         tls.server_name = name(*server_name, errors).value_or("");
         if (!tls.server_name.empty() && !is_host(tls.server_name)) {
             errors.add(*server_name, "'{}' is not a valid host name; use a DNS name or IP address without a port",
-                       tls.server_name);
+                       redact_url(tls.server_name));
         }
     }
     section.read("verify", tls.verify, flag);

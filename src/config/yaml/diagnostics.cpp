@@ -26,24 +26,13 @@ std::string escape_controls(std::string_view message) {
     return line;
 }
 
-/// Replaces the credentials of each quoted URL in `message` with "***", because configuration errors are logged.
-std::string redact_credentials(std::string message) {
-    for (auto start = message.find("://"); start != std::string::npos; start = message.find("://", start)) {
-        start += 3;
-        if (message[message.rfind(' ', start - 1) + 1] != '\'') continue;
-        const auto at = message.rfind('@');
-        if (at != std::string::npos && at > start) message.replace(start, at - start, "***");
-    }
-    return message;
-}
-
 }  // namespace
 
 std::string ConfigError::text() const { return fmt::format("{}:{}:{}: {}", file, line, column, message); }
 
 void Diagnostics::add(SourceLocation location, std::string_view message) {
     ++count_;
-    if (!muted_.contains(location)) messages_.emplace(location, redact_credentials(escape_controls(message)));
+    if (!muted_.contains(location)) messages_.emplace(location, escape_controls(message));
 }
 
 void Diagnostics::add(const Node& node, std::string_view message) {

@@ -43,6 +43,11 @@ Result<std::ifstream, Error> open_file(const std::string& path) {
     return file;
 }
 
+/// Redacts a URL that was given in place of a file name, as in `url_file: postgresql://user:password@host`.
+std::string printable_path(const std::string& path) {
+    return path.find("://") == std::string::npos ? path : redact_url(path);
+}
+
 }  // namespace
 
 std::optional<std::string> text(const Node& node, Diagnostics& errors) {
@@ -138,11 +143,12 @@ std::optional<std::string> media_type(const Node& node, Diagnostics& errors) {
 std::optional<std::string> http_url(const Node& node, Diagnostics& errors) {
     auto input = text(node, errors);
     if (input && input->find('#') != std::string::npos) {
-        return errors.reject(
-            node, "'{}' must not contain a fragment because the problem type is appended as the fragment", *input);
+        return errors.reject(node,
+                             "'{}' must not contain a fragment because the problem type is appended as the fragment",
+                             redact_url(*input));
     }
     if (!input || is_http_url(*input)) return input;
-    return errors.reject(node, "'{}' is not a valid http:// or https:// URL", *input);
+    return errors.reject(node, "'{}' is not a valid http:// or https:// URL", redact_url(*input));
 }
 
 std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors) {
@@ -180,7 +186,7 @@ std::optional<std::string> readable_file(const Node& node, Diagnostics& errors) 
     auto path = name(node, errors);
     if (!path) return std::nullopt;
     const auto file = open_file(*path);
-    if (!file) return errors.reject(node, "cannot read file '{}': {}", *path, file.error().message);
+    if (!file) return errors.reject(node, "cannot read file '{}': {}", printable_path(*path), file.error().message);
     return path;
 }
 
@@ -188,7 +194,7 @@ std::optional<std::string> read_secret(const Node& node, Diagnostics& errors) {
     const auto path = name(node, errors);
     if (!path) return std::nullopt;
     auto secret = read_file(*path);
-    if (!secret) return errors.reject(node, "cannot read file '{}': {}", *path, secret.error().message);
+    if (!secret) return errors.reject(node, "cannot read file '{}': {}", printable_path(*path), secret.error().message);
     secret->erase(secret->find_last_not_of("\r\n") + 1);
     if (secret->empty()) return errors.reject(node, "file '{}' is empty", *path);
     return *secret;
