@@ -59,14 +59,14 @@ routes:
     upstream: payments
     idempotency:
       policy: money
-      scope: [route, header:Authorization]
+      scope: [route, caller]
 
   - name: refund-order
     match: { host: api.example.com, methods: [POST], path: "/v1/orders/{id}/refunds" }
     upstream: orders
     idempotency:
       policy: money
-      scope: [route, header:Authorization]
+      scope: [route, caller]
 
   - name: orders
     match: { host: api.example.com, methods: [POST, PATCH, DELETE], path: /v1/orders/** }
@@ -74,7 +74,7 @@ routes:
     idempotency:
       policy: api
       key: { required: false }
-      scope: [route, header:Authorization]
+      scope: [route, caller]
 
   - name: webhooks-in
     match: { host: hooks.example.com, methods: [POST], path: "/in/{sender}" }

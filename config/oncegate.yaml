@@ -108,8 +108,12 @@ routes:                                        # required; the first matching ro
         ignore_uuid_case: false                # true compares UUID keys case-insensitively
         reject_personal_data: false            # true rejects keys with an e-mail address, card number or national ID
       # Required. Requests with the same key count as duplicates only if these values also match. You can also list a
-      # JWT claim (jwt:CLAIM) or a response header of the `authorize` service (auth:NAME).
-      scope: [route, header:Authorization]
+      # cookie (cookie:NAME), a verified JWT claim (jwt:CLAIM) or a header from the `authorize` service (auth:NAME).
+      scope: [route, caller]
+      # Unless the scope has a verified identity, a retry must carry the same cookies, tokens and API keys.
+      credentials:
+        include: []                            # adds to the built-in list, such as [header:X-Pin, query:sig]
+        ignore: []                             # removes from it, such as [cookie:theme, "cookie:ab_*"]
       # A request that reuses a key is rejected if it differs from the original request in any part listed in `include`.
       # Set `fingerprint: off` to disable the comparison.
       fingerprint:

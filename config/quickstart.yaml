@@ -21,14 +21,8 @@ routes:
     idempotency:
       # Treat the quoted form ("k-1") and the bare form that SDKs send (k-1) as the same key.
       key: { syntax: any }
-      # Each Authorization value has a separate set of keys. The `?` makes the header optional.
-      scope: [route, "header:Authorization?"]
-      # A request with a known key but different credentials gets 422, not the first caller's response.
-      # Add any other header that the upstream uses to identify callers.
-      # A retry whose cookies have changed also gets 422. Remove Cookie only if cookies never identify a caller.
-      fingerprint:
-        include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
-                  "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
+      # Each caller named in Authorization has a separate set of keys. The `?` makes the header optional.
+      scope: [route, "caller?"]
 
   - name: everything-else
     match: { path: /** }

@@ -26,13 +26,9 @@ routes:
     idempotency:
       # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.
       key: { syntax: any, required: false }
-      scope: [route, "header:Authorization?"]
-      # A request with a known key but different credentials gets 422, not the first caller's response.
-      # Add any other header that the upstream uses to identify callers.
-      # A retry whose cookies have changed also gets 422. Remove Cookie only if cookies never identify a caller.
-      fingerprint:
-        include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
-                  "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
+      # Each API key or JWT subject in Authorization has a separate set of keys. A retry with another JWT, cookie or
+      # API key header gets 422. If clients refresh tokens that are not JWTs, use [route] instead.
+      scope: [route, "caller?"]
       # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409.
       # Waiting helps because most HTTP clients treat 409 as a permanent error.
       in_flight: { action: wait, wait: 5s }

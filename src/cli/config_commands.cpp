@@ -6,6 +6,7 @@
 #include "cli/explain_request.hpp"
 #include "config/explain.hpp"
 #include "config/load/load.hpp"
+#include "config/warnings.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "server/version.hpp"
 #include "store/backend.hpp"
@@ -21,6 +22,7 @@ std::optional<config::Config> load_or_report(const std::string& file) {
 int run_check(const std::string& file) {
     auto config = load_or_report(file);
     if (!config) return exit_bad_input;
+    for (const auto& warning : config::warnings(*config)) std::cerr << file << ": warning: " << warning << '\n';
     telemetry::Metrics metrics(server::version());
     telemetry::Logger log(config->log);
     const auto snapshot = proxy::ConfigSnapshot::make(std::move(*config), metrics, log, nullptr);

@@ -45,7 +45,7 @@ struct KeysOptions {
     // Commands that act on many records use some of these options as filters.
     std::string id;
     std::string route;
-    std::vector<std::string> scope;  ///< --scope arguments, such as "header:Authorization=Bearer ..."
+    std::vector<std::string> scope;  ///< --scope arguments, such as "caller=Bearer ..."
     std::vector<std::string> key;    ///< the idempotency key; one value per part if the key has several parts
     std::string state;
     bool all = false;              ///< select all records, limited to --route if that is set
@@ -124,8 +124,7 @@ json::object scope_body(const KeysOptions& options) {
     json::object values;
     for (const auto& part : options.scope) {
         const auto equals = part.find('=');
-        if (equals == std::string::npos)
-            throw BadInput("--scope must be PART=VALUE, such as 'header:Authorization=...'");
+        if (equals == std::string::npos) throw BadInput("--scope must be PART=VALUE, such as 'caller=...'");
         values[part.substr(0, equals)] = part.substr(equals + 1);
     }
     return {{"route", options.route}, {"scope", std::move(values)}};
@@ -318,7 +317,7 @@ void add_common_options(CLI::App& command, KeysOptions& options) {
 
 void add_scope_options(CLI::App& command, KeysOptions& options) {
     command.add_option("--route", options.route, "Route name")->type_name("NAME");
-    command.add_option("--scope", options.scope, "Scope value, such as 'header:Authorization=Bearer ...' (repeatable)")
+    command.add_option("--scope", options.scope, "Scope value, such as 'caller=Bearer ...' (repeatable)")
         ->type_name("PART=VALUE")
         ->allow_extra_args(false);
 }

@@ -12,6 +12,7 @@
 #include "config/units.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
+#include "core/record/credentials.hpp"
 #include "core/record/scope.hpp"
 #include "http/form/form.hpp"
 #include "http/routing/route_table.hpp"
@@ -168,6 +169,17 @@ std::string key_text(const core::Policy& policy, const http::RequestHead& head) 
     return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
 }
 
+std::string credentials_text(const Route& route, const std::vector<core::ScopeValue>& scope,
+                             const http::RequestHead& head) {
+    const auto credentials = core::read_credentials(*route.policy, scope, {route.name, head});
+    if (!credentials) return "credentials: not compared, because the scope includes a verified identity\n";
+    if (credentials->empty()) return "credentials: none; a retry with credentials is rejected\n";
+    const auto label = [](const core::Credential& item) {
+        return part_name(core::CredentialPart{item.kind, item.name});
+    };
+    return fmt::format("credentials: a retry must have the same {}\n", comma_separated(*credentials, label));
+}
+
 std::string scope_text(const Route& route, const http::RequestHead& head) {
     using Kind = core::ScopePart::Kind;
     // `oncegate explain` does not verify tokens or call the authorization service, so it shows placeholder text for the
@@ -191,7 +203,7 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
             kind == Kind::client_ip || kind == Kind::client_cert || kind == Kind::jwt || kind == Kind::auth;
         rows.emplace_back(part, !value ? "absent" : placeholder ? *value : yaml_text(*value));
     }
-    return table("scope:", rows);
+    return table("scope:", rows) + credentials_text(route, *scope, head);
 }
 
 /// Lists the `fingerprint.ignore` pointers that are nested under `pointer`. Returns an empty string if there are none.

@@ -6,6 +6,7 @@
 #include <array>
 
 #include "base/text/ascii.hpp"
+#include "core/policy/enum_names.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::config {
@@ -58,6 +59,10 @@ std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from) {
 }
 
 std::string part_name(const core::ScopePart& part) { return core::scope_part_name(part) + (part.optional ? "?" : ""); }
+
+std::string part_name(const core::CredentialPart& part) {
+    return fmt::format("{}{}{}", core::to_string(part.kind), part.name.empty() ? "" : ":", part.name);
+}
 
 std::string part_name(const core::FingerprintPart& part) {
     constexpr std::array<std::string_view, 6> kinds{"method", "path", "query", "header:", "body", "json:"};

@@ -26,6 +26,8 @@ std::string yaml_text(const core::KeyLocation& location);
 /// `header:Content-Type?`, where `?` marks the header as optional.
 std::string part_name(const core::ScopePart& part);
 std::string part_name(const core::FingerprintPart& part);
+std::string part_name(const core::CredentialPart& part);
+inline std::string yaml_text(const core::CredentialPart& part) { return yaml_text(part_name(part)); }
 inline std::string yaml_text(const core::ScopePart& part) { return yaml_text(part_name(part)); }
 inline std::string yaml_text(const core::FingerprintPart& part) { return yaml_text(part_name(part)); }
 

@@ -4,6 +4,7 @@
 
 #include "base/assert.hpp"
 #include "config/units.hpp"
+#include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/probe.hpp"
@@ -54,6 +55,7 @@ class Handler {
         auto fingerprint = body_.fingerprint(policy_.fingerprint);
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);
+        fingerprint_.credentials = identity_.credentials;
         request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
@@ -171,6 +173,7 @@ class Handler {
     Result<core::DecisionInput, proxy::Rejection> decision_input() {
         core::DecisionInput input;
         if (!existing_) return input;
+        input.credentials_match = core::credentials_match(*existing_, identity_.credentials);
         // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
         // route's `fingerprint` settings change.
         const auto& stored = existing_->fingerprint;

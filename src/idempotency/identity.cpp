@@ -4,6 +4,7 @@
 
 #include "config/units.hpp"
 #include "core/key/key.hpp"
+#include "core/record/credentials.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 
 namespace oncegate::idempotency {
@@ -56,7 +57,10 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
     const auto id = core::make_record_id(*scope, key);
     request.info.key_hash = request.process.log_ids.encode_record(id);
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
-    return RequestIdentity{id, std::move(key), std::move(*scope)};
+    std::optional<base::Digest> digest;
+    if (const auto credentials = core::read_credentials(*request.route.policy, *scope, source))
+        digest = core::credential_digest(*credentials, key);
+    return RequestIdentity{id, std::move(key), std::move(*scope), digest};
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
 #pragma once
-// Extracts the idempotency key and its scope from a request and derives the record ID from them.
+// Extracts the idempotency key, its scope and the credentials from a request, and derives the record ID.
 
 #include "core/record/record.hpp"
 #include "core/record/scope.hpp"
@@ -11,6 +11,7 @@ struct RequestIdentity {
     core::RecordId id{};
     std::string key;
     std::vector<core::ScopeValue> scope;
+    std::optional<base::Digest> credentials;  ///< nullopt if the scope holds a verified identity
 };
 
 /// Returns the request's idempotency key, scope and record ID, and sets `key_hash` for the logs. Returns nullopt if the

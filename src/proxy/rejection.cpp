@@ -20,6 +20,7 @@ telemetry::Outcome outcome_of(core::ProblemKind kind) {
         case Kind::key_invalid: return Outcome::key_invalid;
         case Kind::principal_missing: return Outcome::principal_missing;
         case Kind::key_reused: return Outcome::key_reused;
+        case Kind::credentials_mismatch: return Outcome::credentials_mismatch;
         case Kind::in_flight: return Outcome::in_flight;
         case Kind::outcome_unknown: return Outcome::outcome_unknown;
         case Kind::not_replayable: return Outcome::not_replayable;

@@ -15,6 +15,8 @@ constexpr char request_head_version = 1;
 /// The format of a response head with trace context: a trace ID and a span ID, followed by the fields of format 1.
 constexpr char traced_head_version = 3;
 constexpr char fingerprint_version = 1;
+/// The format of a fingerprint with a credential digest, which follows the fields of format 1.
+constexpr char bound_fingerprint_version = 2;
 
 void append_text(std::string& out, std::string_view text) {
     append_big_endian(out, static_cast<std::uint32_t>(text.size()));
@@ -46,6 +48,13 @@ class Reader {
     }
 
     std::string_view read_text() { return read_bytes(read<std::uint32_t>()); }
+
+    base::Digest read_digest() {
+        base::Digest digest{};
+        std::ranges::transform(read_bytes(digest.size()), digest.begin(),
+                               [](char byte) { return static_cast<std::uint8_t>(byte); });
+        return digest;
+    }
 
     /// Reads the number of items that follow, each at least `item_bytes` long. Fails if they cannot fit in the
     /// remaining input, so that a corrupt count cannot cause a large allocation.
@@ -149,26 +158,28 @@ std::optional<http::RequestHead> decode_request_head(std::string_view bytes) {
 
 std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     std::string out;
-    out.reserve(1 + 4 + fingerprint.spec.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
-    out.push_back(fingerprint_version);
+    out.reserve(1 + 4 + fingerprint.spec.size() + 2 * fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
+    out.push_back(fingerprint.credentials ? bound_fingerprint_version : fingerprint_version);
     append_text(out, fingerprint.spec);
     out.append(reinterpret_cast<const char*>(fingerprint.digest.data()), fingerprint.digest.size());
     append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
     for (const auto part : fingerprint.parts) append_big_endian(out, part);
+    if (const auto& digest = fingerprint.credentials)
+        out.append(reinterpret_cast<const char*>(digest->data()), digest->size());
     return out;
 }
 
 std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
-    if (bytes.empty() || bytes.front() != fingerprint_version) return std::nullopt;
+    const bool bound = bytes.starts_with(bound_fingerprint_version);
+    if (!bound && !bytes.starts_with(fingerprint_version)) return std::nullopt;
     Reader reader(bytes.substr(1));
     core::Fingerprint fingerprint;
     fingerprint.spec = reader.read_text();
-    const auto digest = reader.read_bytes(fingerprint.digest.size());
-    std::transform(digest.begin(), digest.end(), fingerprint.digest.begin(),
-                   [](char byte) { return static_cast<std::uint8_t>(byte); });
+    fingerprint.digest = reader.read_digest();
     const auto parts = reader.read_count(8);
     fingerprint.parts.reserve(parts);
     for (std::size_t index = 0; index < parts; ++index) fingerprint.parts.push_back(reader.read<std::uint64_t>());
+    if (bound) fingerprint.credentials = reader.read_digest();
     if (!reader.is_complete()) return std::nullopt;
     return fingerprint;
 }

@@ -42,8 +42,8 @@ TEST_CASE("quickstart.yaml protects payment POSTs using SQLite and passes other 
     REQUIRE(config.routes.size() == 2);
     REQUIRE(config.routes[0].policy);
     CHECK(config.routes[0].policy->key.syntax == KeySyntax::any);
-    CHECK(config.routes[0].policy->scope == std::vector<ScopePart>{{ScopePart::Kind::route, "", false},
-                                                                   {ScopePart::Kind::header, "Authorization", true}});
+    CHECK(config.routes[0].policy->scope ==
+          std::vector<ScopePart>{{ScopePart::Kind::route, "", false}, {ScopePart::Kind::caller, "", true}});
     CHECK(config.routes[0].enforced_methods == std::vector<std::string>{"POST"});
     CHECK_FALSE(config.routes[1].policy);
     CHECK(config.routes[1].enforced_methods.empty());
@@ -97,8 +97,7 @@ TEST_CASE("the values in oncegate.yaml are the defaults") {
     CHECK(config.upstreams[0].max_connections == oncegate::config::Upstream{}.max_connections);
 
     // The policy has default values, except for the scope and the ttl inherited from the named policy.
-    const auto default_values =
-        load_valid(with_policy("{ scope: [route, header:Authorization] }")).routes[0].policy_values;
+    const auto default_values = load_valid(with_policy("{ scope: [route, caller] }")).routes[0].policy_values;
     for (const auto& value : default_values) {
         if (value.key == "ttl") continue;
         CAPTURE(value.key);

@@ -58,7 +58,7 @@ class RunnableCommands(OnPostgres, SystemCase):
         """Starts a proxy on which `pay` produces unknown outcomes and `inbox` produces dead letters."""
         config = self.config(self.upstream(CLOSE))
         config["upstreams"]["receiver"] = {"servers": [f"http://127.0.0.1:{self.upstream(response_bytes(422)).port}"]}
-        keyed_route = {"key": {"syntax": "any"}, "scope": ["route", "header:Authorization"]}
+        keyed_route = {"key": {"syntax": "any"}, "scope": ["route", "caller"]}
         inbox = {"preset": "webhook", "key": {"from": "header:Idempotency-Key", "syntax": "any"}, "scope": ["route"],
                  "delivery": "async", "completer": {"after": "1ms", "attempts": 1, "backoff": "1ms..1ms"}}
         config["routes"] = [

@@ -1,4 +1,4 @@
-"""A shipped policy that makes Authorization optional must not replay one caller's response to another caller."""
+"""A shipped policy must not replay one caller's response to another caller, or execute a refreshed JWT again."""
 
 import glob
 import unittest
@@ -7,36 +7,59 @@ from documents import ROOT, read_text, yaml
 
 from harness.cases import SystemCase
 from harness.http import response_bytes
+from harness.proxy import run_command
+from harness.tokens import HmacSigner, bearer
 
 CREDENTIAL_HEADERS = ("Cookie", "X-Api-Key", "Api-Key", "ApiKey", "X-Auth-Token", "X-Access-Token")
 
 
 def shipped_policies():
-    """Yields (path, policy) for each shipped route whose scope has an optional Authorization header."""
-    for path in glob.glob("config/*.yaml", root_dir=ROOT) + glob.glob("deploy/**/*.yaml", root_dir=ROOT, recursive=True):
-        text = read_text(path)
-        if "header:Authorization?" in text:
+    """Yields (path, policy, named policies) for each shipped keyed route, except for webhook routes."""
+    for pattern in ("config/*.yaml", "deploy/**/oncegate.yaml", "deploy/helm/*/values.yaml"):
+        for path in glob.glob(pattern, root_dir=ROOT, recursive=True):
+            config = yaml.safe_load(read_text(path))
             if path.endswith("values.yaml"):
-                text = yaml.safe_load(text)["config"]
-            routes = yaml.safe_load(text)["routes"]
-            yield from ((path, route["idempotency"]) for route in routes if "idempotency" in route)
+                config = yaml.safe_load(config["config"])
+            for route in config["routes"]:
+                if (policy := route.get("idempotency")) and policy.get("preset") != "webhook":
+                    yield path, policy, config.get("policies", {})
 
 
 class Credentials(SystemCase):
     def test_a_different_credential_is_neither_replayed_nor_executed(self):
         policies = list(shipped_policies())
-        self.assertIn("config/sidecar.yaml", dict(policies))
-        for path, policy in policies:
-            upstream, proxy = self.setup_pair(response_bytes(201, b"private", [("Set-Cookie", "sid=a")]), policy=policy)
-            for header in CREDENTIAL_HEADERS:
-                with self.subTest(path, header=header):
-                    key = f"key-{header}"
-                    first = proxy.post(key, fields=[(header, "sid=a")])
-                    self.assertEqual(first.status, 201)
-                    self.assert_problem(proxy.post(key, fields=[(header, "sid=b")]), "key-reused")
-                    self.assert_problem(proxy.post(key), "key-reused")
-                    self.assert_replay_of(first, proxy.post(key, fields=[(header, "sid=a")]))
-                    self.assertEqual(upstream.hits(key), 1)
+        self.assertIn("config/sidecar.yaml", [path for path, _, _ in policies])
+        for path, policy, named in policies:
+            with self.subTest(path):
+                upstream, proxy = self.setup_pair(response_bytes(201, b"private"), policy=policy, policies=named)
+                self.check_headers(upstream, proxy, bearer("shared"))
+                if "caller?" in policy["scope"]:
+                    self.check_headers(upstream, proxy, [])
+                self.check_tokens(upstream, proxy)
+                self.assertEqual(run_command("check", "-c", proxy.config_path).stderr, "")
+
+    def check_headers(self, upstream, proxy, shared):
+        for header in CREDENTIAL_HEADERS:
+            key = f'"{header}-{len(shared)}"'
+            first = proxy.post(key, fields=[*shared, (header, "sid=a")])
+            self.assertEqual(first.status, 201)
+            self.assert_problem(proxy.post(key, fields=[*shared, (header, "sid=b")]), "credentials-mismatch")
+            self.assert_problem(proxy.post(key, fields=shared), "credentials-mismatch")
+            self.assert_replay_of(first, proxy.post(key, fields=[*shared, (header, "sid=a")]))
+            self.assertEqual(upstream.hits(key), 1)
+
+    def check_tokens(self, upstream, proxy):
+        signer = HmacSigner(self.directory)
+        token = signer.token(iss="i", sub="alice")
+        first = proxy.post('"k"', fields=bearer(token))
+        refreshed, forged = signer.token(iss="i", sub="alice", jti="2"), token.rpartition(".")[0] + ".AAAA"
+        for fields in (bearer(refreshed), bearer(forged), [("Authorization", "jwt:i#alice")]):
+            self.assert_problem(proxy.post('"k"', fields=fields), "credentials-mismatch")
+        self.assert_replay_of(first, proxy.post('"k"', fields=bearer(token)))
+        self.assertEqual(upstream.hits('"k"'), 1)
+        for other in (signer.token(iss="i", sub="bob"), signer.token(iss="j", sub="alice"), "sk_1", "sk_2"):
+            proxy.post('"k"', fields=bearer(other))
+        self.assertEqual(upstream.hits('"k"'), 5)
 
 
 if __name__ == "__main__":

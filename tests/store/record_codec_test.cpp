@@ -145,6 +145,14 @@ TEST_CASE("a fingerprint round-trips", "[R51]") {
     CHECK(decode_fingerprint(encode_fingerprint(core::Fingerprint())) == core::Fingerprint());
 }
 
+TEST_CASE("a credential digest round-trips and cannot be cut off") {
+    auto fingerprint = sample_fingerprint();
+    fingerprint.credentials = base::Digest{1, 2, 3};
+    const auto bytes = encode_fingerprint(fingerprint);
+    CHECK(decode_fingerprint(bytes) == fingerprint);
+    CHECK_FALSE(decode_fingerprint(bytes.substr(0, bytes.size() - sizeof(base::Digest))));
+}
+
 TEST_CASE("fingerprints that differ in any part have different encodings", "[R41][R51]") {
     const auto original = encode_fingerprint(sample_fingerprint());
     auto other = sample_fingerprint();

@@ -385,7 +385,7 @@ class SubrequestAuthorization(AccessCase):
 
     def start_proxy(self, policy, path="/**"):
         """Starts a proxy on which GET requests for `path` require authorization and POST /pay does not."""
-        config = self.config(self.app, policy=policy)
+        config = self.config(self.app, policy={**policy, "credentials": {"ignore": ["header:X-User"]}})
         config["routes"].insert(1, {
             "name": "read", "match": {"methods": ["GET"], "path": path}, "upstream": "app",
             "authorize": {"url": f"http://127.0.0.1:{self.auth_service.port}", "forward": ["X-User"]},

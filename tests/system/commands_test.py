@@ -32,7 +32,7 @@ routes:
     idempotency:
       policy: money
       key: { syntax: any }
-      scope: [route, header:Authorization]
+      scope: [route, caller]
       lease: 30s
   - name: rest
     match: { path: /** }
@@ -46,7 +46,7 @@ CONFIG_ERRORS = [
     ("ttl: 72h", "ttl: 72 parsecs", {10}, ["ttl"]),
     ("policy: money", "policy: monye", {16}, ["monye", "money"]),
     ("syntax: any", "syntax: loose", {17}, ["loose"]),
-    ("      scope: [route, header:Authorization]\n", "", {15, 16}, ["scope"]),
+    ("      scope: [route, caller]\n", "", {15, 16}, ["scope"]),
     ("lease: 30s", "lease: 100h", {10, 19}, ["lease"]),
     ("name: rest", "name: pay", {12, 20}, ["pay"]),
     ("    upstream: app\n    idempotency", "    upstream: ap\n    idempotency", {14}, ["ap"]),
@@ -127,7 +127,7 @@ class Explain(ConfigFileCase):
                              "http://api.example.com/v1/payments?x=1",
                              "-H", 'Idempotency-Key: "abc"', "-H", "Authorization: Bearer t")
         self.assertEqual(result.returncode, 0, result)
-        for expected in ("pay", "money", "72h", "abc", "header:Authorization", "lease", "default"):
+        for expected in ("pay", "money", "72h", "abc", "caller", "lease", "default"):
             self.assertIn(expected, result.stdout)
 
     def test_passthrough_route_and_missing_arguments(self):

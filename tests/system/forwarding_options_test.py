@@ -25,7 +25,8 @@ class RouteOptions(SystemCase):
 
     def test_header_edits(self):
         """Request edits are applied after fingerprinting. Response edits apply to first responses and replays."""
-        upstream, proxy = self.setup_routes(pay={"headers": self.EDITS}, rest={"headers": self.EDITS})
+        policy = {"credentials": {"ignore": ["header:Authorization", "cookie:*"]}}
+        upstream, proxy = self.setup_routes(pay={"headers": self.EDITS}, rest={"headers": self.EDITS}, policy=policy)
         first = proxy.post('"k"', fields=[("Cookie", "a"), ("Authorization", "Bearer original")])
         replay = proxy.post('"k"', fields=[("Cookie", "b"), ("Authorization", "Bearer renewed")])
         passthrough = proxy.request("GET", "/plain", [("Cookie", "c"), ("x-env", "client")])

@@ -154,8 +154,8 @@ class Fingerprint(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_volatile_headers_and_framing_are_ignored(self):
-        """[R42][R45] A retry may have different framing, trace context, Date, Authorization and User-Agent."""
-        upstream, proxy = self.setup_pair()
+        """[R42][R45] A retry may have different framing, trace context, Date, User-Agent and ignored credentials."""
+        upstream, proxy = self.setup_pair(policy={"credentials": {"ignore": ["header:Authorization"]}})
         first = proxy.post('"k"', fields=[("User-Agent", "a/1"), ("Authorization", "Bearer 1"),
                                           ("traceparent", "00-1")])
         second = proxy.post(

@@ -89,7 +89,7 @@ class Keys(SystemCase):
 
     def test_signature_and_trace_headers_do_not_affect_fingerprint(self):
         """[R45] These headers can change on every retry."""
-        upstream, proxy = self.setup_pair()
+        upstream, proxy = self.setup_pair(policy={"credentials": {"ignore": ["header:Authorization"]}})
         names = ("Date", "traceparent", "tracestate", "Authorization", "User-Agent", "webhook-timestamp",
                  "webhook-signature", "Signature", "Signature-Input", "Content-Digest", "X-Request-Id")
         first, second = (proxy.post('"k"', BODY, fields=[(name, f"try-{number}") for name in names])

@@ -174,7 +174,8 @@ class ProbeRequests(ProbeCase):
 
     def test_probe_uses_client_credentials(self):
         """The probe has the credentials of the retry but no body."""
-        upstream, proxy = self.setup_unknown_outcome()
+        policy = {"credentials": {"ignore": ["header:Authorization", "cookie:*"]}}
+        upstream, proxy = self.setup_unknown_outcome(policy=policy)
         upstream.respond_once(FOUND)
         proxy.post('"k"', BODY, fields=[("Authorization", "Bearer second"), ("Cookie", "session=1")])
         probe = self.probes(upstream)[0]

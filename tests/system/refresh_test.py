@@ -10,6 +10,7 @@ from harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 REFRESH = {"replay": {"mode": "refresh"}}
+ANY_CREDENTIALS = {"credentials": {"ignore": ["header:Authorization", "cookie:*"]}}
 JSON = ("Content-Type", "application/json")
 
 
@@ -96,7 +97,7 @@ class Fallback(RefreshCase):
                          "https://api.example.com:444/pay/7",
                          "http://api.example.com@127.0.0.1/7", "ftp://api.example.com/7", "not a reference"):
             with self.subTest(location):
-                upstream, proxy, first = self.create_resource(created(location))
+                upstream, proxy, first = self.create_resource(created(location), ANY_CREDENTIALS)
                 self.assert_stored(first, proxy.post('"k"', BODY, fields=[("Authorization", "Bearer a")]))
                 self.assertEqual(upstream.hits(), 1)
 
@@ -135,7 +136,7 @@ class RefreshRequest(RefreshCase):
                 self.assertEqual([get.target for get in self.get_requests(upstream)], [target])
 
     def test_get_has_credentials_and_host_of_retry_and_no_body(self):
-        upstream, proxy, _ = self.create_resource()
+        upstream, proxy, _ = self.create_resource(policy=ANY_CREDENTIALS)
         upstream.respond_once(current())
         proxy.post('"k"', BODY, fields=[("Authorization", "Bearer second"), ("Cookie", "session=1")])
         get = self.get_requests(upstream)[0]

@@ -4,6 +4,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
+        credentials
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch)

@@ -39,13 +39,7 @@ config: |
       upstream: app
       idempotency:
         key: { syntax: any, required: false }
-        scope: [route, "header:Authorization?"]
-        # A request with a known key but different credentials gets 422, not the first caller's response.
-        # Add any other header that the upstream uses to identify callers.
-        # A retry whose cookies have changed also gets 422. Remove Cookie only if cookies never identify a caller.
-        fingerprint:
-          include: [method, path, query, "header:Content-Type?", body, "header:Cookie?", "header:X-Api-Key?",
-                    "header:Api-Key?", "header:ApiKey?", "header:X-Auth-Token?", "header:X-Access-Token?"]
+        scope: [route, "caller?"]
         in_flight: { action: wait, wait: 5s }
     - name: everything-else
       match: { path: /** }

@@ -36,7 +36,7 @@ routes:
     upstream: payments
     idempotency:
       policy: api
-      scope: [route, header:Authorization]
+      scope: [route, caller]
 
   - name: payments-else
     match: { path: /v1/payments/** }
@@ -48,7 +48,7 @@ routes:
     idempotency:
       policy: api
       key: { required: false }
-      scope: [route, header:Authorization]
+      scope: [route, caller]
 
   - name: everything-else
     match: { path: /** }

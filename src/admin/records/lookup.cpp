@@ -10,6 +10,7 @@
 #include "base/text/ascii.hpp"
 #include "base/text/hex.hpp"
 #include "core/key/key.hpp"
+#include "core/record/caller.hpp"
 #include "http/authority.hpp"
 #include "http/routing/route_table.hpp"
 
@@ -27,7 +28,9 @@ std::string normalize_scope_value(const ScopePart& part, std::string_view text) 
         case ScopePart::Kind::host: return base::to_lower(http::extract_host(text));
         case ScopePart::Kind::path: return http::normalise_path(text);
         case ScopePart::Kind::client_ip: return base::canonical_address(text).value_or(std::string(text));
+        case ScopePart::Kind::caller: return core::claimed_caller(base::trim_ows(text));
         case ScopePart::Kind::header:
+        case ScopePart::Kind::cookie:
         case ScopePart::Kind::auth: return std::string(base::trim_ows(text));
         case ScopePart::Kind::route:
         case ScopePart::Kind::method:
@@ -95,7 +98,10 @@ Scope read_scope(const config::Route& route, const json::value* input, MissingPa
     for (const auto& part : route.policy->scope) {
         const auto name = core::scope_part_name(part);
         auto value = implied_value(route, part);
-        const auto* member = std::ranges::find_if(values, [&](const auto& m) { return base::iequals(m.key(), name); });
+        // An exact match takes precedence, because cookie and claim names are case-sensitive.
+        const auto* member = values.find(name);
+        if (member == values.end())
+            member = std::ranges::find_if(values, [&](const auto& m) { return base::iequals(m.key(), name); });
         if (member != values.end()) {
             ++used;
             const auto& supplied = member->value();

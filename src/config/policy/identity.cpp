@@ -1,4 +1,4 @@
-// Policy settings that identify a request: `scope` and `fingerprint.*`.
+// Policy settings that identify a request: `scope`, `credentials.*` and `fingerprint.*`.
 
 #include <fmt/format.h>
 
@@ -17,6 +17,8 @@ namespace oncegate::config {
 namespace {
 
 using core::BodyComparison;
+using core::CredentialPart;
+using core::CredentialRule;
 using core::FingerprintPart;
 using core::FingerprintRule;
 using core::Policy;
@@ -43,6 +45,15 @@ const std::vector<PartSyntax<ScopePart::Kind>> scope_syntax{
     {"client_cert", ScopePart::Kind::client_cert, "", true},
     {"client_ip", ScopePart::Kind::client_ip},
     {"auth", ScopePart::Kind::auth, ":NAME", true},
+    {"cookie", ScopePart::Kind::cookie, ":COOKIE", true},
+    {"caller", ScopePart::Kind::caller, "", true},
+};
+
+const std::vector<PartSyntax<CredentialPart::Kind>> credential_syntax{
+    {"header", CredentialPart::Kind::header, ":PATTERN"},
+    {"cookie", CredentialPart::Kind::cookie, ":PATTERN"},
+    {"query", CredentialPart::Kind::query, ":PATTERN"},
+    {"client_cert", CredentialPart::Kind::client_cert},
 };
 
 const std::vector<PartSyntax<FingerprintPart::Kind>> fingerprint_syntax{
@@ -51,11 +62,24 @@ const std::vector<PartSyntax<FingerprintPart::Kind>> fingerprint_syntax{
     {"body", FingerprintPart::Kind::body},     {"json", FingerprintPart::Kind::json, ":/POINTER"},
 };
 
+/// Checks a cookie or parameter name. Applications also use names that are not tokens, such as "user[id]".
+bool is_plain_name(const std::optional<std::string>& name) {
+    return name && !name->empty() && is_request_target(*name) && name->find_first_of("=;,") == std::string::npos;
+}
+
 Result<void, Error> check_argument(std::string_view placeholder, const std::optional<std::string>& name) {
     if (placeholder.empty() && name) return Error{"is invalid because this part takes no argument"};
     if (placeholder == ":CLAIM" && (!name || name->empty())) return Error{"requires a claim name, such as jwt:sub"};
     if (placeholder == ":NAME")
         return name && base::is_token(*name) ? check_identity_header(*name) : Error{"requires a valid header name"};
+    if (placeholder == ":COOKIE" && (!is_plain_name(name) || name->find('*') != std::string::npos))
+        return Error{"requires a valid cookie name, such as cookie:session"};
+    if (placeholder == ":PATTERN") {
+        if (!is_plain_name(name)) return Error{"requires a valid name"};
+        const int allowed = name->starts_with('*') || name->ends_with('*') ? 1 : 0;
+        if (std::ranges::count(*name, '*') > allowed)
+            return Error{"may contain only one '*', at the start or end of the name"};
+    }
     if (placeholder == ":/POINTER") {
         if (!name || !is_json_pointer(*name)) return Error{"requires a valid JSON pointer, such as json:/amount"};
         if (name->empty()) return Error{"refers to the entire body; use 'body' instead"};
@@ -108,9 +132,13 @@ std::optional<Part> read_part(const Node& node, Diagnostics& errors, const std::
         return errors.reject(node, "unknown value '{}'{}", node.text, part_hint(keyword, node.text, grammar));
     const auto valid = check_argument(syntax->argument, name);
     if (!valid) return errors.reject(node, "'{}' {}", node.text, valid.error().message);
-    if (!optional || syntax->can_be_optional) return Part{syntax->kind, name.value_or(""), optional};
+    Part part;
+    part.kind = syntax->kind;
+    part.name = name.value_or("");
+    if constexpr (requires { part.optional; }) part.optional = optional;
+    if (!optional || syntax->can_be_optional) return part;
     return errors.reject(node, "'{}' {}; remove the '?'", node.text,
-                         name ? "is already optional" : "is always present");
+                         name || keyword == "client_cert" ? "is already optional" : "is always present");
 }
 
 /// Reads the `scope` or `fingerprint.include` list. Returns nullopt if any entry is invalid or duplicated.
@@ -149,6 +177,18 @@ std::optional<std::vector<ScopePart>> read_scope(const Node& node, Diagnostics& 
                              "jwt:{} changes with every token, so a retry with a new token would be executed again; "
                              "use a stable claim such as jwt:sub",
                              part.name);
+    }
+    return parts;
+}
+
+std::optional<std::vector<CredentialPart>> read_credential_parts(const Node& node, Diagnostics& errors) {
+    std::vector<CredentialPart> parts;
+    for (const Node* item : list_items(node, errors)) {
+        auto part = read_part<CredentialPart>(*item, errors, credential_syntax);
+        if (!part) continue;
+        if (part->kind == CredentialPart::Kind::header && base::iequals(part->name, "Cookie"))
+            errors.add(*item, "cookies are compared individually; use cookie:NAME or \"cookie:*\"");
+        parts.push_back(std::move(*part));
     }
     return parts;
 }
@@ -196,6 +236,8 @@ bool has_fingerprint(const Policy& policy) { return !policy.fingerprint.off; }
 std::vector<Setting> identity_settings() {
     return {
         field<&Policy::scope>("scope", read_scope),
+        field<&Policy::credentials, &CredentialRule::include>("credentials.include", read_credential_parts),
+        field<&Policy::credentials, &CredentialRule::ignore>("credentials.ignore", read_credential_parts),
         {"fingerprint", read_fingerprint, [](const Policy& p) { return std::string(p.fingerprint.off ? "off" : ""); }},
         shown_if(has_fingerprint,
                  field<&Policy::fingerprint, &FingerprintRule::include>("fingerprint.include", read_include)),

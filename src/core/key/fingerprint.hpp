@@ -29,6 +29,9 @@ struct Fingerprint {
     /// The first 8 bytes of the hash of each request part (method, path and so on), in the order listed in `spec`. They
     /// let an error message name the part in which a retry differs from the original request.
     std::vector<std::uint64_t> parts;
+    /// The result of credential_digest(), or nullopt if the record is not bound to credentials. It is independent of
+    /// `spec` and `digest`. It is stored here so that the store also compares it before a takeover.
+    std::optional<base::Digest> credentials = std::nullopt;
 
     friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };

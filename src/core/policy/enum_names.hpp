@@ -15,6 +15,7 @@ namespace oncegate::core {
 constexpr auto enum_names(Mode) { return std::array{"enforce", "shadow", "off"}; }
 constexpr auto enum_names(KeySyntax) { return std::array{"string", "bare", "any"}; }
 constexpr auto enum_names(KeyLocation::Kind) { return std::array{"header", "query", "json", "form"}; }
+constexpr auto enum_names(CredentialPart::Kind) { return std::array{"header", "cookie", "query", "client_cert"}; }
 constexpr auto enum_names(FingerprintPart::Kind) {
     return std::array{"method", "path", "query", "header", "body", "json"};
 }

@@ -74,14 +74,40 @@ struct KeyRule {
 };
 
 struct ScopePart {
-    enum class Kind : std::uint8_t { route, method, host, path, header, jwt, client_cert, client_ip, auth };
+    enum class Kind : std::uint8_t {
+        route,
+        method,
+        host,
+        path,
+        header,
+        jwt,
+        client_cert,
+        client_ip,
+        auth,
+        cookie,
+        caller
+    };
     Kind kind = Kind::route;
-    std::string name;  ///< the name of the request header, JWT claim or authorization response header
+    std::string name;  ///< the name of the request header, cookie, JWT claim or authorization response header
     /// Set by the `?` suffix. Requests that lack this value are accepted, and their keys are kept separate from those
     /// of requests that have it.
     bool optional = false;
 
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
+};
+
+/// An entry of `credentials.include` or `credentials.ignore`.
+struct CredentialPart {
+    /// Stored digests depend on the numeric values.
+    enum class Kind : std::uint8_t { header, cookie, query, client_cert };
+    Kind kind = Kind::header;
+    std::string name;  ///< may start or end with the wildcard `*`; empty for Kind::client_cert
+};
+
+/// Changes to the built-in list of credentials (see core/record/credentials). `include` takes precedence.
+struct CredentialRule {
+    std::vector<CredentialPart> include;
+    std::vector<CredentialPart> ignore;
 };
 
 struct FingerprintPart {
@@ -187,6 +213,7 @@ struct Policy {
     Mode mode = Mode::enforce;
     KeyRule key;
     std::vector<ScopePart> scope;
+    CredentialRule credentials;
     FingerprintRule fingerprint;
     InFlightRule in_flight;
     milliseconds lease{60'000};

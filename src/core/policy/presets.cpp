@@ -60,7 +60,14 @@ void aws_client_token(Policy& policy) {
     policy.replay.date = ReplayRule::Date::now;
 }
 
+/// Event brokers such as Pub/Sub issue a new token for a redelivery. Rejecting it would lose the event if the outcome
+/// of the first delivery is unknown.
+void allow_new_sender_token(Policy& policy) {
+    policy.credentials.ignore = {{CredentialPart::Kind::header, "Authorization"}};
+}
+
 void webhook(Policy& policy) {
+    allow_new_sender_token(policy);
     policy.key.from = {{in_header("webhook-id")}};
     policy.key.syntax = KeySyntax::bare;
     policy.key.required = KeyRule::Required::no;
@@ -71,6 +78,7 @@ void webhook(Policy& policy) {
 }
 
 void cloudevents(Policy& policy) {
+    allow_new_sender_token(policy);
     policy.key.from = {{in_header("ce-source"), in_header("ce-id")}, {in_json("/source"), in_json("/id")}};
     policy.key.syntax = KeySyntax::bare;
     record_success_only(policy);

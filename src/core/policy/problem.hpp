@@ -19,6 +19,7 @@ enum class ProblemKind : std::uint8_t {
     key_invalid,
     principal_missing,
     key_reused,
+    credentials_mismatch,
     in_flight,
     outcome_unknown,
     not_replayable,

@@ -33,6 +33,8 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
         if (policy.after_ttl == AfterTtl::execute) return Forward{};
         return Reject{ProblemKind::key_expired};
     }
+    // This check comes first, so that another caller cannot test guesses about the original request.
+    if (!input.credentials_match) return Reject{ProblemKind::credentials_mismatch};
     if (!input.fingerprint_matches && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
     // With asynchronous delivery, a duplicate is acknowledged whether or not the original has been delivered yet.
     if (policy.delivery == Delivery::async) return Accept{};

@@ -14,6 +14,7 @@ namespace oncegate::core {
 struct DecisionInput {
     bool fingerprint_matches = true;
     bool may_wait = true;  ///< True if the request still has time to wait for the original request to finish.
+    bool credentials_match = true;
 };
 
 struct Forward {};        ///< forward the request if it holds the claim; otherwise try to claim again

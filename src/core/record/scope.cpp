@@ -4,7 +4,9 @@
 #include <boost/json/serialize.hpp>
 #include <boost/json/value.hpp>
 
+#include "core/record/caller.hpp"
 #include "http/authority.hpp"
+#include "http/cookie.hpp"
 #include "http/routing/route_table.hpp"
 #include "http/target.hpp"
 
@@ -15,6 +17,10 @@ namespace {
 /// Identifies the layout of the hash input. Change it with the layout, so that new IDs cannot match old records.
 constexpr std::string_view identity_version = "oncegate record id 2";
 
+/// Returns the name of the request value that a scope part reads. Record IDs use this name, so that replacing
+/// `header:Authorization` with `caller` keeps the records of static API keys.
+std::string_view scope_input_name(std::string_view part) { return part == "caller" ? "header:Authorization" : part; }
+
 std::optional<std::string> non_empty(std::string value) {
     if (value.empty()) return std::nullopt;
     return value;
@@ -24,6 +30,15 @@ std::optional<std::string> non_empty(std::string value) {
 /// that send one would share the same idempotency keys.
 std::optional<std::string> field_value(const http::Fields& fields, std::string_view name) {
     return non_empty(fields.combined(name).value_or(""));
+}
+
+/// Joins the values of a repeated cookie, because servers differ in which one they use.
+std::optional<std::string> cookie_value(const http::Fields& fields, std::string_view name) {
+    std::string values;
+    for (const auto& cookie : http::read_cookies(fields)) {
+        if (cookie.name == name) values.append(values.empty() ? "" : ";").append(cookie.value);
+    }
+    return non_empty(std::move(values));
 }
 
 /// Returns a string claim unchanged, and a number or Boolean as JSON text. Arrays, objects, null and empty strings
@@ -45,6 +60,9 @@ std::optional<std::string> read_scope_part(const ScopePart& part, const ScopeSou
             return non_empty(base::to_lower(http::extract_host(http::effective_host(source.head))));
         case ScopePart::Kind::path: return http::normalise_path(http::split_target(source.head.target).path);
         case ScopePart::Kind::header: return field_value(source.head.fields, part.name);
+        case ScopePart::Kind::cookie: return cookie_value(source.head.fields, part.name);
+        case ScopePart::Kind::caller:
+            return non_empty(claimed_caller(source.head.fields.combined("Authorization").value_or("")));
         case ScopePart::Kind::client_cert: return non_empty(std::string(source.client_cert.value_or("")));
         case ScopePart::Kind::client_ip: return non_empty(std::string(source.client_address));
         case ScopePart::Kind::jwt:
@@ -58,7 +76,8 @@ std::optional<std::string> read_scope_part(const ScopePart& part, const ScopeSou
 base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
     base::Sha256 hash;
     hash.update_prefixed(identity_version);
-    for (const auto& [part, value] : scope) {
+    for (const auto& [name, value] : scope) {
+        const auto part = scope_input_name(name);
         hash.update_uint64(part.size());
         for (const char c : part) hash.update_byte(base::lower(c));
         hash.update_byte(value ? '\1' : '\0');
@@ -76,6 +95,8 @@ std::string scope_part_name(const ScopePart& part) {
         case ScopePart::Kind::host: return "host";
         case ScopePart::Kind::path: return "path";
         case ScopePart::Kind::header: return "header:" + part.name;
+        case ScopePart::Kind::cookie: return "cookie:" + part.name;
+        case ScopePart::Kind::caller: return "caller";
         case ScopePart::Kind::jwt: return "jwt:" + part.name;
         case ScopePart::Kind::client_cert: return "client_cert";
         case ScopePart::Kind::client_ip: return "client_ip";
@@ -89,7 +110,7 @@ Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& 
     values.reserve(parts.size());
     for (const auto& part : parts) {
         auto value = read_scope_part(part, source);
-        if (!value && !part.optional) return Error{scope_part_name(part)};
+        if (!value && !part.optional) return Error{std::string(scope_input_name(scope_part_name(part)))};
         values.push_back({scope_part_name(part), std::move(value)});
     }
     return values;

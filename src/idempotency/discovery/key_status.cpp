@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/record/credentials.hpp"
 #include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 #include "idempotency/identity.hpp"
@@ -58,6 +59,9 @@ Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
     if (!identity) co_return co_await request.reject(std::move(identity).error());
     const auto record = co_await lookup(request, engine.store, (*identity)->id);
     if (!record) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
+    const bool is_live = *record && (*record)->state != core::State::tombstone;
+    if (is_live && !core::credentials_match(**record, (*identity)->credentials))
+        co_return co_await request.reject(proxy::rejection(core::ProblemKind::credentials_mismatch));
 
     request.info.outcome = telemetry::Outcome::passthrough;
     auto head = http::response_head(200, {{"Content-Type", "application/json"}, {"Cache-Control", "no-store"}});

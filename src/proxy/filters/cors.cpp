@@ -39,6 +39,7 @@ std::string allowed_headers(const config::Route& route) {
         }
         for (const auto& part : route.policy->scope) {
             if (part.kind == core::ScopePart::Kind::header) http::add_field_name(names, part.name);
+            if (part.kind == core::ScopePart::Kind::caller) http::add_field_name(names, "Authorization");
         }
     }
     if (route.jwt) http::add_field_name(names, route.jwt->header);

@@ -14,6 +14,7 @@ from .waiting import wait_until
 SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
 
 PROBLEM_STATUS = {
+    "credentials-mismatch": 422,
     "key-missing": 400, "key-invalid": 400, "principal-missing": 400, "key-reused": 422, "in-flight": 409,
     "outcome-unknown": 409, "not-replayable": 409, "key-expired": 412, "store-unavailable": 503,
     "upstream-unreachable": 502, "upstream-failed": 502, "upstream-timeout": 504, "body-too-large": 413,
