@@ -117,8 +117,8 @@ routes:                                        # required; the first matching ro
       # A request that reuses a key is rejected if it differs from the original request in any part listed in `include`.
       # Set `fingerprint: off` to disable the comparison.
       fingerprint:
-        include: [method, path, query, "header:Content-Type?", body]  # also json:/pointer
-        body: bytes                            # bytes | json | form
+        include: [method, host, path, query, "header:Content-Type?", operation, body]  # also json:/pointer
+        body: auto                             # auto | json | bytes
         ignore: []                             # JSON Pointers to exclude; requires body: json
         mismatch_status: 422                   # 422 | 400 | 409
       in_flight:

@@ -32,6 +32,7 @@ endfunction()
 
 oncegate_layer(base LINK Boost::headers Boost::json Boost::url OpenSSL::Crypto fmt::fmt)
 oncegate_layer(http LINK oncegate_base)
+target_link_libraries(oncegate_http PRIVATE PkgConfig::decompression)
 oncegate_layer(core LINK oncegate_http)
 # RE2 is private because its compile flags would invalidate the precompiled header in the other layers.
 target_link_libraries(oncegate_core PRIVATE PkgConfig::re2)

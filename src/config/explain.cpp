@@ -10,11 +10,11 @@
 #include "config/format.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
+#include "core/key/canonical.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
 #include "core/record/credentials.hpp"
 #include "core/record/scope.hpp"
-#include "http/form/form.hpp"
 #include "http/routing/route_table.hpp"
 #include "http/target.hpp"
 
@@ -219,6 +219,8 @@ std::string ignored_text(const core::FingerprintRule& rule, const std::string& p
 /// names only the comparison method.
 std::string body_text(const core::FingerprintRule& rule) {
     switch (rule.body) {
+        case core::BodyComparison::automatic:
+            return "the body, ignoring compression, multipart boundaries and form escaping";
         case core::BodyComparison::bytes: return "the raw body";
         case core::BodyComparison::json:
             return fmt::format("the body as JSON{}, or the raw body if it is not valid JSON", ignored_text(rule, ""));
@@ -238,9 +240,15 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
         case Kind::header: {
             const auto value = head.fields.combined(part.name);
             if (!value) return "absent";
-            const bool is_form_content_type =
-                rule.body == core::BodyComparison::form && base::iequals(part.name, "Content-Type");
-            return yaml_text(is_form_content_type ? http::without_boundary(*value) : *value);
+            return yaml_text(base::iequals(part.name, "Content-Type") ? core::canonical_content_type(*value) : *value);
+        }
+        case Kind::host: {
+            const auto host = core::canonical_host(head);
+            return host.empty() ? "no host name" : yaml_text(host);
+        }
+        case Kind::operation: {
+            const auto headers = core::operation_headers(head.fields);
+            return headers.empty() ? "no operation headers" : yaml_text(headers);
         }
         case Kind::body: return body_text(rule);
         case Kind::json:

@@ -65,7 +65,8 @@ std::string part_name(const core::CredentialPart& part) {
 }
 
 std::string part_name(const core::FingerprintPart& part) {
-    constexpr std::array<std::string_view, 6> kinds{"method", "path", "query", "header:", "body", "json:"};
+    constexpr std::array<std::string_view, 8> kinds{
+        "method", "path", "query", "header:", "body", "json:", "host", "operation"};
     return std::string(kinds.at(static_cast<std::size_t>(part.kind))) + part.name + (part.optional ? "?" : "");
 }
 

@@ -1,6 +1,9 @@
 #pragma once
 // The per-thread services that keyed requests and background deliveries use.
 
+#include <optional>
+
+#include "async/blocking_thread.hpp"
 #include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"
 
@@ -40,6 +43,8 @@ struct Engine {
     LeaseRenewer leases;
     Finalizer finalizer;
     DeliveryQueue* deliveries = nullptr;
+    /// Decodes and hashes compressed and large multipart bodies. It starts with the first such request.
+    std::optional<async::BlockingThread> digest_thread{};
 };
 
 /// A claim on an idempotency key that the store has not granted yet. Construct it immediately before calling the store,

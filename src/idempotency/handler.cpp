@@ -52,6 +52,11 @@ class Handler {
                             config::size_text(max_stored_request_bytes));
             co_return reject(proxy::rejection(ProblemKind::body_too_large, detail));
         }
+        if (body_.is_slow_to_fingerprint(policy_.fingerprint)) {
+            if (!engine_.digest_thread) engine_.digest_thread.emplace("oncegate-digest");
+            auto digested = co_await body_.digest_content(*engine_.digest_thread);
+            if (!digested) co_return reject(std::move(digested).error());
+        }
         auto fingerprint = body_.fingerprint(policy_.fingerprint);
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);

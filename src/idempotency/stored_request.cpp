@@ -1,6 +1,7 @@
 #include "idempotency/stored_request.hpp"
 
 #include "core/record/ordering.hpp"
+#include "http/content_coding.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
@@ -24,7 +25,10 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     stored->after = policy.completer->after;
     stored->acknowledged = policy.delivery == core::Delivery::async;
     if (!policy.order) return stored;
-    if (const auto key = core::read_sequence_key(*policy.order, request.route.name, identity.scope, stored->body)) {
+    std::string decoded;
+    const auto content = http::readable_content(request.head().fields, *bytes, decoded);
+    if (const auto key =
+            core::read_sequence_key(*policy.order, request.route.name, identity.scope, content ? *content : *bytes)) {
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {

@@ -1,6 +1,22 @@
 #include "proxy/buffered_body.hpp"
 
+#include <memory>
+
+#include "async/blocking_thread.hpp"
+
 namespace oncegate::proxy {
+
+namespace {
+
+/// The input of a content digest. It owns its data, because the computation continues if the request is cancelled.
+struct ContentDigestInput {
+    http::Fields fields;
+    net::MappedBytes mapping;
+    std::string copy;
+    core::BodyView body;  ///< refers to `mapping` or `copy`
+};
+
+}  // namespace
 
 Task<Result<void, Rejection>> BufferedBody::read() {
     const auto& limits = request_.server().limits;
@@ -32,10 +48,26 @@ Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mappin
                      "There is not enough memory to inspect the request body. Retry later.");
 }
 
+bool BufferedBody::is_slow_to_fingerprint(const core::FingerprintRule& rule) const {
+    return core::is_slow_to_digest(request_.head().fields, size()) && core::compares_content(rule);
+}
+
+Task<Result<void, Rejection>> BufferedBody::digest_content(async::BlockingThread& thread) {
+    const auto input = std::make_shared<ContentDigestInput>();
+    const auto whole = bytes(input->mapping);
+    if (!whole) co_return whole.error();
+    input->fields = request_.head().fields;
+    input->copy = spool_.memory();
+    input->body = {*digest_, spool_.in_memory() ? std::string_view(input->copy) : *whole};
+    auto task = thread.run([input] { return core::content_digest(input->fields, input->body); });
+    content_digest_ = co_await std::move(task);
+    co_return Result<void, Rejection>();
+}
+
 Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::FingerprintRule& rule) const {
     net::MappedBytes mapping;
-    core::BodyView body{*digest_, {}};
-    if (core::reads_body(rule)) {
+    core::BodyView body{*digest_, {}, content_digest_};
+    if (core::reads_body(rule, request_.head().fields)) {
         const auto whole = bytes(mapping);
         if (!whole) return whole.error();
         body.bytes = *whole;

@@ -6,6 +6,10 @@
 #include "core/key/fingerprint.hpp"
 #include "proxy/upstream_request.hpp"
 
+namespace oncegate::async {
+class BlockingThread;
+}
+
 namespace oncegate::proxy {
 
 /// Buffers a request body in memory. A body above `limits.memory_body` is written to a temporary file instead and
@@ -24,6 +28,10 @@ class BufferedBody {
     std::uint64_t size() const { return spool_.size(); }
     /// Returns the whole body. A spooled body is mapped into memory for as long as `mapping` exists.
     Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
+    /// Returns true if fingerprint() would stall the event loop unless digest_content() is called first.
+    bool is_slow_to_fingerprint(const core::FingerprintRule& rule) const;
+    /// Decodes and hashes the body on `thread`, and keeps the result for fingerprint().
+    Task<Result<void, Rejection>> digest_content(async::BlockingThread& thread);
     Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
     /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
     /// retry with the original request does not cover them. Shadow mode keeps them, because it must not alter requests.
@@ -34,6 +42,7 @@ class BufferedBody {
     net::Spool spool_;
     async::Reservation spooled_bytes_;
     std::optional<base::Digest> digest_;
+    std::optional<base::Digest> content_digest_;
 };
 
 }  // namespace oncegate::proxy

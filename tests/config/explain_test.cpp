@@ -111,7 +111,9 @@ TEST_CASE("the explain command describes how the body is fingerprinted", "[R46][
         const auto config = load_valid(with_policy("{ scope: [route], fingerprint: " + settings + " }"));
         return run_explain(config, "POST", "/", {"Content-Type: multipart/form-data; boundary=x"});
     };
-    CHECK(has_line(fingerprint("{ include: [body] }"), "  body  the raw body"));
+    CHECK(has_line(fingerprint("{ include: [body] }"),
+                   "  body  the body, ignoring compression, multipart boundaries and form escaping"));
+    CHECK(has_line(fingerprint("{ include: [body], body: bytes }"), "  body  the raw body"));
     CHECK(has_line(fingerprint("{ include: [body], body: json }"),
                    "  body  the body as JSON, or the raw body if it is not valid JSON"));
     CHECK(has_line(fingerprint("{ include: [body], body: json, ignore: [/a, /b/c] }"),
@@ -120,7 +122,7 @@ TEST_CASE("the explain command describes how the body is fingerprinted", "[R46][
     CHECK(has_line(form, "  header:Content-Type  multipart/form-data"));
     CHECK(has_line(form, "  body                 the form fields in order, or the raw body if it is not a valid form"));
     const auto members = fingerprint("{ include: [json:/a, json:/b], body: json, ignore: [/b/c] }");
-    CHECK(has_line(members, "fingerprint (spec '1 json json:/a json:/b ignore:/b/c'):"));
+    CHECK(has_line(members, "fingerprint (spec '2 json json:/a json:/b ignore:/b/c'):"));
     CHECK(has_line(members, "  json:/a  the value at /a (may be absent), or the raw body if it is not valid JSON"));
     CHECK(has_line(
         members,

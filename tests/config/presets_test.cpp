@@ -149,7 +149,7 @@ TEST_CASE("presets leave unrelated settings at their defaults") {
             CHECK(policy->key.pattern == nullptr);
             CHECK(policy->key.pattern_text.empty());
             CHECK_FALSE(policy->key.reject_personal_data);
-            CHECK(policy->fingerprint.body == BodyComparison::bytes);
+            CHECK(policy->fingerprint.body == BodyComparison::automatic);
             CHECK(policy->fingerprint.ignore.empty());
             CHECK(policy->in_flight.retry_after == 1s);
             CHECK_FALSE(policy->record.upstream_decides);
@@ -170,9 +170,11 @@ TEST_CASE("presets leave unrelated settings at their defaults") {
 
 TEST_CASE("all presets except webhook and cloudevents use the default fingerprint") {
     const std::vector<FingerprintPart> all{{FingerprintPart::Kind::method, {}, false},
+                                           {FingerprintPart::Kind::host, {}, false},
                                            {FingerprintPart::Kind::path, {}, false},
                                            {FingerprintPart::Kind::query, {}, false},
                                            {FingerprintPart::Kind::header, "Content-Type", true},
+                                           {FingerprintPart::Kind::operation, {}, false},
                                            {FingerprintPart::Kind::body, {}, false}};
     for (const auto* name : {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token"}) {
         INFO(name);

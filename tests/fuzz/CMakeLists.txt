@@ -36,6 +36,7 @@ oncegate_fuzz_target(stored_record)
 oncegate_fuzz_target(token)
 oncegate_fuzz_target(token_keys)
 oncegate_fuzz_target(form)
+oncegate_fuzz_target(fingerprint)
 oncegate_fuzz_target(proxy_header)
 oncegate_fuzz_target(forwarded)
 

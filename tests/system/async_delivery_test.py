@@ -287,7 +287,7 @@ class MultipleInstances(OnPostgres, SystemCase):
 
 
 def post_bytes(key, body):
-    return (b"POST /pay HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nIdempotency-Key: %s\r\n"
+    return (b"POST /pay HTTP/1.1\r\nHost: api.example.com\r\nContent-Type: application/json\r\nIdempotency-Key: %s\r\n"
             b"Content-Length: %d\r\n\r\n%s" % (key.encode(), len(body), body))
 
 

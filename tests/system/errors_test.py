@@ -65,7 +65,8 @@ class Templates(SystemCase):
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"{}"), policy=template_policy("in-flight"))
         self.addCleanup(gate.set)
         with proxy.connect() as first:
-            first.send(b'POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: "k"\r\nContent-Length: 2\r\n\r\n{}')
+            first.send(b'POST /pay HTTP/1.1\r\nHost: api.example.com\r\n'
+                       b'Idempotency-Key: "k"\r\nContent-Length: 2\r\n\r\n{}')
             upstream.wait_for(1)
             rejected = proxy.request("POST", "/pay", [("Idempotency-Key", '"k"')], b"{}")
             gate.set()
@@ -103,7 +104,8 @@ class Templates(SystemCase):
                                           server={"limits": limits})
         self.addCleanup(gate.set)
         with proxy.connect() as first:
-            first.send(b'POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: "k"\r\nContent-Length: 2\r\n\r\n{}')
+            first.send(b'POST /pay HTTP/1.1\r\nHost: api.example.com\r\n'
+                       b'Idempotency-Key: "k"\r\nContent-Length: 2\r\n\r\n{}')
             upstream.wait_for(1)
             rejected, other_route = proxy.post('"other"'), proxy.request("GET", "/elsewhere")
             gate.set()

@@ -107,7 +107,7 @@ class Json(KeySourceCase):
         body = b'{"padding":"%s","id":"deep"}' % (b"x" * 900_000)
         first = self.send(proxy, [JSON], body)
         with proxy.connect() as connection:
-            head = (b"POST /pay HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n"
+            head = (b"POST /pay HTTP/1.1\r\nHost: api.example.com\r\nContent-Type: application/json\r\n"
                     b"Transfer-Encoding: chunked\r\n\r\n")
             chunks = b"".join(b"%x\r\n%s\r\n" % (len(part), part)
                               for part in (body[:10], body[10:70_000], body[70_000:]))

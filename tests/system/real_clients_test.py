@@ -136,7 +136,7 @@ class Stripe(SystemCase):
             form = b"amount=100&currency=eur"
             connection.send(request_bytes("POST", INTENTS, [
                 ("Idempotency-Key", "running"), ("Content-Type", "application/x-www-form-urlencoded"),
-                ("Authorization", "Bearer sk_test_loopback")], form))
+                ("Authorization", "Bearer sk_test_loopback")], form, host="127.0.0.1"))
             upstream.wait_for(3)
             results = stripe(proxy, (999, "done"), (100, "running"), (100, "broken"), (100, "k" * 256))
             gate.set()
@@ -257,7 +257,8 @@ class RealClientsOnTwoInstances(OnPostgres, SystemCase):
         self.assertEqual((replay["status"], replay["body"].encode()), (first.status, first.body))
         self.assertIn(["idempotent-replayed", "true"], replay["headers"])
         self.assert_problem(curl(two, "shared-key", '{"amount":999}'), "key-reused")
-        self.assert_replay_of(first, one.request("POST", "/pay", keyed("shared-key"), b'{"amount":100}'))
+        retry = one.request("POST", "http://127.0.0.1/pay", keyed("shared-key"), b'{"amount":100}')
+        self.assert_replay_of(first, retry)
         self.assertEqual(upstream.hits(), 1)
 
 

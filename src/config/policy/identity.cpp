@@ -60,6 +60,7 @@ const std::vector<PartSyntax<FingerprintPart::Kind>> fingerprint_syntax{
     {"method", FingerprintPart::Kind::method}, {"path", FingerprintPart::Kind::path},
     {"query", FingerprintPart::Kind::query},   {"header", FingerprintPart::Kind::header, ":NAME", true},
     {"body", FingerprintPart::Kind::body},     {"json", FingerprintPart::Kind::json, ":/POINTER"},
+    {"host", FingerprintPart::Kind::host},     {"operation", FingerprintPart::Kind::operation},
 };
 
 /// Checks a cookie or parameter name. Applications also use names that are not tokens, such as "user[id]".

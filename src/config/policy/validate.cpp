@@ -100,10 +100,11 @@ void check_ignore(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
 }
 
-/// Reports a non-default `fingerprint.body` if the fingerprint does not include the body.
+/// Reports `fingerprint.body: json` or `form` if the fingerprint does not include the body.
 void check_body_comparison(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
-    if (rule.off || rule.body == core::BodyComparison::bytes || !resolved.is_explicit("fingerprint.body")) return;
+    const bool names_format = rule.body == core::BodyComparison::json || rule.body == core::BodyComparison::form;
+    if (rule.off || !names_format || !resolved.is_explicit("fingerprint.body")) return;
     if (!rule.ignore.empty()) return;  // If `fingerprint.ignore` is set, check_ignore() reports the conflict instead.
     using Kind = core::FingerprintPart::Kind;
     if (has_kind(rule.include, Kind::body) || has_kind(rule.include, Kind::json)) return;

@@ -6,6 +6,8 @@
 #include <boost/endian/conversion.hpp>
 #include "base/json/canonical_hash.hpp"
 #include "base/text/ascii.hpp"
+#include "core/key/canonical.hpp"
+#include "http/content_coding.hpp"
 #include "http/form/form.hpp"
 #include "http/target.hpp"
 
@@ -20,6 +22,9 @@ base::Digest hash_optional(const std::optional<std::string_view>& value) {
     if (value) hash.update(*value);
     return hash.finish();
 }
+
+/// Hashes a value that is empty in many requests, at no cost in that case.
+base::Digest hash_unless_empty(std::string_view value) { return value.empty() ? base::Digest{} : hash_optional(value); }
 
 /// Hashes `digest` together with a label for how the body was interpreted, such as "json" or "bytes". A body hashed as
 /// raw bytes therefore never matches a body that was parsed.
@@ -46,7 +51,12 @@ class PartHasher {
     PartHasher(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body)
         : rule_(rule), head_(head), body_(body), target_(http::split_target(head.target)) {
         if (!reads_json(rule)) return;
-        document_ = base::JsonDocument::read(body.bytes);
+        std::string buffer;
+        auto text = body.bytes;
+        if (rule.canonical) {
+            if (const auto content = http::readable_content(head.fields, text, buffer)) text = *content;
+        }
+        document_ = base::JsonDocument::read(text);
         if (document_) values_.emplace(*document_, rule.ignore);
     }
     PartHasher(const PartHasher&) = delete;
@@ -55,8 +65,12 @@ class PartHasher {
     base::Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
             case FingerprintPart::Kind::method: return hash_optional(head_.method);
-            case FingerprintPart::Kind::path: return hash_optional(target_.path);
-            case FingerprintPart::Kind::query: return hash_optional(target_.query);
+            case FingerprintPart::Kind::path:
+                return rule_.canonical ? hash_optional(canonical_path(target_.path)) : hash_optional(target_.path);
+            case FingerprintPart::Kind::query:
+                return rule_.canonical ? hash_optional(canonical_query(target_.query)) : hash_optional(target_.query);
+            case FingerprintPart::Kind::host: return hash_unless_empty(canonical_host(head_));
+            case FingerprintPart::Kind::operation: return hash_unless_empty(operation_headers(head_.fields));
             case FingerprintPart::Kind::header: return hash_header(part.name);
             case FingerprintPart::Kind::body: return hash_body();
             case FingerprintPart::Kind::json: return hash_json(part.name);
@@ -65,20 +79,21 @@ class PartHasher {
     }
 
  private:
-    /// Hashes a header value. Form comparison ignores the multipart boundary, which clients regenerate for each retry.
     base::Digest hash_header(std::string_view name) const {
-        const bool strip_boundary = rule_.body == BodyComparison::form && base::iequals(name, "Content-Type");
-        const auto lines = head_.fields.count(name);
-        if (lines == 0 || (lines == 1 && !strip_boundary)) return hash_optional(head_.fields.find(name));
+        if (!head_.fields.contains(name)) return hash_optional(std::nullopt);
         const auto value = head_.fields.combined(name).value_or("");
-        return hash_optional(strip_boundary ? http::without_boundary(value) : value);
+        if (!base::iequals(name, "Content-Type")) return hash_optional(value);
+        if (rule_.canonical) return hash_optional(canonical_content_type(value));
+        return hash_optional(rule_.body == BodyComparison::form ? http::without_boundary(value) : value);
     }
 
     base::Digest hash_body() const {
         switch (rule_.body) {
-            case BodyComparison::bytes: return body_.digest;
+            case BodyComparison::automatic: return content_digest(head_.fields, body_);
+            case BodyComparison::bytes: return rule_.canonical ? exact_digest(head_.fields, body_) : body_.digest;
             case BodyComparison::json: return hash_json("");
             case BodyComparison::form: {
+                if (rule_.canonical) return content_digest(head_.fields, body_);
                 const auto fields = http::form_digest(head_.fields.combined("Content-Type").value_or(""), body_.bytes);
                 return fields ? tagged("form", *fields) : tagged("bytes", body_.digest);
             }
@@ -86,9 +101,9 @@ class PartHasher {
         std::abort();
     }
 
-    /// Hashes the JSON value at `pointer`, or its absence. A body that is not valid JSON is compared as bytes.
+    /// Hashes the JSON value at `pointer`, or its absence. A body that is not valid JSON is compared as a whole.
     base::Digest hash_json(std::string_view pointer) const {
-        if (!values_) return tagged("bytes", body_.digest);
+        if (!values_) return rule_.canonical ? content_digest(head_.fields, body_) : tagged("bytes", body_.digest);
         const auto value = values_->at(pointer);
         return value ? tagged("json", *value) : tagged("absent", {});
     }
@@ -103,10 +118,14 @@ class PartHasher {
 
 }  // namespace
 
-bool reads_body(const FingerprintRule& rule) {
+bool compares_content(const FingerprintRule& rule) {
     if (rule.off) return false;
     const bool parses_body = has_part(rule, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
     return parses_body || reads_json(rule);
+}
+
+bool reads_body(const FingerprintRule& rule, const http::Fields& fields) {
+    return compares_content(rule) && (reads_json(rule) || has_encoded_content(fields));
 }
 
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body) {

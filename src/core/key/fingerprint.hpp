@@ -10,19 +10,14 @@
 #include <vector>
 
 #include "base/crypto/sha256.hpp"
+#include "core/key/content_digest.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
 
-/// A request body without its transfer coding (RFC 9110, section 6.4).
-struct BodyView {
-    base::Digest digest{};   ///< SHA-256 of the body
-    std::string_view bytes;  ///< the whole body; may be empty unless reads_body() is true
-};
-
 /// The fingerprint stored in a record. `spec` describes how it was computed, for example
-/// "1 bytes method path query header:content-type body", so that retries still match after a policy change.
+/// "2 auto method path header:content-type body", so that retries still match after a policy change.
 struct Fingerprint {
     std::string spec;
     base::Digest digest{};
@@ -42,14 +37,17 @@ std::string fingerprint_spec(const FingerprintRule& rule);
 /// Parses a fingerprint spec. Returns nullopt if its version or format is not supported.
 std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec);
 
-/// Returns true if the rule parses the body and therefore needs BodyView::bytes in addition to the digest.
-bool reads_body(const FingerprintRule& rule);
+/// Returns true if fingerprint() may call content_digest().
+bool compares_content(const FingerprintRule& rule);
+
+/// Returns true if fingerprint() needs BodyView::bytes, in addition to the digest, for a request with `fields`.
+bool reads_body(const FingerprintRule& rule, const http::Fields& fields);
 
 /// Computes the fingerprint of a request.
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body);
 
-/// Returns the first part in which two fingerprints differ: "method", "path", "query", "header" or "body". Returns an
-/// empty string if they are equal or have different specs.
+/// Returns the first part in which two fingerprints differ: "method", "host", "path", "query", "header", "operation
+/// header" or "body". Returns an empty string if they are equal or have different specs.
 std::string differing_part(const Fingerprint& a, const Fingerprint& b);
 
 }  // namespace oncegate::core

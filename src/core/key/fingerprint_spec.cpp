@@ -15,7 +15,8 @@ namespace oncegate::core {
 
 namespace {
 
-constexpr std::string_view spec_version = "1";
+constexpr std::string_view spec_version = "2";
+constexpr std::string_view literal_spec_version = "1";  ///< see FingerprintRule::canonical
 constexpr std::string_view spec_off = "off";
 
 constexpr std::string_view ignore_prefix = "ignore:";
@@ -32,6 +33,7 @@ std::string unescape(std::string_view word) {
 
 std::string_view comparison_name(BodyComparison comparison) {
     switch (comparison) {
+        case BodyComparison::automatic: return "auto";
         case BodyComparison::bytes: return "bytes";
         case BodyComparison::json: return "json";
         case BodyComparison::form: return "form";
@@ -40,7 +42,8 @@ std::string_view comparison_name(BodyComparison comparison) {
 }
 
 std::optional<BodyComparison> parse_comparison(std::string_view word) {
-    for (const auto comparison : {BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
+    for (const auto comparison :
+         {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
         if (word == comparison_name(comparison)) return comparison;
     }
     return std::nullopt;
@@ -49,6 +52,8 @@ std::optional<BodyComparison> parse_comparison(std::string_view word) {
 void append_part(std::string& out, const FingerprintPart& part) {
     switch (part.kind) {
         case FingerprintPart::Kind::method: out.append(" method"); return;
+        case FingerprintPart::Kind::host: out.append(" host"); return;
+        case FingerprintPart::Kind::operation: out.append(" operation"); return;
         case FingerprintPart::Kind::path: out.append(" path"); return;
         case FingerprintPart::Kind::query: out.append(" query"); return;
         case FingerprintPart::Kind::header: append_word(out, "header:", base::to_lower(part.name)); return;
@@ -61,6 +66,8 @@ void append_part(std::string& out, const FingerprintPart& part) {
 std::optional<FingerprintPart> parse_spec_part(std::string_view word) {
     using Kind = FingerprintPart::Kind;
     if (word == "method") return FingerprintPart{Kind::method, {}, false};
+    if (word == "host") return FingerprintPart{Kind::host, {}, false};
+    if (word == "operation") return FingerprintPart{Kind::operation, {}, false};
     if (word == "path") return FingerprintPart{Kind::path, {}, false};
     if (word == "query") return FingerprintPart{Kind::query, {}, false};
     if (word == "body") return FingerprintPart{Kind::body, {}, false};
@@ -81,8 +88,8 @@ std::vector<std::string_view> split_words(std::string_view text) {
 
 std::string fingerprint_spec(const FingerprintRule& rule) {
     if (rule.off) return std::string(spec_off);
-    std::string out(spec_version);
-    out.reserve(63);  // enough for the default rule
+    std::string out(rule.canonical ? spec_version : literal_spec_version);
+    out.reserve(79);  // enough for the default rule
     out.append(" ").append(comparison_name(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
     for (const auto& pointer : rule.ignore) append_word(out, ignore_prefix, pointer);
@@ -96,7 +103,8 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
         return rule;
     }
     const auto words = split_words(spec);
-    if (words.size() < 2 || words[0] != spec_version) return std::nullopt;
+    if (words.size() < 2 || (words[0] != spec_version && words[0] != literal_spec_version)) return std::nullopt;
+    rule.canonical = words[0] == spec_version;
     const auto body = parse_comparison(words[1]);
     if (!body) return std::nullopt;
     rule.body = *body;
@@ -122,6 +130,7 @@ std::string differing_part(const Fingerprint& a, const Fingerprint& b) {
     for (std::size_t i = 0; i < std::min(a.parts.size(), b.parts.size()); ++i) {
         if (a.parts[i] == b.parts[i] || i + 2 >= words.size()) continue;
         const auto word = words[i + 2];
+        if (word == "operation") return "operation header";
         return std::string(word.starts_with("header:") ? "header" : word.starts_with("json:") ? "body" : word);
     }
     return {};

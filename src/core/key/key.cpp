@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <optional>
 
 #include <fmt/format.h>
 #include "core/key/source.hpp"
 #include "core/key/syntax.hpp"
+#include "http/content_coding.hpp"
 
 namespace oncegate::core {
 namespace {
@@ -91,6 +93,17 @@ bool is_binary_event(const KeyRule& rule, const http::RequestHead& head) {
     });
 }
 
+/// Returns the error for a compressed body that may contain the key. Treating the key as missing would forward the
+/// request without protection if the key is optional.
+KeyError undecodable_body_error(http::DecodeError error) {
+    const auto* reason = error == http::DecodeError::unsupported
+                             ? "its Content-Encoding is not gzip, deflate, br or zstd"
+                         : error == http::DecodeError::malformed ? "it does not match its Content-Encoding"
+                                                                 : "it exceeds 1 MiB after decompression";
+    return {KeyError::Kind::invalid,
+            fmt::format("The idempotency key cannot be read from the request body, because {}.", reason)};
+}
+
 }  // namespace
 
 bool reads_body(const KeyRule& rule) {
@@ -109,6 +122,8 @@ MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_second
 
 KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body) {
     const bool head_only = reads_body(rule) && is_binary_event(rule, head);
+    std::string decoded;
+    std::optional<Result<std::string_view, http::DecodeError>> content;
     std::string notes;
     for (const auto& parts : rule.from) {
         if (parts.empty() || (head_only && is_in_body(parts))) continue;
@@ -117,11 +132,18 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         if (parts.size() == 1 && first.kind == KeyLocation::Kind::header && head.fields.count(first.name) == 1) {
             return parse_key_text(rule, first, head.fields.find(first.name).value_or(""));
         }
+        if (!content && is_in_body(parts)) {
+            content.emplace(http::readable_content(head.fields, body, decoded));
+            if (*content) body = **content;
+            // After any other error, the body is read as sent, because some clients mislabel uncompressed bodies.
+            if (!*content && content->error() == http::DecodeError::too_large) body = {};
+        }
         std::vector<ExtractedKey> values;
         for (const auto& part : parts) values.push_back(extract(part, head, body));
         if (std::ranges::none_of(values, &ExtractedKey::is_absent)) return parse_parts(rule, parts, values);
         notes += explain_absence(parts, values);
     }
+    if (content && !*content) return undecodable_body_error(content->error());
     return missing_key_error(rule, notes);
 }
 

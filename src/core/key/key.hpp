@@ -28,7 +28,8 @@ enum class MissingKeyAction : std::uint8_t {
 MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now);
 
 /// Returns the key of a request. `head` must still include the hop-by-hop fields. `body` must be the complete body if
-/// reads_body(rule) is true.
+/// reads_body(rule) is true. A compressed body is decompressed. If that fails and no key is found, the error is
+/// KeyError::Kind::invalid.
 ///
 /// The first alternative in key.from whose locations are all present determines the result, even if its value is
 /// malformed or repeated. The syntax, length limits and pattern apply to each part of a compound key. For a CloudEvent

@@ -17,9 +17,9 @@ constexpr auto enum_names(KeySyntax) { return std::array{"string", "bare", "any"
 constexpr auto enum_names(KeyLocation::Kind) { return std::array{"header", "query", "json", "form"}; }
 constexpr auto enum_names(CredentialPart::Kind) { return std::array{"header", "cookie", "query", "client_cert"}; }
 constexpr auto enum_names(FingerprintPart::Kind) {
-    return std::array{"method", "path", "query", "header", "body", "json"};
+    return std::array{"method", "path", "query", "header", "body", "json", "host", "operation"};
 }
-constexpr auto enum_names(BodyComparison) { return std::array{"bytes", "json", "form"}; }
+constexpr auto enum_names(BodyComparison) { return std::array{"auto", "bytes", "json", "form"}; }
 constexpr auto enum_names(InFlightRule::Action) { return std::array{"reject", "wait"}; }
 constexpr auto enum_names(UnknownOutcome) { return std::array{"hold", "ask", "retry", "fail"}; }
 constexpr auto enum_names(AcceptEncoding) { return std::array{"as-is", "identity"}; }

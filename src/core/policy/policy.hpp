@@ -111,7 +111,7 @@ struct CredentialRule {
 };
 
 struct FingerprintPart {
-    enum class Kind : std::uint8_t { method, path, query, header, body, json };
+    enum class Kind : std::uint8_t { method, path, query, header, body, json, host, operation };
     Kind kind = Kind::body;
     std::string name;  ///< header name or JSON pointer
     /// Set by the `?` suffix. It does not affect the fingerprint: a missing value is always allowed, and hashes
@@ -121,18 +121,23 @@ struct FingerprintPart {
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
 
-enum class BodyComparison : std::uint8_t { bytes, json, form };
+/// `form` differs from `automatic` only in version 1 fingerprints.
+enum class BodyComparison : std::uint8_t { automatic, bytes, json, form };
 
 struct FingerprintRule {
     bool off = false;  ///< `fingerprint: off`: all requests with the same key match
     std::vector<FingerprintPart> include{{FingerprintPart::Kind::method, {}, false},
+                                         {FingerprintPart::Kind::host, {}, false},
                                          {FingerprintPart::Kind::path, {}, false},
                                          {FingerprintPart::Kind::query, {}, false},
                                          {FingerprintPart::Kind::header, "Content-Type", true},
+                                         {FingerprintPart::Kind::operation, {}, false},
                                          {FingerprintPart::Kind::body, {}, false}};
-    BodyComparison body = BodyComparison::bytes;
+    BodyComparison body = BodyComparison::automatic;
     std::vector<std::string> ignore;  ///< JSON pointers to body members that are left out of the fingerprint
     int mismatch_status = 422;
+    /// False only for records with a version 1 fingerprint, which hashes each part as the client spelled it.
+    bool canonical = true;
 };
 
 struct InFlightRule {

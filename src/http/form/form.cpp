@@ -10,7 +10,6 @@ namespace oncegate::http {
 
 namespace {
 
-constexpr std::string_view urlencoded_type = "application/x-www-form-urlencoded";
 constexpr std::string_view multipart_type = "multipart/form-data";
 
 /// Adds the URL-decoded form of `encoded` to `hash`, preceded by its length. The text is decoded twice, first to

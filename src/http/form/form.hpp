@@ -11,6 +11,8 @@
 
 namespace oncegate::http {
 
+inline constexpr std::string_view urlencoded_type = "application/x-www-form-urlencoded";
+
 /// The maximum size of a URL-encoded form. Forms are also limited to 10,000 pairs or 1,000 parts. A body that exceeds a
 /// limit is treated as malformed.
 inline constexpr std::size_t urlencoded_bytes_max = 1U << 20;

@@ -54,7 +54,91 @@ bool has_invalid_field_byte(std::string_view text) {
     });
 }
 
+/// Removes the next delimiter line and the text before it from `rest`, and returns that text. `delimiter` is LF, "--"
+/// and the boundary. Sets `closed` if the line is the closing delimiter.
+std::optional<std::string_view> take_mime_part(std::string_view& rest, std::string_view delimiter, bool& closed) {
+    const auto marker = delimiter.substr(1);
+    for (std::size_t start = 0; start < rest.size();) {
+        if (auto line = rest.substr(start); line.starts_with(marker)) {
+            line.remove_prefix(marker.size());
+            closed = line.starts_with("--");
+            if (closed) line.remove_prefix(2);
+            base::skip_ows(line);
+            base::consume(line, '\r');
+            if (line.empty() || base::consume(line, '\n')) return std::exchange(rest, line).substr(0, start);
+        }
+        const auto next = find_substring(rest.substr(start), delimiter);
+        if (next == std::string_view::npos) break;
+        start += next + 1;
+    }
+    return std::nullopt;
+}
+
+bool hash_mime_body(base::Sha256& hash, std::string_view boundary, std::string_view body, int levels);
+
+/// Hashes a part that is itself a multipart body, such as an OData change set. Returns nullopt for any other part.
+std::optional<base::Digest> nested_mime_digest(std::string_view part, int levels) {
+    base::Sha256 hash;
+    std::string boundary;
+    for (std::size_t lines = 0; lines < header_lines_max; ++lines) {
+        auto value = base::take_until(part, '\n');
+        if (value.size() > header_bytes_max) break;
+        if (value.ends_with('\r')) value.remove_suffix(1);
+        if (value.empty())
+            return hash_mime_body(hash, boundary, part, levels) ? std::optional(hash.finish()) : std::nullopt;
+        const auto name = base::take_until(value, ':');
+        std::string text(value);
+        if (boundary.empty() && base::iequals(name, "Content-Type")) {
+            boundary = multipart_boundary(value);
+            const auto type = parse_parameters(value);
+            const auto* parameter = type ? type->find("boundary") : nullptr;
+            if (boundary.empty() || parameter == nullptr) break;
+            text.erase(parameter->begin, parameter->end - parameter->begin);
+        }
+        hash.update_byte('h');
+        hash.update_prefixed(name);
+        hash.update_prefixed(text);
+    }
+    return std::nullopt;
+}
+
+/// Adds the parts of `body` to `hash`, with up to `levels` levels of nested parts. Returns false if it is malformed.
+bool hash_mime_body(base::Sha256& hash, std::string_view boundary, std::string_view body, int levels) {
+    // RFC 2046 allows 70 characters, but servers accept more. The limit bounds the cost of each search.
+    constexpr std::size_t max_boundary_length = 256;
+    if (boundary.empty() || boundary.size() > max_boundary_length) return false;
+    const auto delimiter = std::string("\n--").append(boundary);
+    bool closed = false;
+    if (!take_mime_part(body, delimiter, closed)) return false;
+    while (!closed) {
+        const auto part = take_mime_part(body, delimiter, closed);
+        if (!part) return false;
+        if (const auto nested = levels > 0 ? nested_mime_digest(*part, levels - 1) : std::nullopt) {
+            hash.update_byte('n');
+            hash.update(*nested);
+        } else {
+            hash.update_byte('p');
+            hash.update_prefixed(*part);
+        }
+    }
+    return true;
+}
+
 }  // namespace
+
+std::string multipart_boundary(std::string_view content_type) {
+    const auto type = parse_parameters(content_type);
+    const auto* boundary = type && type->value.starts_with("multipart/") ? type->find("boundary") : nullptr;
+    return boundary == nullptr ? std::string() : boundary->value;
+}
+
+std::optional<base::Digest> mime_digest(std::string_view boundary, std::string_view body) {
+    constexpr int nested_levels = 3;
+    base::Sha256 hash;
+    hash.update_prefixed("mime");
+    if (!hash_mime_body(hash, boundary, body, nested_levels)) return std::nullopt;
+    return hash.finish();
+}
 
 std::string_view MultipartPart::name() const {
     for (const auto& parameter : disposition) {

@@ -1,12 +1,15 @@
 #pragma once
 // A strict, single-pass parser for multipart/form-data (RFC 7578; RFC 2046, section 5.1.1). It rejects oversized part
 // headers and any body that two servers could split differently. Part bodies are not copied.
+// Other multipart bodies are only split at their delimiters and hashed.
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "base/crypto/sha256.hpp"
 #include "http/field_parameters.hpp"
 
 namespace oncegate::http {
@@ -44,5 +47,13 @@ class MultipartReader {
     bool valid_ = false;
     std::size_t parts_ = 0;
 };
+
+/// Returns the unquoted boundary of any multipart media type, or an empty string if `content_type` has none.
+std::string multipart_boundary(std::string_view content_type);
+
+/// Hashes any multipart body without its boundary and the boundaries of nested multipart bodies (RFC 2046, section
+/// 5.1.1). The headers and content of the parts are hashed as bytes; the preamble and epilogue are ignored. Returns
+/// nullopt if the boundary is empty or the closing delimiter is missing. Runs in linear time.
+std::optional<base::Digest> mime_digest(std::string_view boundary, std::string_view body);
 
 }  // namespace oncegate::http

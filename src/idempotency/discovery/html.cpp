@@ -144,6 +144,8 @@ const std::map<std::string_view, std::string_view> part_descriptions{
     {"auth:", "the authenticated identity ({})"},
     {"client_cert", "the client certificate"},
     {"client_ip", "the client IP address"},
+    {"operation", "the headers that select an operation (such as X-HTTP-Method-Override)"},
+    {"body:auto", "the body (ignoring compression, multipart boundaries and form escaping)"},
     {"body:bytes", "the body (byte for byte)"},
     {"body:json", "the body (compared as JSON, ignoring member order, whitespace and number formatting)"},
     {"body:form", "the body (compared as form fields, ignoring escaping and multipart boundaries)"}};

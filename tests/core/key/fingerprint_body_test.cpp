@@ -86,11 +86,12 @@ TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed", "[
     CHECK(compute(rule, large).digest != compute(rule, large + " ").digest);
 }
 
-TEST_CASE("byte, JSON and form hashes of a body do not collide", "[R49][R54]") {
+TEST_CASE("version 1 byte, JSON and form hashes of a body do not collide", "[R49][R54]") {
     std::set<std::vector<std::uint64_t>> seen;
     for (const auto comparison : {BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
         auto rule = body_rule(comparison);
         rule.include = {{Kind::body, {}, false}};
+        rule.canonical = false;
         for (const auto* text : {"{}", "{", "n", "null", "a=b", "a", ""}) {
             CAPTURE(text, fingerprint_spec(rule));
             CHECK(seen.insert(compute(rule, text, post("application/x-www-form-urlencoded")).parts).second);
@@ -153,11 +154,11 @@ TEST_CASE("form comparison ignores the multipart boundary and URL encoding", "[R
     CHECK(differing_part(compute(rule, "a=b", pairs), compute(rule, "a=b", post("text/plain"))) == "header");
 }
 
-TEST_CASE("byte and JSON comparison are sensitive to the multipart boundary", "[R46]") {
-    for (const auto comparison : {BodyComparison::bytes, BodyComparison::json}) {
+TEST_CASE("the boundary is significant if a multipart body is compared as bytes", "[R46]") {
+    for (const auto comparison : {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json}) {
         const auto rule = body_rule(comparison);
         CHECK(differing_part(compute(rule, "x", post("multipart/form-data; boundary=one")),
-                             compute(rule, "x", post("multipart/form-data; boundary=two"))) == "header");
+                             compute(rule, "x", post("multipart/form-data; boundary=two"))) == "body");
     }
 }
 
@@ -171,18 +172,18 @@ TEST_CASE("form comparison falls back to bytes if the body is not a valid form",
 }
 
 TEST_CASE("the full request body is needed only for fingerprint rules that parse it", "[R42]") {
-    CHECK_FALSE(reads_body(FingerprintRule{}));
-    CHECK(reads_body(body_rule(BodyComparison::json)));
-    CHECK(reads_body(body_rule(BodyComparison::form)));
-    CHECK(reads_body(pointer_rule({"/a"})));
+    CHECK_FALSE(reads_body(FingerprintRule{}, post().fields));
+    CHECK(reads_body(body_rule(BodyComparison::json), post().fields));
+    CHECK(reads_body(body_rule(BodyComparison::form), post("multipart/form-data").fields));
+    CHECK(reads_body(pointer_rule({"/a"}), post().fields));
     auto rule = body_rule(BodyComparison::json);
     rule.off = true;
-    CHECK_FALSE(reads_body(rule));
+    CHECK_FALSE(reads_body(rule, post().fields));
     rule = body_rule(BodyComparison::json);
     rule.include = {{Kind::method, {}, false}};
-    CHECK_FALSE(reads_body(rule));
+    CHECK_FALSE(reads_body(rule, post().fields));
 
-    // By default, bodies are compared byte for byte, so fingerprint() needs only the body's hash, not the body.
+    // By default, JSON is compared byte for byte, so fingerprint() needs only the body's hash, not the body.
     const FingerprintRule bytes;
     CHECK(fingerprint(bytes, post(), BodyView{hash("x"), {}}) == compute(bytes, "x"));
 }
@@ -192,7 +193,7 @@ TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged 
     rule.include = {{Kind::method, {}, false}, {Kind::json, "/to/iban", false}, {Kind::json, "/x y", false}};
     const auto spec = fingerprint_spec(rule);
     CHECK(spec ==
-          "1 json method json:/to/iban json:/x%20y ignore:/metadata/sent_at ignore:/a%20b/100%25/~0~1 "
+          "2 json method json:/to/iban json:/x%20y ignore:/metadata/sent_at ignore:/a%20b/100%25/~0~1 "
           "ignore:/%C3%A9%0A%09 ignore:/ ignore:/%2520");
     const auto parsed = parse_fingerprint_spec(spec);
     REQUIRE(parsed);
@@ -203,7 +204,7 @@ TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged 
 
     const auto form = parse_fingerprint_spec(fingerprint_spec(body_rule(BodyComparison::form)));
     REQUIRE(form);
-    CHECK(fingerprint_spec(*form) == "1 form method path query header:content-type body");
+    CHECK(fingerprint_spec(*form) == "2 form method host path query header:content-type operation body");
     CHECK(form->body == BodyComparison::form);
 }
 
@@ -211,7 +212,7 @@ TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fing
     const auto recorded = compute(body_rule(BodyComparison::json, {"/t"}), R"({"a":1,"t":1})");
     const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
-    CHECK(reads_body(*rule));
+    CHECK(reads_body(*rule, post().fields));
     CHECK(compute(*rule, R"({ "t":2, "a":1.0 })") == recorded);
     CHECK(differing_part(recorded, compute(*rule, R"({"a":2})")) == "body");
 }
@@ -220,6 +221,8 @@ TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
     // Existing records contain SHA-256 over the length-prefixed spec and the hashes of the parts.
     FingerprintRule rule;
     rule.include = {{Kind::body, {}, false}};
+    rule.body = BodyComparison::bytes;
+    rule.canonical = false;
     Sha256 expected;
     expected.update_prefixed("1 bytes body");
     expected.update(hash("body"));

@@ -71,14 +71,14 @@ TEST_CASE("fingerprints distinguish part boundaries and empty from absent values
     CHECK(compute(post("/a", {{"Content-Type", ""}})).digest != compute(post("/a", {})).digest);
 }
 
-TEST_CASE("paths and queries are compared as bytes", "[R126]") {
-    CHECK(compute(post("/a%62")).digest != compute(post("/ab")).digest);
+TEST_CASE("escaped and repeated slashes are significant in a path", "[R126]") {
+    CHECK(compute(post("/a%2Fb")).digest != compute(post("/a/b")).digest);
     CHECK(compute(post("/a//b")).digest != compute(post("/a/b")).digest);
 }
 
 TEST_CASE("a fingerprint spec round-trips", "[R51]") {
     FingerprintRule rule;
-    CHECK(fingerprint_spec(rule) == "1 bytes method path query header:content-type body");
+    CHECK(fingerprint_spec(rule) == "2 auto method host path query header:content-type operation body");
     rule.include = {{FingerprintPart::Kind::header, "X-Tenant", false}, {FingerprintPart::Kind::body, {}, false}};
     const auto parsed = parse_fingerprint_spec(fingerprint_spec(rule));
     REQUIRE(parsed);
@@ -90,8 +90,8 @@ TEST_CASE("a fingerprint spec round-trips", "[R51]") {
 }
 
 TEST_CASE("a fingerprint spec with an unknown version or request part is rejected", "[R51]") {
-    CHECK_FALSE(parse_fingerprint_spec("2 bytes method"));
-    CHECK_FALSE(parse_fingerprint_spec("2 json body"));
+    CHECK_FALSE(parse_fingerprint_spec("3 bytes method"));
+    CHECK_FALSE(parse_fingerprint_spec("3 json body"));
     CHECK_FALSE(parse_fingerprint_spec("1 xml body"));
     CHECK_FALSE(parse_fingerprint_spec("1 bytes cookie"));
     CHECK_FALSE(parse_fingerprint_spec("1 json body ignored:/a"));

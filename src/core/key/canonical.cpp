@@ -1,0 +1,92 @@
+#include "core/key/canonical.hpp"
+
+#include <algorithm>
+#include <array>
+
+#include <fmt/format.h>
+#include "base/text/ascii.hpp"
+#include "base/text/hex.hpp"
+#include "http/authority.hpp"
+#include "http/field_parameters.hpp"
+#include "http/form/form.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+// Preconditions such as If-Match are not listed. They decide whether an operation runs, not what it does, and a client
+// that reloads the resource before it retries sends a new value.
+constexpr auto operation_header_names = std::to_array<std::string_view>(
+    {"X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override", "X-Amz-Target", "SOAPAction", "Content-Range",
+     "Upload-Offset", "Destination", "Depth", "Overwrite", "X-Amz-Copy-Source", "Stripe-Account", "Stripe-Context"});
+
+/// Decodes all percent escapes except those of `delimiters`, and replaces a literal '+' with `plus`.
+std::string canonical_escapes(std::string_view text, std::string_view delimiters, char plus) {
+    std::string out;
+    out.reserve(text.size());
+    for (std::size_t i = 0; i < text.size(); ++i) {
+        if (text[i] != '%') {
+            out.push_back(text[i] == '+' ? plus : text[i]);
+            continue;
+        }
+        const int byte = base::hex_byte(text.substr(i + 1));
+        if (byte < 0) return std::string(text);
+        if (delimiters.find(static_cast<char>(byte)) == std::string_view::npos) {
+            out.push_back(static_cast<char>(byte));
+        } else {
+            out.append(fmt::format("%{:02X}", byte));
+        }
+        i += 2;
+    }
+    return out;
+}
+
+/// Returns true for JSON (RFC 8259, section 11) and URL-encoded forms (WHATWG URL, section 5).
+bool implies_utf8(std::string_view type) {
+    return type == "application/json" || type.ends_with("+json") || type == http::urlencoded_type;
+}
+
+}  // namespace
+
+std::string canonical_host(const http::RequestHead& head) {
+    const auto host = http::extract_host(http::effective_host(head));
+    const bool is_address = host.starts_with('[') || host.find_first_not_of("0123456789.") == std::string_view::npos;
+    return is_address || base::iequals(host, "localhost") ? std::string() : base::to_lower(host);
+}
+
+std::string canonical_path(std::string_view path) { return canonical_escapes(path, "%:/?#[]@!$&'()*+,;=\\", '+'); }
+
+std::string canonical_query(std::string_view query) { return canonical_escapes(query, "%#&+,;=", ' '); }
+
+std::string canonical_content_type(std::string_view content_type) {
+    auto type = http::parse_parameters(content_type);
+    if (!type) return std::string(content_type);
+    std::ranges::sort(type->parameters, {}, &http::FieldParameter::name);
+    std::string parameters;
+    for (auto& parameter : type->parameters) {
+        if (parameter.name == "boundary" && type->value.starts_with("multipart/")) continue;
+        if (parameter.name == "charset") {
+            parameter.value = base::to_lower(parameter.value);
+            if (parameter.value == "utf8") parameter.value = "utf-8";
+            if (parameter.value == "utf-8" && implies_utf8(type->value)) continue;
+        }
+        parameters.append("; ").append(parameter.name).append("=\"");
+        for (const char c : parameter.value) parameters.append(c == '"' || c == '\\' ? "\\" : "").push_back(c);
+        parameters.push_back('"');
+    }
+    return std::move(type->value) + parameters;
+}
+
+std::string operation_headers(const http::Fields& fields) {
+    std::string lines;
+    for (const auto name : operation_header_names) {
+        for (const auto field : fields) {
+            if (!base::cgi_name_equals(field.name, name)) continue;
+            lines.append(lines.empty() ? "" : "\n").append(name).append(": ").append(field.value);
+        }
+    }
+    return lines;
+}
+
+}  // namespace oncegate::core

@@ -1,0 +1,170 @@
+// Tests which requests have the same default fingerprint.
+
+#include <set>
+
+#include "base/text/hex.hpp"
+#include "core/key/fingerprint.hpp"
+#include "core/key/key.hpp"
+#include "http/content_coding.hpp"
+#include "support/catch.hpp"
+
+namespace key_equivalence_test {
+
+using namespace oncegate;
+
+namespace {
+
+using Groups = std::vector<std::vector<std::string>>;
+
+http::RequestHead post(http::Fields fields, std::string target = "/") {
+    return {"POST", std::move(target), http::HttpVersion::http11, std::move(fields)};
+}
+
+base::Digest digest(const http::RequestHead& head, std::string_view body = {}, const core::FingerprintRule& rule = {}) {
+    base::Sha256 hash;
+    hash.update(body);
+    return core::fingerprint(rule, head, {hash.finish(), core::reads_body(rule, head.fields) ? body : ""}).digest;
+}
+
+/// Checks that the members of a group have the same digest, and that no two groups do.
+template <class Hash>
+void check_groups(const Groups& groups, Hash hash) {
+    std::set<base::Digest> seen;
+    for (const auto& group : groups) {
+        for (const auto& member : group) {
+            CAPTURE(member);
+            CHECK(hash(member) == hash(group.front()));
+        }
+        CAPTURE(group.front());
+        CHECK(seen.insert(hash(group.front())).second);
+    }
+}
+
+std::string unhex(std::string_view hex) {
+    std::string bytes;
+    for (; !hex.empty(); hex.remove_prefix(2)) bytes.push_back(static_cast<char>(base::hex_byte(hex)));
+    return bytes;
+}
+
+constexpr std::string_view plain = R"({"id":"k"})";
+/// `plain`, compressed by Python, Node.js and the zstd command. The second `deflate` has no zlib wrapper.
+const std::vector<std::pair<std::string, std::string>> compressed{
+    {"gzip", "1f8b0800000000000203ab56ca4c51b252ca56aa0500956333970a000000"},
+    {"deflate", "789cab56ca4c51b252ca56aa0500108602f3"},
+    {"deflate", "ab56ca4c51b252ca56aa0500"},
+    {"br", "8b04807b226964223a226b227d03"},
+    {"zstd", "28b52ffd04585100007b226964223a226b227dde9b02c6"},
+};
+
+}  // namespace
+
+TEST_CASE("percent-encoding is significant only for delimiters", "[R43]") {
+    const Groups targets{{"/a~b", "/%61%7eb"},
+                         {"/a%2Fb", "/a%2fb"},
+                         {"/a/b"},
+                         {"/a%252Fb"},
+                         {"/a%%32Fb"},
+                         {"/a+b"},
+                         {"/a%20b"},
+                         {"/?a=b+c", "/?%61=b%20c"},
+                         {"/?a=b%2Bc"},
+                         {"/?a[]=/", "/?a%5b%5D=%2F"},
+                         {"/?a=1&b=2"},
+                         {"/?a=1%26b=2"},
+                         {"/?a%3D1&b=2"},
+                         {"/?b=2&a=1"}};
+    check_groups(targets, [](const std::string& target) { return digest(post({}, target)); });
+}
+
+TEST_CASE("equivalent spellings of Content-Type have the same fingerprint", "[R45]") {
+    const Groups types{{"application/json; charset=utf-8", "Application/JSON;charset=UTF-8", "application/json",
+                        "application/json ; Charset=\"utf8\";"},
+                       {"application/json; charset=utf-16"},
+                       {"text/plain"},
+                       {"text/plain; charset=utf-8"},
+                       {"a/b; x=1; y=Z", "a/b;Y=\"Z\";x=1"},
+                       {"a/b; x=1; y=z"},
+                       {R"(a/b; x="1\"; y=\"z")"},
+                       {"a/b; x=1; x=2"},
+                       {"a/b; x=2; x=1"},
+                       {"a/b; boundary=1"},
+                       {"a/b; boundary=2"}};
+    check_groups(types, [](const std::string& type) { return digest(post({{"Content-Type", type}})); });
+}
+
+TEST_CASE("the host name is part of the fingerprint, but the address of the proxy is not", "[R43]") {
+    const Groups hosts{
+        {"a.example", "A.Example.:8443"}, {"b.example"}, {"10.0.0.1:1", "10.0.0.2", "[::1]:2", "localhost"}};
+    check_groups(hosts, [](const std::string& host) { return digest(post({{"Host", host}})); });
+    CHECK(digest(post({{"Host", "b"}}, "http://a/")) == digest(post({{"Host", "a"}})));
+}
+
+TEST_CASE("operation headers are compared regardless of their order and the spelling of their names", "[R44]") {
+    const Groups names{{"X-HTTP-Method-Override", "x_http_method_override"}, {"SOAPAction"}, {"Accept", "Date"}};
+    check_groups(names, [](const std::string& name) { return digest(post({{name, "1"}})); });
+    CHECK(digest(post({{"Depth", "0"}, {"Overwrite", "T"}})) == digest(post({{"Overwrite", "T"}, {"Depth", "0"}})));
+}
+
+TEST_CASE("the boundaries of other multipart types and of nested parts are ignored", "[R46]") {
+    // The first character of each sample is the boundary.
+    const Groups bodies{{"a--a\r\n\r\nx\r\n--a--", "bpreamble\r\n--b \r\n\r\nx\r\n--b--\r\n"},
+                        {"a--a\r\n\r\ny\r\n--a--"},
+                        {"a--a\r\nContent-ID: 1\r\n\r\nx\r\n--a--"},
+                        {"a--a\r\n\r\n--ax\r\n--a--", "b--b\r\n\r\n--ax\r\n--b--"},
+                        {"b--b\r\n\r\n--bx\r\n--b--"},
+                        {"a--a\r\n\r\nx\r\n--a\r\n\r\ny\r\n--a--"},
+                        {"b--b\r\n\r\nx\r\n--a\r\n\r\ny\r\n--b--"},
+                        {"a--a\r\n\r\nx\r\n--a"},
+                        {"a--a\r\nContent-Type: multipart/mixed; boundary=c\r\n\r\n--c\r\n\r\nx\r\n--c--\r\n--a--",
+                         "b--b\r\nContent-Type: multipart/mixed; boundary=bb\r\n\r\n--bb\r\n\r\nx\r\n--bb--\r\n--b--"},
+                        {"a--a\r\nContent-Type: multipart/mixed; boundary=c\r\n\r\n--c\r\n\r\ny\r\n--c--\r\n--a--"},
+                        {"a--a\r\nContent-Type: multipart/related; boundary=c\r\n\r\n--c\r\n\r\nx\r\n--c--\r\n--a--"}};
+    check_groups(bodies, [](const std::string& sample) {
+        return digest(post({{"Content-Type", "multipart/mixed; boundary=" + sample.substr(0, 1)}}), sample.substr(1));
+    });
+}
+
+TEST_CASE("a compressed body matches its content only if it is complete and has no trailing data", "[R41]") {
+    const auto expected = digest(post({}), plain);
+    for (const auto& sample : compressed) {
+        CAPTURE(sample.first);
+        const auto head = post({{"Content-Encoding", sample.first}});
+        const auto body = unhex(sample.second);
+        CHECK(digest(head, body) == expected);
+        CHECK(digest(head, body + "x") != expected);
+        CHECK(digest(head, body + body) != expected);
+        CHECK(digest(head, plain) != expected);
+        for (std::size_t size = 0; size < body.size(); ++size) CHECK(digest(head, body.substr(0, size)) != expected);
+
+        const auto discard = [](std::string_view) {};
+        CHECK(http::decode_content(sample.first, body, plain.size(), discard).has_value());
+        CHECK(http::decode_content(sample.first, body, plain.size() - 1, discard).error() ==
+              http::DecodeError::too_large);
+    }
+}
+
+TEST_CASE("a key in a compressed body is either read or reported as invalid", "[R8]") {
+    core::KeyRule rule;
+    rule.from = {{{core::KeyLocation::Kind::json, "/id"}}};
+    for (const auto& sample : compressed) {
+        const auto head = post({{"Content-Encoding", sample.first}});
+        CHECK(core::read_key(rule, head, unhex(sample.second)).value() == "k");
+        CHECK(core::read_key(rule, head, unhex(sample.second) + "x").error().kind == core::KeyError::Kind::invalid);
+    }
+    CHECK(core::read_key(rule, post({{"Content-Encoding", "UTF-8"}}), plain).value() == "k");
+}
+
+TEST_CASE("a version 1 fingerprint hashes a request as the client spelled it", "[R51]") {
+    const std::string spec = "1 bytes method path query header:content-type body";
+    base::Sha256 expected;
+    expected.update_prefixed(spec);
+    for (const auto* part : {"\1POST", "\1/%61", "\1?a+b", "\1Multipart/Mixed;boundary=b", "--b--"}) {
+        base::Sha256 hash;
+        hash.update(part);
+        expected.update(hash.finish());
+    }
+    const auto head = post({{"Content-Type", "Multipart/Mixed;boundary=b"}, {"Content-Encoding", "br"}}, "/%61?a+b");
+    CHECK(digest(head, "--b--", core::parse_fingerprint_spec(spec).value()) == expected.finish());
+}
+
+}  // namespace key_equivalence_test
