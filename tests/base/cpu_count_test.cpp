@@ -1,0 +1,55 @@
+// Tests reading CPU quotas from the file layouts that cgroups(7) and proc(5) describe.
+
+#include "base/cpu_count.hpp"
+
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <map>
+
+#include "support/catch.hpp"
+
+namespace cpu_count_test {
+
+namespace {
+
+/// Returns the quota for a file system with the given contents, or 0 if there is none.
+std::size_t quota(const std::string& mounts, const std::string& cgroups, std::map<std::string, std::string> files) {
+    auto root = (std::filesystem::temp_directory_path() / "oncegate-cgroup-XXXXXX").string();
+    REQUIRE(mkdtemp(root.data()) != nullptr);
+    files["/proc/self/mountinfo"] = mounts;
+    files["/proc/self/cgroup"] = cgroups;
+    for (const auto& [path, content] : files) {
+        std::filesystem::create_directories(std::filesystem::path(root + path).parent_path());
+        std::ofstream(root + path) << content << '\n';
+    }
+    const auto result = oncegate::base::cgroup_cpu_quota(root);
+    std::filesystem::remove_all(root);
+    return result.value_or(0);
+}
+
+}  // namespace
+
+TEST_CASE("the cgroup v2 quota is the lowest of all ancestors, rounded up") {
+    const std::string mounts = "30 23 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw";
+    CHECK(quota(mounts, "0::/", {{"/cg/cpu.max", "150000 100000"}}) == 2);
+    CHECK(quota(mounts, "0::/", {{"/cg/cpu.max", "1000 100000"}}) == 1);
+    CHECK(quota(mounts, "0::/", {{"/cg/cpu.max", "max 100000"}}) == 0);
+    CHECK(quota(mounts, "0::/", {{"/cg/cpu.max", "1000 0"}}) == 0);
+    CHECK(quota(mounts, "0::/a/b/c", {{"/cg/a/cpu.max", "3000 1000"}, {"/cg/a/b/cpu.max", "8000 1000"}}) == 3);
+    CHECK(quota(mounts, "0::/a/b:c", {{"/cg/a/cpu.max", "3000 1000"}, {"/cg/a/b:c/cpu.max", "2000 1000"}}) == 2);
+    CHECK(quota("", "", {}) == 0);
+}
+
+TEST_CASE("the cgroup v1 quota is read relative to the root of the mount") {
+    const std::string mounts = R"(31 23 0:27 /pod/x /c\040g ro - cgroup cgroup rw,cpu,cpuacct)";
+    std::map<std::string, std::string> files{{"/c g/cpu.cfs_quota_us", "-1"},
+                                             {"/c g/cpu.cfs_period_us", "1000"},
+                                             {"/c g/a/cpu.cfs_quota_us", "4000"},
+                                             {"/c g/a/cpu.cfs_period_us", "1000"}};
+    CHECK(quota(mounts, "3:cpuset:/pod/x\n2:cpu,cpuacct:/pod/x/a\n0::/", files) == 4);
+    CHECK(quota(mounts, "2:cpu,cpuacct:/pod/x", files) == 0);
+    CHECK(quota(mounts, "2:cpu,cpuacct:/pod/xy/a", files) == 0);
+}
+
+}  // namespace cpu_count_test
