@@ -15,7 +15,7 @@ server:
     #     private_key: /etc/oncegate/tls.key
     #     client_ca: /etc/oncegate/clients.crt
     #     client_auth: required                # none (default) | optional | required
-  threads: 0                                   # 0 starts one thread per core
+  threads: 0                                   # 0: one per usable CPU; with PostgreSQL, at most 8 by default
   trusted_proxies: []                          # trust forwarding headers from, for example, [10.0.0.0/8, "fd00::/8"]
   limits:
     request_head: 64KiB                        # a larger request line and headers get 431
@@ -24,6 +24,7 @@ server:
     spool: 1GiB                                # total size of those temporary files; at least request_body
     connections: 10000                         # maximum number of open client connections
     in_flight: 10000                           # maximum number of concurrent requests; excess requests get 503
+    min_body_rate: 256B                        # per second; a slower request body gets 408; 0 disables the limit
   timeouts:
     head: 10s                                  # time to receive the request line and headers
     body_idle: 30s                             # longest pause within a request or response body
@@ -88,6 +89,8 @@ routes:                                        # required; the first matching ro
     # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false, max_age: 10m }
     # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User], timeout: 5s }
     # jwt: { keys: [/etc/oncegate/jwks.json], issuer: me, audience: [me], algorithms: [RS256], header: Authorization }
+    # `keys` also accepts JWKS URLs. Without `keys`, the issuer's keys are found through OpenID Connect Discovery:
+    # jwt: { issuer: "https://login.example.com", audience: [me], refresh: 5m, ca: /etc/oncegate/login.crt }
     idempotency:                               # omit this block for a pass-through route
       policy: money                            # inherits settings from a named policy; no default
       # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook, cloudevents
@@ -127,6 +130,8 @@ routes:                                        # required; the first matching ro
         # wait: 5s                             # requires action: wait
         # waiters: 100                         # maximum per key and process; requires action: wait
         retry_after: 1s
+      # A caller with more concurrent requests gets 429. `auto` allows an identified caller half of the upstream's pool.
+      max_in_flight_per_scope: auto            # auto | off | a number
       lease: 60s
       # How to handle a retry if the upstream may have executed the request but no response was recorded. `hold` returns
       # 409, `ask` queries the upstream, `retry` forwards it again, and `fail` replays an error.

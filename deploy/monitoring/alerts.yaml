@@ -105,6 +105,13 @@ groups:
           summary: "The 99th percentile of claim latency exceeds 250 ms"
           runbook: deploy/docs/how-to/operations.md#slow-store
 
+      - alert: OncegateJwksFetchFailing
+        expr: sum by (instance) (increase(oncegate_jwks_fetches_total{result="failure"}[5m])) > 10
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot fetch JWT keys; new and revoked keys are not noticed"
+          runbook: deploy/docs/reference/routes.md#jwtrefresh
+
       - alert: OncegateReloadFailed
         expr: sum by (instance) (increase(oncegate_config_reloads_total{result="failure"}[15m])) > 0
         labels: { severity: warning }

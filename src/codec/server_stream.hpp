@@ -36,9 +36,10 @@ class ServerStream : public Stream {
 
 struct ServerLimits {
     std::size_t head_bytes = 32U << 10;
-    Timeout head{10'000};        ///< The time allowed for the first request to start, and for reading each head.
-    Timeout keep_alive{60'000};  ///< The idle timeout between requests.
-    Timeout body_idle{10'000};   ///< The idle timeout for discarding a body that the handler did not read.
+    Timeout head{10'000};               ///< The time allowed for the first request to start, and for reading each head.
+    Timeout keep_alive{60'000};         ///< The idle timeout between requests.
+    Timeout body_idle{10'000};          ///< The idle timeout for discarding a body that the handler did not read.
+    std::uint64_t min_body_rate = 256;  ///< The minimum bytes per second of a request body, or 0 (see MinimumRate).
 };
 
 /// Produces the responses to the requests that a server connection receives.

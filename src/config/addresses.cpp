@@ -160,6 +160,15 @@ Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
     return ServiceUrl{*server, fmt::format("{}{}", target.starts_with('/') ? "" : "/", target)};
 }
 
+Result<ServiceUrl, Error> parse_key_url(std::string_view url) {
+    auto parsed = parse_service_url(url);
+    if (!parsed || parsed->server.is_https()) return parsed;
+    const auto& host = parsed->server.host;
+    if (base::iequals(host, "localhost") || host == "::1") return parsed;
+    if (const auto address = parse_bind(host + ":80"); address && address->is_loopback()) return parsed;
+    return Error{fmt::format("'{}' must use https; keys are fetched over http only from a loopback address", url)};
+}
+
 bool has_http_scheme(std::string_view url) { return url.starts_with("http://") || url.starts_with("https://"); }
 
 bool is_host_with_port(std::string_view text) {

@@ -48,6 +48,10 @@ struct ServiceUrl {
 /// Parses `http[s]://HOST[:PORT][/PATH][?QUERY]`.
 Result<ServiceUrl, Error> parse_service_url(std::string_view url);
 
+/// Parses a URL from which JWT keys are fetched. Plain HTTP is allowed only for a loopback host, because an attacker on
+/// the network could replace the keys.
+Result<ServiceUrl, Error> parse_key_url(std::string_view url);
+
 /// Returns true for a DNS name or an IP address. An IPv6 address must not be in brackets.
 bool is_host(std::string_view text);
 

@@ -54,6 +54,7 @@ struct Limits {
     std::uint64_t spool = 1ULL << 30;  ///< Maximum total bytes of request bodies in temporary files, per process.
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;
+    std::uint64_t min_body_rate = 256;  ///< Minimum bytes per second of a request body. 0 disables the limit.
 
     friend bool operator==(const Limits&, const Limits&) = default;
 };
@@ -70,7 +71,7 @@ struct Timeouts {
 
 struct Server {
     std::vector<Listener> listeners;
-    std::size_t threads = 0;                  ///< Number of worker threads. 0 means one per CPU core.
+    std::size_t threads = 0;                  ///< Number of worker threads. 0 selects it automatically.
     std::vector<base::Cidr> trusted_proxies;  ///< Peers whose X-Forwarded-* and Forwarded headers are trusted.
     Limits limits;
     Timeouts timeouts;
@@ -182,12 +183,16 @@ struct Authorize {
 /// Settings for verifying the client's JSON Web Token. A route needs them if its `scope` setting has a `jwt:CLAIM`
 /// entry, which keeps the idempotency keys of different clients apart by the value of a token claim.
 struct Jwt {
-    std::vector<std::string> keys;      ///< Paths of PEM or JWKS files, which are reloaded when they change.
+    /// Paths of PEM or JWKS files, and URLs of JWK Sets. If empty, each issuer's keys are found by OpenID Connect
+    /// Discovery.
+    std::vector<std::string> keys;
     std::vector<std::string> issuer;    ///< Accepted `iss` values. Empty accepts any issuer.
     std::vector<std::string> audience;  ///< Accepted `aud` values; one match suffices. Empty accepts any audience.
     /// Accepted `alg` values. If empty, any algorithm that one of the keys supports is accepted.
     std::vector<std::string> algorithms;
     std::string header = "Authorization";
+    std::string ca;  ///< Path of a PEM file of CAs for fetching keys. If empty, the system trust store is used.
+    milliseconds refresh{300'000};  ///< The interval at which keys are fetched again.
 
     friend bool operator==(const Jwt&, const Jwt&) = default;
 };

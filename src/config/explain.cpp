@@ -62,11 +62,16 @@ std::string authorize_text(const Upstream& upstream, const Authorize& authorize)
 }
 
 std::string jwt_text(const Jwt& jwt) {
-    return table("jwt:", {{"keys", yaml_text(jwt.keys)},
-                          {"issuer", list_or(jwt.issuer, "any")},
-                          {"audience", list_or(jwt.audience, "any")},
-                          {"algorithms", list_or(jwt.algorithms, "any that the keys support")},
-                          {"header", jwt.header}});
+    Rows rows{{"keys", list_or(jwt.keys, "from each issuer, by OpenID Connect Discovery")},
+              {"issuer", list_or(jwt.issuer, "any")},
+              {"audience", list_or(jwt.audience, "any")},
+              {"algorithms", list_or(jwt.algorithms, "any that the keys support")},
+              {"header", jwt.header}};
+    if (jwt.keys.empty() || std::ranges::any_of(jwt.keys, has_http_scheme)) {
+        rows.push_back({"ca", jwt.ca.empty() ? "the system trust store" : jwt.ca});
+        rows.push_back({"refresh", duration_text(jwt.refresh)});
+    }
+    return table("jwt:", rows);
 }
 
 std::string edits_text(const http::HeaderEdits& edits) {

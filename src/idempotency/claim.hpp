@@ -1,6 +1,7 @@
 #pragma once
 // A claim that this process owns. A claim is the exclusive right to execute the request for one idempotency key.
 
+#include "async/keyed_limiter.hpp"
 #include "idempotency/lease_renewer.hpp"
 #include "idempotency/single_flight.hpp"
 #include "store/store.hpp"
@@ -16,6 +17,8 @@ struct ActiveClaim {
     /// Set only for ordered delivery (the `order` setting). This command saves the message's sequence value as the
     /// latest one delivered for its entity. It runs just before the record is marked as completed.
     std::optional<store::AdvanceSequence> sequence = std::nullopt;
+    /// Counts the attempt towards `max_in_flight_per_scope`. Null if no limit applies.
+    async::KeyedLimiter::Permit scope_permit = nullptr;
 };
 
 }  // namespace oncegate::idempotency

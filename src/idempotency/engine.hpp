@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "async/blocking_thread.hpp"
+#include "async/keyed_limiter.hpp"
 #include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"
 
@@ -13,6 +14,7 @@ namespace oncegate::idempotency {
 struct SharedState {
     SingleFlight single_flight;
     DuplicateDetector duplicates;
+    async::KeyedLimiter in_flight_per_scope;
 };
 
 /// A stored request that is ready for background delivery, together with the claim on its idempotency key.

@@ -6,6 +6,7 @@
 #include "config/units.hpp"
 #include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
+#include "core/record/scope_limit.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/probe.hpp"
 #include "idempotency/store_call.hpp"
@@ -134,6 +135,12 @@ class Handler {
     /// `existing_` to the current record.
     Task<Result<void, Next>> claim(http::SpanContext trace) {
         base::require(leader_.has_value(), "only the leader may claim a key");
+        async::KeyedLimiter::Permit permit;
+        const auto& target = request_.upstream();
+        if (const auto limit = core::scope_limit(policy_, identity_.scope, target.name, target.max_connections)) {
+            permit = engine_.shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
+            if (!permit) co_return co_await lookup_at_scope_limit();
+        }
         if (policy_.stores_requests() && !stored_request_) {
             auto stored = make_stored_request(request_, upstream_head(), identity_, body_);
             if (!stored) co_return reject(std::move(stored).error());
@@ -154,11 +161,31 @@ class Handler {
             granted_ = *granted;
             leader_->mark_running();
             claim_.emplace(pending.activate(engine_, std::move(*leader_), granted_));
+            claim_->scope_permit = std::move(permit);
             existing_.reset();
         } else {
             existing_ = std::make_shared<const core::Record>(std::get<core::Record>(std::move(*result)));
         }
         co_return Result<void, Next>();
+    }
+
+    /// Replaces the claim if the caller has reached `max_in_flight_per_scope`. Sets `existing_` for a retry, which may
+    /// not need the upstream, and rejects any other request. Writes nothing to the store.
+    Task<Result<void, Next>> lookup_at_scope_limit() {
+        if (!existing_) {
+            auto found = co_await lookup(request_, engine_.store, identity_.id);
+            if (!found) co_return reject(ProblemKind::store_unavailable);
+            if (*found && ((*found)->state != core::State::tombstone || policy_.after_ttl != core::AfterTtl::execute)) {
+                existing_ = std::make_shared<const core::Record>(std::move(**found));
+                co_return Result<void, Next>();
+            }
+        }
+        request_.warn("limit on route",
+                      fmt::format("a caller reached max_in_flight_per_scope; key_hash {}", request_.info.key_hash));
+        co_return reject(proxy::rejection(
+            ProblemKind::overloaded,
+            "The caller has too many requests in progress. The request was not processed. Retry with the same key.",
+            429));
     }
 
     Next claim_failed(const store::StoreError& error, const core::OwnerToken& owner) {

@@ -66,7 +66,8 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
 }  // namespace
 
 Task<IdentityResult> identify(proxy::RequestContext& request, proxy::BufferedBody& body) {
-    const auto claims = proxy::verify_jwt(request);
+    proxy::JwtResult claims;
+    if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
     if (!claims) co_return claims.error();
 
     const auto& rule = request.route.policy->key;

@@ -45,6 +45,8 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
 }
 
 Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pending) {
+    // Release the permit before the client has the response, so that its next request is within the limit.
+    claim_.scope_permit.reset();
     static constexpr std::array<std::string_view, 3> operations{"complete", "release", "mark_unknown"};
     store::StoreResult<store::WriteResult> written = store::StoreError();
     if (!pending)

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "config/addresses.hpp"
 #include "config/yaml/readers.hpp"
 #include "telemetry/health_reporter.hpp"
 
@@ -109,12 +110,42 @@ Result<void, Error> ConfigSnapshot::read_upstream_files(const config::Upstream& 
     return {};
 }
 
+const RemoteKeys* ConfigSnapshot::find_remote_keys(const RemoteKeys::Source& source) const {
+    for (const auto& providers : remote_keys_) {
+        if (const auto found = std::ranges::find(providers, source, &RemoteKeys::source); found != providers.end())
+            return &*found;
+    }
+    return nullptr;
+}
+
+/// Registers the route's identity providers without contacting them. Routes with the same provider share its cached
+/// keys, and a reload keeps them, because the provider may be unavailable at that time.
+Result<void, Error> ConfigSnapshot::add_remote_keys(const config::Route& route, const ConfigSnapshot* previous) {
+    auto& providers = remote_keys_.emplace_back();
+    if (!route.jwt) return {};
+    const bool discovery = route.jwt->keys.empty();
+    for (const auto& url : discovery ? route.jwt->issuer : route.jwt->keys) {
+        if (!config::has_http_scheme(url)) continue;
+        const RemoteKeys::Source source{url, discovery, route.jwt->ca};
+        if (const auto* registered = find_remote_keys(source)) {
+            providers.push_back(*registered);
+            continue;
+        }
+        auto tls = net::TlsClient::load(net::TlsClientOptions{source.ca, "", "", true});
+        if (!tls) return Error{fmt::format("route {}: jwt: {}", route.name, tls.error().message)};
+        providers.emplace_back(source, std::move(*tls),
+                               previous != nullptr ? previous->find_remote_keys(source) : nullptr);
+    }
+    return {};
+}
+
 /// Loads the JWT keys from all configured files, so that old and new keys are both accepted during a rotation.
 Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) {
     auto& rules = token_rules_.emplace_back();
     if (!route.jwt) return {};
     const std::string prefix = fmt::format("route {}: jwt: ", route.name);
     for (const auto& path : route.jwt->keys) {
+        if (config::has_http_scheme(path)) continue;
         const auto content = config::read_file(path);
         if (!content) return Error{fmt::format("{}cannot read '{}': {}", prefix, path, content.error().message)};
         auto keys = base::parse_token_keys(*content);
@@ -124,7 +155,7 @@ Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) 
     rules.algorithms = route.jwt->algorithms;
     rules.issuers = route.jwt->issuer;
     rules.audiences = route.jwt->audience;
-    if (base::can_verify(rules)) return {};
+    if (!remote_keys_.back().empty() || base::can_verify(rules)) return {};
     return Error{fmt::format("{}no key matches the configured algorithms; check jwt.keys and jwt.algorithms", prefix)};
 }
 
@@ -146,6 +177,7 @@ Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
         if (const auto result = read_upstream_files(upstream, previous); !result) return result.error();
     }
     for (const auto& route : config_.routes) {
+        if (const auto result = add_remote_keys(route, previous); !result) return result.error();
         if (const auto result = read_token_keys(route); !result) return result.error();
     }
     return {};

@@ -15,6 +15,7 @@
 #include "http/routing/route_table.hpp"
 #include "net/tls/client_context.hpp"
 #include "net/tls/server_context.hpp"
+#include "proxy/filters/remote_keys.hpp"
 #include "telemetry/health_reporter.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
@@ -49,6 +50,8 @@ class ConfigSnapshot {
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
     /// Returns the JWT verification rules of a route, which must have a `jwt` block.
     const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
+    /// Returns the identity providers from which a route's JWT keys are fetched.
+    const std::vector<RemoteKeys>& remote_keys(std::size_t route) const { return remote_keys_[route]; }
     /// Returns the keys that encrypt records. Never null.
     const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
     /// Returns the options for each upstream that has active health checks.
@@ -64,6 +67,8 @@ class ConfigSnapshot {
     Result<void, Error> read_files(const ConfigSnapshot* previous);
     Result<void, Error> read_listener_files(const config::Listener& listener, const ConfigSnapshot* previous);
     Result<void, Error> read_token_keys(const config::Route& route);
+    Result<void, Error> add_remote_keys(const config::Route& route, const ConfigSnapshot* previous);
+    const RemoteKeys* find_remote_keys(const RemoteKeys::Source& source) const;
     Result<void, Error> read_encryption_keys();
     Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
     /// Carries over the server health state of upstreams that a reload did not change. For changed or removed
@@ -76,7 +81,8 @@ class ConfigSnapshot {
     std::vector<telemetry::Metrics::Route*> route_metrics_;
     std::vector<Upstream> upstreams_;
     std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();
-    std::vector<base::TokenRules> token_rules_;  ///< Indexed by route. Empty for routes without `jwt`.
+    std::vector<std::vector<RemoteKeys>> remote_keys_;  ///< Indexed by route.
+    std::vector<base::TokenRules> token_rules_;         ///< Indexed by route. Empty for routes without `jwt`.
     std::vector<std::shared_ptr<const net::TlsServer>> listener_tls_;
     std::vector<base::Digest> listener_files_;  ///< Hash of each listener's TLS files.
 };

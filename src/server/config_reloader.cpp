@@ -15,6 +15,8 @@ namespace oncegate::server {
 namespace {
 
 constexpr std::chrono::seconds file_poll_interval{1};
+/// The interval between checks for JWT keys that are due. It is also the retry interval while a provider has no keys.
+constexpr std::chrono::seconds key_check_interval{1};
 
 /// Returns the names of the settings that differ and cannot change without a restart.
 std::vector<std::string_view> needs_restart(const config::Config& a, const config::Config& b) {
@@ -60,6 +62,7 @@ FileStamps read_stamps(const config::Config& config) {
     for (const auto& route : config.routes) {
         if (!route.jwt) continue;
         for (const auto& path : route.jwt->keys) add(path);
+        add(route.jwt->ca);
     }
     return stamps;
 }
@@ -70,6 +73,12 @@ std::set<std::pair<std::string, std::string>> server_labels(const config::Config
         for (const auto& server : upstream.servers) labels.emplace(upstream.name, telemetry::server_name(server));
     }
     return labels;
+}
+
+/// Takes `provider` by value, because a reload can destroy the snapshot during the fetch.
+Task<void> refresh_provider(proxy::RemoteKeys provider, std::chrono::milliseconds max_age, telemetry::Metrics& metrics,
+                            telemetry::Logger& log) {
+    co_await provider.refresh_if_due(max_age, metrics, log);
 }
 
 Task<void> stop_check(std::unique_ptr<async::TaskSet> task) {
@@ -88,6 +97,7 @@ ConfigReloader::ConfigReloader(Executor executor, std::string file, config::Conf
 void ConfigReloader::start(std::function<void()> on_change) {
     on_change_ = std::move(on_change);
     tasks_.spawn(watch_files());
+    tasks_.spawn(refresh_remote_keys());
     update_health_checks();
 }
 
@@ -144,6 +154,18 @@ void ConfigReloader::update_health_checks() {
     }
     for (auto& check : old_checks) {
         if (check.task) tasks_.spawn(stop_check(std::move(check.task)));
+    }
+}
+
+Task<void> ConfigReloader::refresh_remote_keys() {
+    Timer timer(executor_);
+    for (;;) {
+        for (std::size_t index = 0; const auto& route : snapshot_->config().routes) {
+            for (const auto& provider : snapshot_->remote_keys(index++))
+                tasks_.spawn(refresh_provider(provider, route.jwt->refresh, metrics_, log_));
+        }
+        timer.expires_after(key_check_interval);
+        co_await timer.async_wait(use_task);
     }
 }
 

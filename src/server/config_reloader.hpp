@@ -47,6 +47,8 @@ class ConfigReloader {
     /// Starts the checks of new or changed upstreams and stops the obsolete ones.
     void update_health_checks();
     Task<void> watch_files();
+    /// Fetches the JWT keys of identity providers at startup and whenever they are due.
+    Task<void> refresh_remote_keys();
 
     Executor executor_;
     std::string file_;

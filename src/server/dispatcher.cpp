@@ -158,7 +158,8 @@ class ActiveRequest {
 
 codec::ServerLimits Dispatcher::limits() const {
     const auto& server = worker_.config->config().server;
-    return {server.limits.request_head, server.timeouts.head, server.timeouts.keep_alive, server.timeouts.body_idle};
+    return {server.limits.request_head, server.timeouts.head, server.timeouts.keep_alive, server.timeouts.body_idle,
+            server.limits.min_body_rate};
 }
 
 Task<void> Dispatcher::handle(codec::ServerStream& stream) {

@@ -7,9 +7,10 @@
 #include <csignal>
 #include <cstdlib>
 #include <optional>
-#include <thread>
 
 #include <fmt/format.h>
+#include "base/cpu_count.hpp"
+#include "config/load/server.hpp"
 #include "server/version.hpp"
 #include "telemetry/trace_context.hpp"
 
@@ -25,11 +26,6 @@ constexpr milliseconds final_export_timeout{2'000};
 /// within this time is ignored.
 constexpr milliseconds duplicate_signal_window{1'000};
 constexpr std::size_t admin_connections_max = 1000;
-
-std::size_t thread_count(const config::Config& config) {
-    if (config.server.threads > 0) return config.server.threads;
-    return std::max(1U, std::thread::hardware_concurrency());
-}
 
 /// Parses the address `bind` and passes it to `listen`. Throws StartupError on failure. `label`, such as " (admin)",
 /// identifies the listener in the error message.
@@ -87,7 +83,7 @@ Server::Server(std::string file, config::Config config)
 void Server::make_workers() {
     const auto& snapshot = reloader_.snapshot();
     const auto& config = snapshot->config();
-    const auto threads = thread_count(config);
+    const auto threads = config::worker_threads(config, base::available_cpus());
     for (std::size_t i = 0; i < threads; ++i) {
         const auto connections =
             config.store.connections == 0 ? 0 : proxy::per_worker_limit(config.store.connections, i, threads);

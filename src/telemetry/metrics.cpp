@@ -194,6 +194,8 @@ std::string Metrics::text() const {
                     "kind", handshake_names, handshake_errors.values);
     scrape.counter("config_reloads_total", "Configuration reloads", reload_successes, {{"result", "success"}});
     scrape.counter("config_reloads_total", "Configuration reloads", reload_failures, {{"result", "failure"}});
+    scrape.counter("jwks_fetches_total", "Fetches of JWT keys", jwks_successes, {{"result", "success"}});
+    scrape.counter("jwks_fetches_total", "Fetches of JWT keys", jwks_failures, {{"result", "failure"}});
     scrape.counter("spans_total", "Spans exported or dropped", spans_sent, {{"result", "sent"}});
     scrape.counter("spans_total", "Spans exported or dropped", spans_dropped, {{"result", "dropped"}});
     const auto read = [](const Counter* counter) { return counter != nullptr ? counter->load() : 0; };

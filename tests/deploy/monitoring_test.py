@@ -41,6 +41,7 @@ ALERT_SERIES = {
     "OncegateStoreSlow": {f'oncegate_store_duration_seconds_bucket{{operation="claim",le="0.1",{LABELS}}}': ("0+100x30", "0+50x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="1",{LABELS}}}': ("0+100x30", "0+100x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="+Inf",{LABELS}}}': ("0+100x30", "0+100x30")},
+    "OncegateJwksFetchFailing": {f'oncegate_jwks_fetches_total{{result="failure",{LABELS}}}': ("0x25 1x5", "0+10x30")},
     "OncegateReloadFailed": {f'oncegate_config_reloads_total{{result="failure",{LABELS}}}': ("5x30", "0x25 1x5")},
 }
 # The store is reachable, but some operations time out.

@@ -23,5 +23,5 @@ spec:
     - ports: [{ protocol: UDP, port: 53 }, { protocol: TCP, port: 53 }]
     # PostgreSQL or its connection pooler.
     - ports: [{ protocol: TCP, port: 5432 }]
-    # The upstreams. If you configure `authorize` or `tracing`, add the ports of those services.
+    # The upstreams. If you configure `authorize`, `jwt` or `tracing`, add the ports of those services.
     - ports: [{ protocol: TCP, port: 9000 }]

@@ -2,7 +2,7 @@
 server:
   listeners:
     - bind: 0.0.0.0:8080
-  # The default is one thread for each core of the node, regardless of the container's CPU allocation.
+  # The default follows the container's CPU limit, but not its CPU request.
   threads: 2
   # Uncomment to trust forwarding headers from the ingress controller. The range must not contain other pods.
   # trusted_proxies: [10.0.0.0/24]

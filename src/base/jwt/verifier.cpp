@@ -49,24 +49,31 @@ bool matches_kid(const TokenKey& key, const std::optional<std::string_view>& kid
     return !kid || key.kid.empty() || key.kid == *kid;
 }
 
-Result<void, Error> check_signature(const json::object& header, const TokenParts& parts, const TokenRules& rules) {
+Result<void, TokenError> check_signature(const json::object& header, const TokenParts& parts, const TokenRules& rules,
+                                         const std::vector<SharedTokenKeys>& fetched) {
     const auto alg = string_member(header, "alg");
     const auto kid = string_member(header, "kid");
-    if (!alg || (header.contains("kid") && !kid)) return Error{malformed_token};
+    if (!alg || (header.contains("kid") && !kid)) return TokenError{malformed_token};
     // The `crit` header parameter lists JWS extensions that the verifier is required to understand. This verifier
     // supports no extensions, so it must reject the token (RFC 7515, section 4.1.11).
-    if (header.contains("crit")) return Error{"The token requires an unsupported extension"};
+    if (header.contains("crit")) return TokenError{"The token requires an unsupported extension"};
     const auto* algorithm = find_jwt_algorithm(*alg);
-    if (algorithm == nullptr || !is_allowed(rules.algorithms, *alg)) return Error{algorithm_not_allowed};
+    if (algorithm == nullptr || !is_allowed(rules.algorithms, *alg)) return TokenError{algorithm_not_allowed};
     const auto signature = decode_base64(parts.signature, Base64::url);
-    if (!signature) return Error{malformed_token};
+    if (!signature) return TokenError{malformed_token};
     bool has_compatible_key = false;
-    for (const auto& key : rules.keys) {
-        if (!is_compatible(key, *algorithm)) continue;
+    bool has_named_key = false;
+    const auto verifies = [&](const TokenKey& key) {
+        has_named_key = has_named_key || kid == key.kid;
+        if (!is_compatible(key, *algorithm)) return false;
         has_compatible_key = true;
-        if (matches_kid(key, kid) && verify_signature(*algorithm, key, parts.signing_input, *signature)) return {};
+        return matches_kid(key, kid) && verify_signature(*algorithm, key, parts.signing_input, *signature);
+    };
+    if (std::ranges::any_of(rules.keys, verifies)) return {};
+    for (const auto& keys : fetched) {
+        if (std::ranges::any_of(*keys, verifies)) return {};
     }
-    return Error{has_compatible_key ? invalid_signature : algorithm_not_allowed};
+    return TokenError{has_compatible_key ? invalid_signature : algorithm_not_allowed, !has_named_key};
 }
 
 /// Reads a NumericDate (RFC 7519, section 2). Returns nullopt unless `value` is a finite number.
@@ -77,18 +84,18 @@ std::optional<double> numeric_date(const json::value& value) {
     return value.get_double();
 }
 
-Result<void, Error> check_times(const json::object& claims, std::int64_t now) {
+Result<void, TokenError> check_times(const json::object& claims, std::int64_t now) {
     const auto time = static_cast<double>(now);
     const auto leeway = static_cast<double>(token_leeway_seconds);
     if (const auto* exp = claims.if_contains("exp")) {
         const auto end = numeric_date(*exp);
-        if (!end) return Error{malformed_token};
-        if (time >= *end + leeway) return Error{"The token has expired"};
+        if (!end) return TokenError{malformed_token};
+        if (time >= *end + leeway) return TokenError{"The token has expired"};
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
         const auto start = numeric_date(*nbf);
-        if (!start) return Error{malformed_token};
-        if (time < *start - leeway) return Error{"The token is not valid yet"};
+        if (!start) return TokenError{malformed_token};
+        if (time < *start - leeway) return TokenError{"The token is not valid yet"};
     }
     return {};
 }
@@ -106,17 +113,24 @@ bool has_audience(const json::object& claims, const std::vector<std::string>& au
     return false;
 }
 
-Result<void, Error> check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
+Result<void, TokenError> check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
     if (const auto valid = check_times(claims, now); !valid) return valid.error();
     const auto issuer = string_member(claims, "iss");
     if (!rules.issuers.empty() && (!issuer || !is_allowed(rules.issuers, *issuer))) {
-        return Error{"The token's issuer is missing or not allowed"};
+        return TokenError{"The token's issuer is missing or not allowed"};
     }
-    if (!has_audience(claims, rules.audiences)) return Error{"The token's audience is missing or not allowed"};
+    if (!has_audience(claims, rules.audiences)) return TokenError{"The token's audience is missing or not allowed"};
     return {};
 }
 
 }  // namespace
+
+std::string claimed_issuer(std::string_view token) {
+    const auto parts = split(token);
+    if (!parts || token.size() > token_bytes_max) return "";
+    const auto claims = decode_object(parts->payload);
+    return std::string(claims ? string_member(claims->members, "iss").value_or("") : "");
+}
 
 std::vector<std::string> token_algorithms() {
     std::vector<std::string> names;
@@ -133,15 +147,16 @@ bool can_verify(const TokenRules& rules) {
     });
 }
 
-Result<json::object, Error> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now) {
-    if (token.size() > token_bytes_max) return Error{"The token is too long"};
+Result<json::object, TokenError> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now,
+                                              const std::vector<SharedTokenKeys>& fetched) {
+    if (token.size() > token_bytes_max) return TokenError{"The token is too long"};
     const auto parts = split(token);
-    if (!parts) return Error{malformed_token};
+    if (!parts) return TokenError{malformed_token};
     const auto header = decode_object(parts->header);
-    if (!header) return Error{malformed_token};
-    if (const auto valid = check_signature(header->members, *parts, rules); !valid) return valid.error();
+    if (!header) return TokenError{malformed_token};
+    if (const auto valid = check_signature(header->members, *parts, rules, fetched); !valid) return valid.error();
     auto claims = decode_object(parts->payload);
-    if (!claims) return Error{malformed_token};
+    if (!claims) return TokenError{malformed_token};
     if (const auto valid = check_claims(claims->members, rules, now); !valid) return valid.error();
     for (const auto& [name, text] : claims->inexact) claims->members[name] = text;
     return std::move(claims->members);

@@ -4,6 +4,7 @@
 
 #include <boost/json/object.hpp>
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -26,6 +27,17 @@ struct TokenRules {
     std::vector<std::string> audiences;   ///< `aud` must include one of these; if empty, `aud` is not checked
 };
 
+/// Keys that were fetched from an identity provider.
+using SharedTokenKeys = std::shared_ptr<const std::vector<TokenKey>>;
+
+struct TokenError {
+    std::string message;
+    bool unknown_key = false;  ///< No key verified the token or has its `kid`, so a newer key set might verify it.
+};
+
+/// Returns the `iss` claim without verifying the token, or an empty string. Use it only to select verification keys.
+std::string claimed_issuer(std::string_view token);
+
 /// Returns the names of all supported algorithms, such as "HS256" and "RS256".
 std::vector<std::string> token_algorithms();
 
@@ -34,9 +46,11 @@ bool can_verify(const TokenRules& rules);
 
 /// Verifies `token` at `now` (Unix time in seconds) and returns its claims. A token without `exp` never expires.
 /// Numeric claims that are not 64-bit integers are returned as strings to preserve their digits.
+/// The keys in `fetched`, whose elements must not be null, are accepted in addition to `rules.keys`.
 ///
 /// The error is a sentence for the client and never includes the token. It is printable ASCII without double quotes or
 /// backslashes, so it is valid in WWW-Authenticate (RFC 6750, section 3).
-Result<boost::json::object, Error> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now);
+Result<boost::json::object, TokenError> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now,
+                                                     const std::vector<SharedTokenKeys>& fetched = {});
 
 }  // namespace oncegate::base

@@ -4,8 +4,10 @@
 #include <algorithm>
 #include <boost/asio/post.hpp>
 
+#include "async/coarse_clock.hpp"
 #include "codec/http1/parser.hpp"
 #include "codec/http1/serializer.hpp"
+#include "codec/minimum_rate.hpp"
 #include "codec/stream.hpp"
 
 namespace oncegate::codec::http1 {
@@ -45,8 +47,11 @@ class MessageStream : public Interface {
         while (!part) {
             // For a body of unknown length, start the timeout only once per read. Otherwise a peer could extend it by
             // sending chunk framing without any body data.
-            if (!read_timeout_ || parser_->length()) set_read_timeout(idle);
+            if (!read_timeout_ || parser_->length())
+                set_read_timeout(min_rate_.next_timeout(idle, body_bytes_received()));
+            const auto wait_start = async::coarse_now();
             const auto filled = co_await connection_.fill(connection_.buffered().size() + max_read_bytes);
+            min_rate_.add_wait(async::coarse_now() - wait_start);
             if (filled.error == asio::error::eof && parser_->need_eof() && !read_error_) {
                 part = BodyPart{{}, true};
                 break;
@@ -99,8 +104,14 @@ class MessageStream : public Interface {
     std::optional<Timeout> write_timeout_;  ///< Set while a write is in progress.
     bool write_failed_ = false;
     bool skip_first_byte_ = false;  ///< The first byte of the head was sent separately.
+    MinimumRate min_rate_{0};
 
  private:
+    /// Returns the size of the incomplete body so far, including data that is buffered until `min_bytes` have arrived.
+    std::uint64_t body_bytes_received() const {
+        return bytes_read_ + (parser_->length() ? connection_.buffered().size() : 0);
+    }
+
     void fail_read(const error_code& error) {
         if (read_error_) return;
         read_error_ =

@@ -15,9 +15,10 @@ constexpr net::LingerTimeouts short_linger{std::chrono::seconds(2), std::chrono:
 
 class IncomingRequest final : public MessageStream<ServerStream, true> {
  public:
-    IncomingRequest(net::BufferedStream& connection, std::size_t head_limit, const bool& draining)
+    IncomingRequest(net::BufferedStream& connection, const ServerLimits& limits, const bool& draining)
         : MessageStream(connection), draining_(draining) {
-        parser_.emplace(head_limit);
+        parser_.emplace(limits.head_bytes);
+        min_rate_ = MinimumRate(limits.min_body_rate);
     }
 
     /// Returns true once the buffered input holds the whole head.
@@ -151,7 +152,7 @@ Task<void> ServerConnection::serve() {
 
 Task<ServerConnection::State> ServerConnection::serve_request() {
     const auto limits = handler_.limits();
-    IncomingRequest request(connection_, limits.head_bytes, draining_);
+    IncomingRequest request(connection_, limits, draining_);
     if (connection_.buffered().empty()) connection_.try_fill(limits.head_bytes);
     auto complete = request.parse_head();
     if (complete && !*complete) connection_.stream().deadline(limits.head);
@@ -186,7 +187,7 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
 Task<void> ServerConnection::reject(StreamError error) {
     state_ = State::responded_last;
     linger_timeouts_ = short_linger;
-    IncomingRequest request(connection_, 0, draining_);
+    IncomingRequest request(connection_, handler_.limits(), draining_);
     co_await handler_.reject(request, error);
 }
 

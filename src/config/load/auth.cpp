@@ -94,11 +94,19 @@ std::size_t find_or_add_upstream(const ServiceUrl& url, milliseconds timeout, st
     return upstreams.size() - 1;
 }
 
-std::optional<std::string> key_file(const Node& node, Diagnostics& errors) {
-    if (!has_http_scheme(node.text)) return readable_file(node, errors);
-    return errors.reject(
-        node, "cannot load keys from the URL '{}'; save them to a local file, which is reloaded when it changes",
-        node.text);
+std::optional<std::string> key_url(const Node& node, Diagnostics& errors) {
+    if (node.text.ends_with("/.well-known/openid-configuration"))
+        return errors.reject(node, "is a discovery document; omit jwt.keys and set jwt.issuer to the issuer's URL");
+    return parse_scalar(node, errors, parse_key_url) ? std::optional(node.text) : std::nullopt;
+}
+
+std::optional<std::string> key_file_or_url(const Node& node, Diagnostics& errors) {
+    return has_http_scheme(node.text) ? key_url(node, errors) : readable_file(node, errors);
+}
+
+std::optional<std::string> discoverable_issuer(const Node& node, Diagnostics& errors) {
+    if (has_http_scheme(node.text) && node.text.find('?') == std::string::npos) return key_url(node, errors);
+    return errors.reject(node, "must be a URL without a query for OpenID Connect Discovery; otherwise set jwt.keys");
 }
 
 std::optional<std::string> algorithm(const Node& node, Diagnostics& errors) {
@@ -165,11 +173,21 @@ void load_authorize(const Node& node, std::vector<Upstream>& upstreams, Route& r
 void load_jwt(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors);
     Jwt& jwt = route.jwt.emplace();
-    if (const Node* keys = section.required("keys")) jwt.keys = string_list(*keys, errors, key_file);
-    if (const Node* issuer = section.optional("issuer")) jwt.issuer = string_list(*issuer, errors, name);
+    const Node* keys = section.optional("keys");
+    const Node* issuer = section.optional("issuer");
+    if (keys != nullptr) {
+        jwt.keys = string_list(*keys, errors, key_file_or_url);
+        if (issuer != nullptr) jwt.issuer = string_list(*issuer, errors, name);
+    } else if (issuer != nullptr) {
+        jwt.issuer = string_list(*issuer, errors, discoverable_issuer);
+    } else {
+        errors.add(node, "requires 'keys', or 'issuer' for OpenID Connect Discovery");
+    }
     if (const Node* audience = section.optional("audience")) jwt.audience = string_list(*audience, errors, name);
     if (const Node* names = section.optional("algorithms")) jwt.algorithms = string_list(*names, errors, algorithm);
     section.read("header", jwt.header, field_name);
+    section.read_nullable("ca", jwt.ca, readable_file);
+    section.read("refresh", jwt.refresh, Duration{std::chrono::seconds(1), std::chrono::hours(24)});
     section.finish();
 }
 
@@ -187,6 +205,13 @@ void check_auth(const Node& node, const Route& route, Diagnostics& errors) {
 
 void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors) {
     check_overridden_headers(resolved, route, errors);
+    const auto is_issuer = [](const core::ScopePart& part) {
+        return part.kind == core::ScopePart::Kind::jwt && part.name == "iss";
+    };
+    if (route.jwt && route.jwt->keys.empty() && route.jwt->issuer.size() > 1 &&
+        std::ranges::none_of(resolved.policy.scope, is_issuer)) {
+        errors.add(resolved.node_for("scope"), "must include jwt:iss because two issuers can use the same subject");
+    }
     for (const auto& part : resolved.policy.scope) {
         const std::string label = part_name(part);
         if (part.kind == core::ScopePart::Kind::jwt && !route.jwt) {

@@ -138,6 +138,7 @@ void load_limits(const Node& node, Limits& limits, Diagnostics& errors) {
     }
     section.read("connections", limits.connections, Integer{1, 1'000'000});
     section.read("in_flight", limits.in_flight, Integer{1, 1'000'000});
+    section.read("min_body_rate", limits.min_body_rate, Size{0, kib * kib * kib});
     section.finish();
 }
 
@@ -166,6 +167,14 @@ void load_server(const Node& node, Server& server, Diagnostics& errors) {
     if (const Node* limits = section.optional("limits")) load_limits(*limits, server.limits, errors);
     if (const Node* timeouts = section.optional("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
     section.finish();
+}
+
+std::size_t worker_threads(const Config& config, std::size_t cpus) {
+    // With this default, ten instances fit within PostgreSQL's default max_connections of 100.
+    constexpr std::size_t default_connections = 8;
+    if (config.server.threads > 0) return config.server.threads;
+    if (config.store.url.starts_with("sqlite:")) return cpus;
+    return std::min(cpus, config.store.connections > 0 ? config.store.connections : default_connections);
 }
 
 void load_admin(const Node& node, Admin& admin, Diagnostics& errors) {

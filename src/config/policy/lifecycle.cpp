@@ -35,6 +35,26 @@ const Choice<StoreDown> store_down_actions{core::named_values<StoreDown>()};
 
 bool duplicates_wait(const Policy& policy) { return policy.in_flight.action == InFlightRule::Action::wait; }
 
+void read_scope_limit(const Node& node, Diagnostics& errors, Policy& policy) {
+    auto& limit = policy.max_in_flight_per_scope;
+    if (node.text == "auto") {
+        limit.reset();
+    } else if (node.text == "off") {
+        limit = 0;
+    } else if (node.text.find_first_not_of("0123456789") != std::string::npos) {
+        errors.add(node, "must be auto, off or a number of requests");
+    } else {
+        limit = Integer{0, 1'000'000}(node, errors);
+    }
+}
+
+std::string show_scope_limit(const Policy& policy) {
+    const auto& limit = policy.max_in_flight_per_scope;
+    if (policy.delivery == core::Delivery::async) return {};
+    if (!limit) return "auto";
+    return *limit == 0 ? "off" : std::to_string(*limit);
+}
+
 /// Reads a status code, class or range, or a list of them.
 std::optional<core::StatusSet> one_or_more_statuses(const Node& node, Diagnostics& errors) {
     return status_set(one_or_more(node, errors, "must contain at least one status"), errors);
@@ -84,6 +104,7 @@ std::vector<Setting> lifecycle_settings() {
                  field<&Policy::in_flight, &InFlightRule::waiters>("in_flight.waiters", Integer{1, max_waiters})),
         field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after",
                                                               Duration{zero_duration, hours(24)}),
+        {"max_in_flight_per_scope", read_scope_limit, show_scope_limit},
         field<&Policy::lease>("lease", Duration{seconds(1), hours(24)}),
         field<&Policy::unknown_outcome>("unknown_outcome", outcomes),
         {"ask", read_ask, show_ask},

@@ -190,6 +190,10 @@ void check_async(const ResolvedPolicy& resolved, Diagnostics& errors) {
                    "'pass' cannot be combined with delivery: async because a request must be stored before it is "
                    "acknowledged; use 'reject'");
     }
+    if (policy.max_in_flight_per_scope > 0U) {
+        errors.add(resolved.node_for("max_in_flight_per_scope"),
+                   "has no effect with delivery: async because requests are queued instead of forwarded");
+    }
     check_async_replay_settings(resolved, errors);
     if (policy.order && policy.expose_token) {
         errors.add(resolved.node_for("expose_token", "order"),

@@ -221,6 +221,7 @@ struct Policy {
     CredentialRule credentials;
     FingerprintRule fingerprint;
     InFlightRule in_flight;
+    std::optional<std::size_t> max_in_flight_per_scope;  ///< 0 means `off`, and nullopt means `auto`
     milliseconds lease{60'000};
     UnknownOutcome unknown_outcome = UnknownOutcome::hold;
     AskRule ask;

@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <vector>
+
 #include "base/jwt/verifier.hpp"
 
 namespace oncegate::proxy {
@@ -15,24 +18,64 @@ Rejection invalid_token(std::string_view reason) {
     return invalid;
 }
 
+/// The token may be valid, so the status is not 401, which would make the client discard it.
+Rejection token_keys_unavailable() {
+    auto unavailable = rejection(core::ProblemKind::upstream_unreachable,
+                                 "The keys for verifying the token are unavailable, so the request was not forwarded. "
+                                 "Retry with the same idempotency key.",
+                                 503);
+    unavailable.problem.retry_after = std::chrono::seconds(1);
+    return unavailable;
+}
+
+/// Returns the providers whose keys may verify `token`. Discovered keys are valid only for their own issuer.
+std::vector<const RemoteKeys*> providers_for(const RequestContext& request, std::string_view token) {
+    const auto issuer = request.route.jwt->keys.empty() ? base::claimed_issuer(token) : "";
+    std::vector<const RemoteKeys*> providers;
+    for (const auto& provider : request.snapshot().remote_keys(request.route_index)) {
+        if (!provider.source().is_issuer || provider.source().url == issuer) providers.push_back(&provider);
+    }
+    return providers;
+}
+
+Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_view token) {
+    // The first refresh may only join a fetch that started before the provider published the key.
+    constexpr int max_refreshes = 2;
+    const auto& rules = request.snapshot().token_rules(request.route_index);
+    const auto providers = providers_for(request, token);
+    if (providers.empty() && rules.keys.empty())
+        co_return invalid_token("The token's issuer is missing or not allowed");
+    for (int refreshes = 0;; ++refreshes) {
+        const bool current = std::ranges::all_of(providers, &RemoteKeys::is_current);
+        std::vector<base::SharedTokenKeys> fetched;
+        for (const auto* provider : providers) fetched.push_back(provider->keys());
+        const auto now = std::chrono::system_clock::to_time_t(std::chrono::system_clock::now());
+        auto claims = base::verify_token(token, rules, now, fetched);
+        if (claims) co_return std::optional(std::move(*claims));
+
+        const bool needs_keys = claims.error().unknown_key && !providers.empty();
+        if (needs_keys && refreshes > 0 && !current) co_return token_keys_unavailable();
+        if (!needs_keys || refreshes == max_refreshes) co_return invalid_token(claims.error().message);
+        for (const auto* provider : providers)
+            co_await provider->refresh_on_demand(request.process.metrics, request.process.log);
+    }
+}
+
 }  // namespace
 
-Result<std::optional<boost::json::object>, Rejection> verify_jwt(const RequestContext& request) {
-    if (!request.route.jwt) return std::nullopt;
+Task<JwtResult> verify_jwt(const RequestContext& request) {
     const auto& header = request.route.jwt->header;
     const auto& fields = request.head().fields;
-    if (fields.count(header) > 1) return invalid_token(fmt::format("The request has more than one {} header", header));
+    if (fields.count(header) > 1)
+        co_return invalid_token(fmt::format("The request has more than one {} header", header));
 
     auto token = fields.find(header).value_or("");
     if (const auto scheme = token.substr(0, token.find(' ')); base::iequals(scheme, "Bearer")) {
         token = base::trim_ows(token.substr(scheme.size()));
     } else if (base::iequals(header, "Authorization") || token.empty()) {
-        return std::nullopt;
+        co_return std::nullopt;
     }
-    const auto now = std::chrono::system_clock::to_time_t(std::chrono::system_clock::now());
-    auto claims = base::verify_token(token, request.snapshot().token_rules(request.route_index), now);
-    if (!claims) return invalid_token(claims.error().message);
-    return std::optional(std::move(*claims));
+    co_return co_await verify_with_refresh(request, token);
 }
 
 }  // namespace oncegate::proxy

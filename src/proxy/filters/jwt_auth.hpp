@@ -7,8 +7,11 @@
 
 namespace oncegate::proxy {
 
-/// Verifies the request's JWT and returns its claims. Returns nullopt if there is no token or the route has no `jwt`
-/// block. An invalid token is rejected with 401 (RFC 6750, section 3).
-Result<std::optional<boost::json::object>, Rejection> verify_jwt(const RequestContext& request);
+using JwtResult = Result<std::optional<boost::json::object>, Rejection>;
+
+/// Verifies the request's JWT and returns its claims, or nullopt if there is no token. The route must have a `jwt`
+/// block. An invalid token is rejected with 401 (RFC 6750, section 3). If the token names an unknown key, the call may
+/// fetch the identity provider's keys, and rejects the request with 503 if they are unavailable.
+Task<JwtResult> verify_jwt(const RequestContext& request);
 
 }  // namespace oncegate::proxy

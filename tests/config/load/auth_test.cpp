@@ -123,4 +123,23 @@ TEST_CASE("the explain command reports that the proxy handles a CORS preflight",
     CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
 }
 
+TEST_CASE("JWT keys are fetched only over HTTPS or from a loopback address") {
+    const auto with_jwt = [](const std::string& jwt) {
+        return with_routes(
+            "  app: { servers: ['http://127.0.0.1:9000'] }\n",
+            "  - { name: a, match: { path: /a }, upstream: app, idempotency: { scope: ['jwt:sub'] }, jwt: { " + jwt +
+                " } }\n");
+    };
+    for (const std::string key : {"keys: ", "issuer: "}) {
+        for (const auto* url :
+             {"'https://a.example/b'", "'http://127.0.0.2:1'", "'http://[::1]'", "'http://localhost'"})
+            load_valid(with_jwt(key + url));
+        for (const auto* url : {"'http://10.0.0.1'", "'http://127.0.0.1.example'", "'http://localhost.example'"})
+            CHECK(load_errors(with_jwt(key + url)).find("must use https") != std::string::npos);
+    }
+    CHECK(load_errors(with_jwt("issuer: me")).find("must be a URL") != std::string::npos);
+    CHECK(load_errors(with_jwt("issuer: ['https://a', 'https://b']")).find("must include jwt:iss") !=
+          std::string::npos);
+}
+
 }  // namespace load_auth_test

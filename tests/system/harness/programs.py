@@ -48,8 +48,8 @@ def node(script, *arguments, env=None):
 class NodeServer:
     """Runs a Node.js server script, which must print its port as the first line of output."""
 
-    def __init__(self, script):
-        self._process = subprocess.Popen(["node", os.path.join(NODE, script)], stdin=subprocess.DEVNULL,
+    def __init__(self, script, *arguments):
+        self._process = subprocess.Popen(["node", os.path.join(NODE, script), *arguments], stdin=subprocess.DEVNULL,
                                          stdout=subprocess.PIPE, preexec_fn=parent_death_signal())
         self.port = int(self._process.stdout.readline())
 
