@@ -81,10 +81,10 @@ class Json(KeySourceCase):
         others = [json.dumps({"event": {"id": key}}).encode() for key in ("evt_2", "EVT_1", "evt_1x")]
         self.assert_separate_records(proxy, upstream, [([JSON], body) for body in others])
 
-    def test_missing_or_non_string_member_returns_key_missing(self):
+    def test_missing_or_unusable_member_returns_key_missing(self):
         """[R8] A body that is not valid JSON also has no key."""
         upstream, proxy = self.setup_source("json:/id")
-        for body in (b"{}", b'{"id":null}', b'{"id":7}', b'{"id":true}', b'{"id":["a"]}', b'{"id":{}}', b'["id"]',
+        for body in (b"{}", b'{"id":null}', b'{"id":true}', b'{"id":["a"]}', b'{"id":{}}', b'["id"]',
                      b'"id"', b"", b"id=a", b'{"id":"a"'):
             with self.subTest(body):
                 self.assert_problem(self.send(proxy, [JSON], body), "key-missing")

@@ -17,14 +17,16 @@ struct JsonText {
     enum class Kind : std::uint8_t {
         not_json,  ///< JsonDocument::read() rejected the input.
         absent,    ///< The pointer matches no value.
-        other,     ///< The value is not a string.
+        other,     ///< The value is a Boolean, an array or an object.
+        null,
+        number,
         string,
     };
     Kind kind = Kind::not_json;
-    std::string value;  ///< the unescaped UTF-8 text if `kind` is `string`
+    std::string value;  ///< the unescaped UTF-8 text of a string, or the canonical_number() of a number
 };
 
-/// Parses `json` and looks up the string at `pointer`.
+/// Parses `json` and looks up the value at `pointer`.
 JsonText json_text_at(std::string_view json, std::string_view pointer);
 
 /// Returns the canonical digest of `json`, excluding the values at the pointers in `ignore` (see JsonDigest). Returns

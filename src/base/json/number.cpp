@@ -85,4 +85,26 @@ Decimal exact_decimal(std::string_view number) {
     return out;
 }
 
+std::string canonical_number(std::string_view number) {
+    constexpr std::int64_t plain_exponent_max = 255;
+    const auto decimal = exact_decimal(number);
+    if (decimal.sign == Decimal::Sign::zero) return "0";
+    std::string text(decimal.first_digits);
+    text.append(decimal.second_digits);
+    std::string_view magnitude = decimal.exponent;
+    const bool below_one = consume(magnitude, '-');
+    const auto places = parse_integer<std::int64_t>(magnitude).value_or(plain_exponent_max + 1);
+    const bool plain = places <= plain_exponent_max;
+    if (plain && below_one) text.insert(0, static_cast<std::size_t>(places), '0');
+    const auto integer_digits = plain && !below_one ? static_cast<std::size_t>(places) + 1 : 1;
+    if (text.size() > integer_digits) {
+        text.insert(integer_digits, 1, '.');
+    } else {
+        text.resize(integer_digits, '0');
+    }
+    if (!plain) text.append("e").append(decimal.exponent);
+    if (decimal.sign == Decimal::Sign::negative) text.insert(0, 1, '-');
+    return text;
+}
+
 }  // namespace oncegate::base

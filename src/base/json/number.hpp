@@ -20,4 +20,8 @@ struct Decimal {
 /// Normalises a valid JSON number (RFC 8259, section 6) in linear time. The result holds views into `number`.
 Decimal exact_decimal(std::string_view number);
 
+/// Returns a text that is the same for two valid JSON numbers if and only if they are equal, such as "7001" for both
+/// 7001.0 and 7.001e3. Only a magnitude below 1e-255 or of at least 1e256 is written with an exponent.
+std::string canonical_number(std::string_view number);
+
 }  // namespace oncegate::base

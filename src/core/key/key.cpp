@@ -62,12 +62,14 @@ std::string explain_absence(const KeyParts& parts, const std::vector<ExtractedKe
         const auto name = describe(parts[i]);
         auto& list = values[i].is_absent() ? missing : present;
         list.append(list.empty() ? "" : " and ").append(name);
-        if (values[i].kind == ExtractedKey::Kind::not_string) {
-            notes += fmt::format("The value of {} is not a string. ", name);
-        }
-        if (values[i].kind == ExtractedKey::Kind::not_json && notes.empty()) {
-            notes = "The request body could not be parsed as JSON. ";
-        }
+        using Kind = ExtractedKey::Kind;
+        const auto kind = values[i].kind;
+        if (kind == Kind::wrong_type) notes += fmt::format("The value of {} is not a string or a number. ", name);
+        if (kind == Kind::not_json) notes = "The request body could not be parsed as JSON. ";
+        if (kind == Kind::unreadable)
+            notes =
+                "The request body could not be parsed as JSON. It must be valid UTF-8 JSON of at most 1 MiB without "
+                "duplicate member names. ";
     }
     if (present.empty()) return notes;
     return fmt::format("The request contains {} but not {}. {}", present, missing, notes);
@@ -125,6 +127,9 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
     std::string decoded;
     std::optional<Result<std::string_view, http::DecodeError>> content;
     std::string notes;
+    bool unusable = false;
+    // Earlier versions skipped an alternative with a JSON number. It ranks last, so that their records are still found.
+    std::optional<KeyResult> numeric;
     for (const auto& parts : rule.from) {
         if (parts.empty() || (head_only && is_in_body(parts))) continue;
         // The usual case, a single header field, is parsed without intermediate copies.
@@ -140,10 +145,19 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         }
         std::vector<ExtractedKey> values;
         for (const auto& part : parts) values.push_back(extract(part, head, body));
-        if (std::ranges::none_of(values, &ExtractedKey::is_absent)) return parse_parts(rule, parts, values);
+        if (std::ranges::none_of(values, &ExtractedKey::is_absent)) {
+            if (std::ranges::none_of(values, &ExtractedKey::is_number)) return parse_parts(rule, parts, values);
+            if (!numeric) numeric.emplace(parse_parts(rule, parts, values));
+            continue;
+        }
         notes += explain_absence(parts, values);
+        unusable = unusable || std::ranges::any_of(values, &ExtractedKey::is_unusable);
     }
+    if (numeric) return std::move(*numeric);
     if (content && !*content) return undecodable_body_error(content->error());
+    // If the key is optional, reporting it as missing would forward the request without protection.
+    if (unusable && rule.required != KeyRule::Required::yes)
+        return KeyError{KeyError::Kind::invalid, notes + "See the route's key.from setting."};
     return missing_key_error(rule, notes);
 }
 

@@ -13,15 +13,19 @@ namespace oncegate::core {
 struct ExtractedKey {
     enum class Kind : std::uint8_t {
         absent,
-        not_json,    ///< counts as absent: the body could not be parsed as JSON
-        not_string,  ///< counts as absent: the JSON value is not a string
+        not_json,    ///< the body could not be parsed and does not appear to contain the key
+        unreadable,  ///< the body looks like JSON but was rejected, and the upstream may still find a key in it
+        wrong_type,  ///< the JSON value is a Boolean, an array or an object
         repeated,    ///< the header or parameter occurs more than once; an error even if the values are equal
         found,
     };
     Kind kind = Kind::absent;
     std::string text;  ///< the raw value of a header field, or the decoded value from any other location
+    bool is_number = false;
 
     bool is_absent() const { return kind != Kind::repeated && kind != Kind::found; }
+    /// Returns true if no key was read although the client may have sent one.
+    bool is_unusable() const { return kind == Kind::unreadable || kind == Kind::wrong_type; }
 };
 
 /// Reads the value at `location`. `body` must be complete. Forms are recognized by Content-Type, but JSON is parsed

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 #include <boost/json/value.hpp>
+#include <cmath>
 
 #include "core/record/caller.hpp"
 #include "http/authority.hpp"
@@ -48,6 +49,15 @@ std::optional<std::string> claim_value(const boost::json::object& claims, std::s
     if (value == nullptr || value->is_null() || value->is_structured()) return std::nullopt;
     if (!value->is_string()) return boost::json::serialize(*value);
     return non_empty(std::string(value->get_string()));
+}
+
+/// Returns true if the part names a claim that is present but would give different clients the same scope: an array,
+/// an object, or a number that the parser may have rounded.
+bool is_unusable_claim(const ScopePart& part, const ScopeSource& source) {
+    if (part.kind != ScopePart::Kind::jwt || source.claims == nullptr) return false;
+    const auto* value = source.claims->if_contains(part.name);
+    return value != nullptr &&
+           (value->is_structured() || (value->is_double() && std::abs(value->get_double()) >= 0x1p53));
 }
 
 /// Returns nullopt if the request has no value for the part.
@@ -109,6 +119,7 @@ Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& 
     std::vector<ScopeValue> values;
     values.reserve(parts.size());
     for (const auto& part : parts) {
+        if (is_unusable_claim(part, source)) return Error{scope_part_name(part)};
         auto value = read_scope_part(part, source);
         if (!value && !part.optional) return Error{std::string(scope_input_name(scope_part_name(part)))};
         values.push_back({scope_part_name(part), std::move(value)});

@@ -266,7 +266,9 @@ TEST_CASE("a malformed or unmatched JSON pointer reports an absent value", "[R8]
     CHECK(string_at(document, "/~01") == "tilde one");
     CHECK(string_at(document, "/0") == "zero");
     CHECK(string_at(document, "/-") == "minus");
-    for (const auto* pointer : {"", "/a", "/a/0", "/a/1", "/n"}) {
+    CHECK(json_text_at(document, "/a/0").kind == JsonText::Kind::number);
+    CHECK(json_text_at(document, "/n").kind == JsonText::Kind::null);
+    for (const auto* pointer : {"", "/a", "/a/1"}) {
         CAPTURE(pointer);
         CHECK(json_text_at(document, pointer).kind == JsonText::Kind::other);
     }

@@ -88,10 +88,40 @@ TEST_CASE("a key is read from a JSON string regardless of Content-Type", "[R8]")
     CHECK(outcome(read_key(rule, head, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
 }
 
-TEST_CASE("an absent or non-string JSON member is a missing key", "[R8]") {
+TEST_CASE("a JSON number is read as its exact decimal value", "[R8]") {
+    const auto key = [](const std::string& number) {
+        return outcome(read_from_json(make_rule(Kind::json, "/id"), "{\"id\":" + number + "}"));
+    };
+    for (const char* exact : {"0", "7000", "-7", "0.05", "1712.000101", "9007199254740993", "18446744073709551617",
+                              "1e256", "-1.5e-99999999999999999999"})
+        CHECK(key(exact) == std::string("[").append(exact).append("]"));
+    for (const char* equal : {"7001", "7001.0", "7.001E3", "70010e-1", "\"7001\""}) CHECK(key(equal) == "[7001]");
+    CHECK(key("-0.0") == "[0]");
+}
+
+TEST_CASE("a JSON number is used only if no other alternative has a key", "[R8]") {
+    const auto rule = rule_from({{KeyLocation{Kind::json, "/a"}}, {KeyLocation{Kind::json, "/b"}}});
+    CHECK(outcome(read_from_json(rule, R"({"a":1,"b":"x"})")) == "[x]");
+    CHECK(outcome(read_from_json(rule, R"({"a":1,"b":2})")) == "[1]");
+    CHECK(outcome(read_from_json(rule, R"({"a":[],"b":2})")) == "[2]");
+}
+
+TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
+    auto rule = make_rule(Kind::json, "/id");
+    rule.required = GENERATE(KeyRule::Required::no, KeyRule::Required::from_date);
+    for (const char* body : {R"({"id":true})", R"({"id":["x"]})", R"({"id":{}})", R"({"id":"x","a":1,"a":1})",
+                             R"( {"id":"x","a":NaN})", "\xEF\xBB\xBF{\"id\":\"x\"}"}) {
+        INFO(body);
+        CHECK(outcome(read_from_json(rule, body)) == "invalid");
+    }
+    for (const char* body : {"", "{}", R"({"id":null})", R"({"a":NaN})", "id=1"})
+        CHECK(outcome(read_from_json(rule, body)) == "missing");
+}
+
+TEST_CASE("a required key is missing if its JSON member is absent or unusable", "[R8]") {
     const auto rule = make_rule(Kind::json, "/id");
     const auto body = GENERATE(
-        values<std::string_view>({"{}", R"({"id":1})", R"({"id":null})", R"({"id":{"id":"x"}})", R"({"id":["x"]})",
+        values<std::string_view>({"{}", R"({"id":true})", R"({"id":null})", R"({"id":{"id":"x"}})", R"({"id":["x"]})",
                                   R"(["x"])", "", "id=1", R"({"id":"x")", R"({"id":"x","id":"y"})"}));
     INFO(body);
     CHECK(outcome(read_from_json(rule, body)) == "missing");
@@ -100,7 +130,7 @@ TEST_CASE("an absent or non-string JSON member is a missing key", "[R8]") {
 TEST_CASE("the error for a missing JSON key explains the cause", "[R8]") {
     const auto rule = make_rule(Kind::json, "/id");
     CHECK(contains(read_from_json(rule, "id=1").error().detail, "could not be parsed as JSON"));
-    CHECK(contains(read_from_json(rule, R"({"id":42})").error().detail, "/id is not a string"));
+    CHECK(contains(read_from_json(rule, R"({"id":[42]})").error().detail, "/id is not a string"));
     CHECK(contains(read_from_json(rule, "{}").error().detail, "as a string at /id in a JSON body"));
 }
 

@@ -138,11 +138,21 @@ TEST_CASE("keys can be scoped by a scalar JWT claim", "[R35][R36]") {
     CHECK(value("sub") == "alice");
     CHECK(value("tenant") == "42");
     CHECK(value("root") == "true");
-    for (const auto* absent : {"empty", "none", "list", "map", "Sub", "missing"}) {
+    for (const auto* absent : {"empty", "none", "Sub", "missing"}) {
         CAPTURE(absent);
         CHECK_FALSE(value(absent).has_value());
         CHECK(read_scope({{Kind::jwt, absent, false}}, source).error().message == std::string("jwt:").append(absent));
     }
+}
+
+TEST_CASE("a JWT claim that cannot distinguish clients is rejected even if it is optional", "[R37]") {
+    const boost::json::object claims{{"list", {1, 2}}, {"map", {{"a", 1}}}, {"rounded", 1e20}};
+    const auto head = request();
+    ScopeSource source{"r", head};
+    source.claims = &claims;
+    const bool optional = GENERATE(false, true);
+    for (const auto* name : {"list", "map", "rounded"})
+        CHECK(read_scope({{Kind::jwt, name, optional}}, source).has_error());
 }
 
 TEST_CASE("a JWT scope requires a token unless it is optional", "[R37]") {
