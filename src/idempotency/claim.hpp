@@ -1,6 +1,8 @@
 #pragma once
 // A claim that this process owns. A claim is the exclusive right to execute the request for one idempotency key.
 
+#include <functional>
+
 #include "async/keyed_limiter.hpp"
 #include "idempotency/lease_renewer.hpp"
 #include "idempotency/single_flight.hpp"
@@ -14,11 +16,14 @@ struct ActiveClaim {
     store::FencingToken token;
     SingleFlight::Leader leader;
     LeaseRenewer::Guard lease;
-    /// Set only for ordered delivery (the `order` setting). This command saves the message's sequence value as the
-    /// latest one delivered for its entity. It runs just before the record is marked as completed.
+    /// Set only for ordered delivery (the `order` setting). This command restores the previous sequence value of
+    /// the message's entity. It runs if the attempt is known to have had no effect.
     std::optional<store::AdvanceSequence> sequence = std::nullopt;
     /// Counts the attempt towards `max_in_flight_per_scope`. Null if no limit applies.
     async::KeyedLimiter::Permit scope_permit = nullptr;
+    /// Set only for background delivery. It is called once, after the upstream connection is established and before the
+    /// lease is checked. If it returns false, the request is not sent.
+    std::function<Task<bool>(ActiveClaim&)> before_send = nullptr;
 };
 
 }  // namespace oncegate::idempotency

@@ -52,7 +52,9 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
         const bool owns_claim = co_await confirm_lease();
         // With `handoff: expect`, the upstream may already have responded to the head alone.
         const bool unsent = upstream_.stream().send_state() == http::SendState::not_sent;
-        if (!owns_claim && unsent) co_return co_await record_unsent("lease expired before forwarding");
+        const auto* cause = recorder_.claim().before_send ? "cannot store the start of the delivery"
+                                                          : "lease expired before forwarding";
+        if (!owns_claim && unsent) co_return co_await record_unsent(cause);
     } while (upstream_.needs_new_connection());
     const auto response = co_await upstream_.send(std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
     if (!response) co_return co_await record_failure(response.error());
@@ -60,7 +62,12 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
 }
 
 Task<bool> Execution::confirm_lease() {
-    const auto& claim = recorder_.claim();
+    auto& claim = recorder_.claim();
+    if (claim.before_send) {
+        const bool ready = co_await claim.before_send(claim);
+        if (!ready) co_return false;
+        claim.before_send = nullptr;
+    }
     // With ordered delivery, the lock on the message's entity is valid only while the lease is. If the lease expired
     // even briefly, a newer message may have been delivered, so renewing the lease is not enough.
     if (claim.sequence) co_return claim.lease.never_expired();

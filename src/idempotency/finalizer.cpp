@@ -25,22 +25,10 @@ class Backoff {
     std::chrono::milliseconds delay_{100};
 };
 
-/// Writes the sequence number before completing the record, so that a crash in between cannot lose the number.
-Task<store::StoreResult<store::WriteResult>> advance_and_complete(store::Store& store,
-                                                                  const store::AdvanceSequence& sequence,
-                                                                  const store::Complete& complete) {
-    const auto advanced = co_await store.execute(sequence);
-    if (!advanced) co_return advanced.error();
-    co_return co_await store.complete(complete);
-}
-
 }  // namespace
 
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
-                                                         const ActiveClaim& claim) {
-    if (const auto* complete = std::get_if<store::Complete>(&write)) {
-        return claim.sequence ? advance_and_complete(store, *claim.sequence, *complete) : store.complete(*complete);
-    }
+Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write) {
+    if (const auto* complete = std::get_if<store::Complete>(&write)) return store.complete(*complete);
     if (const auto* release = std::get_if<store::Release>(&write)) return store.release(*release);
     return store.mark_unknown(std::get<store::MarkUnknown>(write));
 }
@@ -69,8 +57,7 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
         co_await backoff.wait();
         store::StoreResult<store::WriteResult> result = store::WriteResult::applied;
         if (pending.body) result = co_await flush_pending(store_, pending.claim.token, *pending.body);
-        if (result && *result != store::WriteResult::stale)
-            result = co_await apply_write(store_, pending.write, pending.claim);
+        if (result && *result != store::WriteResult::stale) result = co_await apply_write(store_, pending.write);
         if (!result) continue;
         if (complete != nullptr && *result == store::WriteResult::stale)
             log_stale_completion(process_, pending.route, pending.claim.token.id);

@@ -13,10 +13,8 @@ namespace oncegate::idempotency {
 /// The store write that ends an attempt: it completes the record, releases the key, or marks the outcome as unknown.
 using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
 
-/// Sends `write` to the store. If it completes the record of an ordered message, the message's sequence value
-/// (`claim.sequence`) is saved first. The arguments must stay valid until the task ends.
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write,
-                                                         const ActiveClaim& claim);
+/// Sends `write` to the store. The arguments must stay valid until the task ends.
+Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write);
 
 /// Counts and logs an upstream response that could not be recorded because its attempt no longer owns the idempotency
 /// key. If another attempt took over the key, the request may have been executed twice.

@@ -7,6 +7,7 @@
 #include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope_limit.hpp"
+#include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/probe.hpp"
 #include "idempotency/store_call.hpp"
@@ -247,7 +248,13 @@ class Handler {
         co_return shadow(refreshes ? telemetry::Outcome::refreshed : telemetry::Outcome::replayed);
     }
 
-    Task<Next> on(core::Accept) { co_return Reply(Acknowledged()); }
+    Task<Next> on(core::Accept) {
+        const auto deliver = co_await prepare_resend(request_, engine_.store, identity_.id, *existing_);
+        if (!deliver) co_return reject(deliver.error());
+        if (!*deliver) co_return Reply(Acknowledged());
+        const core::TakeOver take_over;
+        co_return co_await on(take_over);
+    }
 
     Task<Next> on(core::Reject action) { co_return reject(action.kind); }
 

@@ -21,6 +21,10 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
         }
     }
     result_.disposition = disposition;
+    // The sequence value may be lowered only under the entity lock, which the final write releases.
+    const bool no_effect = disposition == Disposition::retryable || disposition == Disposition::permanent_failure;
+    if (claim_.sequence && no_effect && claim_.lease.never_expired())
+        co_await timed(request_, "advance_sequence", engine_.store.execute(*claim_.sequence));
 
     FinalWrite write;
     switch (disposition) {
@@ -49,8 +53,7 @@ Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pen
     claim_.scope_permit.reset();
     static constexpr std::array<std::string_view, 3> operations{"complete", "release", "mark_unknown"};
     store::StoreResult<store::WriteResult> written = store::StoreError();
-    if (!pending)
-        written = co_await timed(request_, operations[write.index()], apply_write(engine_.store, write, claim_));
+    if (!pending) written = co_await timed(request_, operations[write.index()], apply_write(engine_.store, write));
     if (!written) {
         result_.write = AttemptResult::Write::deferred;
         ++request_.metrics().unrecorded;

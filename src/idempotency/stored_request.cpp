@@ -1,6 +1,7 @@
 #include "idempotency/stored_request.hpp"
 
 #include "core/record/ordering.hpp"
+#include "core/record/retry_schedule.hpp"
 #include "http/content_coding.hpp"
 #include "store/record_codec.hpp"
 
@@ -22,7 +23,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     auto stored = std::make_shared<store::StoredRequest>();
     stored->head = store::encode_request_head(head);
     stored->body = *bytes;
-    stored->after = policy.completer->after;
+    stored->after = core::first_due_delay(policy);
     stored->acknowledged = policy.delivery == core::Delivery::async;
     if (!policy.order) return stored;
     std::string decoded;

@@ -105,7 +105,7 @@ struct ListDeadLetters {
 
 /// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
 /// in sequence. The lock allows one delivery per entity at a time and rejects messages older than the last one
-/// delivered. It is released when the record that holds it is no longer in flight.
+/// delivered. It is held whenever the record that last acquired it is in flight, which includes later attempts.
 struct LockEntity {
     RecordId entity{};
     /// The message's sort key within its entity. Keys are compared byte by byte (see core/record/ordering).
@@ -115,19 +115,21 @@ struct LockEntity {
     enum class Status : std::uint8_t {
         acquired,
         busy,        ///< another record holds the lock
-        superseded,  ///< a newer message has been delivered
+        superseded,  ///< the lock is free, and a newer message may have been delivered
     };
     using Output = Status;
 };
 
-/// Stores the sort key of a delivered message, so that LockEntity rejects older messages of the same entity for the
-/// duration of `retention`. Run this command before completing the record, so that a crash cannot leave a completed
-/// delivery whose sort key was not stored.
+/// Raises the stored sort key of an entity, so that LockEntity rejects older messages for the duration of `retention`.
+/// The lock holder runs this command before it sends a message, so that a crash cannot lose the sort key of a message
+/// that was processed. Returns the previous sort key, which is empty if there was none or it has expired.
 struct AdvanceSequence {
     RecordId entity{};
     std::string sequence;
     milliseconds retention{86'400'000};
-    using Output = WriteResult;
+    /// If the stored sort key has this value, it is replaced even by a lower one. This undoes an earlier command.
+    std::string replaces{};
+    using Output = std::string;
 };
 
 /// The progress of an attempt, as reported by the upstream.
@@ -176,9 +178,9 @@ using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest,
                              LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords>;
 
 /// Holds the `Output` type of the command that was run.
-using CommandResult =
-    std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
-                 std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page>;
+using CommandResult = std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output,
+                                   std::optional<DeliveryStatus>, std::vector<DeliveryStatus>, LockEntity::Status,
+                                   std::optional<Checkpoint>, ListRecords::Page, std::string>;
 
 /// Returns the names with a newline before and after each, so that SQL can test membership with a substring search.
 /// Names must not contain newlines.

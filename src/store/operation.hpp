@@ -107,8 +107,8 @@ struct Claim {
     /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
     /// the process crashes before logging it.
     http::SpanContext trace;
-    /// An optional copy of the request for background delivery. It is stored only if this claim starts the record's
-    /// first attempt; later attempts reuse that copy.
+    /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
+    /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
 };
 

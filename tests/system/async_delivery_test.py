@@ -18,8 +18,6 @@ ASYNC_POLICY = {
     "completer": {"after": "1s", "attempts": 100, "backoff": "100ms..1s"}}
 
 SHORT_LEASE = {**ASYNC_POLICY, "lease": "1s"}  # Tests that stop a proxy wait for its leases to expire.
-# A dequeued request is hidden from other instances for this long, even if its instance is killed.
-VISIBILITY_TIMEOUT_SECONDS = 60
 
 
 class Receiver:
@@ -195,8 +193,7 @@ class AsyncDelivery(SystemCase):
                 connection.close()
             proxy.restart()
         self.assertGreaterEqual(len(acknowledged), 100)
-        wait_until(lambda: all(receiver.accepted[key] for key in acknowledged), "every message is delivered",
-                   VISIBILITY_TIMEOUT_SECONDS + 30)
+        wait_until(lambda: all(receiver.accepted[key] for key in acknowledged), "every message is delivered")
         self.assertEqual(receiver.collisions, [])
 
     def is_accepted(self, connection):

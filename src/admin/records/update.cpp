@@ -244,14 +244,15 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     store::Reschedule reschedule;
     reschedule.id = record.id;
     reschedule.created_ms = record.created_ms;
+    reschedule.attempt = record.attempt;  // A later attempt may have been executed.
     reschedule.after = std::chrono::milliseconds(0);
     reschedule.reason = "redelivery requested by an operator: " + event.reason;
     reschedule.tries = store::Reschedule::RetryCount::reset;
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return rejected(409, "no stored request",
-                           "This record has no stored request. The proxy cannot redeliver the request, so the client "
-                           "must send it again.");
+                           "This record has no stored request, or another attempt has just started. If no request is "
+                           "stored, the client must send it again.");
     }
     co_return audit_result(outcome, target, "due");
 }

@@ -36,7 +36,7 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
     // This check comes first, so that another caller cannot test guesses about the original request.
     if (!input.credentials_match) return Reject{ProblemKind::credentials_mismatch};
     if (!input.fingerprint_matches && !policy.fingerprint.off) return Reject{ProblemKind::key_reused};
-    // With asynchronous delivery, a duplicate is acknowledged whether or not the original has been delivered yet.
+    // With asynchronous delivery, a duplicate does not wait for the delivery of the original.
     if (policy.delivery == Delivery::async) return Accept{};
     switch (existing->state) {
         case State::in_flight: return decide_in_flight(policy.in_flight, input.may_wait);

@@ -22,7 +22,7 @@ struct Replay {};         ///< send the recorded response
 struct Wait {};           ///< wait for the in-flight request with this key, then check the record again
 struct Probe {};          ///< query the upstream for the outcome of the earlier attempt
 struct TakeOver {};       ///< claim a key whose earlier attempt has an unknown outcome, and forward again
-struct Accept {};         ///< acknowledge a request that was already queued for asynchronous delivery
+struct Accept {};         ///< handle a duplicate of an asynchronous request; see decide_resend()
 struct RecordFailure {};  ///< store a 502 error as the result of an `unknown` record, without forwarding
 struct Reject {
     ProblemKind kind;

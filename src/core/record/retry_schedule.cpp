@@ -63,4 +63,16 @@ RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::u
     std::abort();
 }
 
+milliseconds first_due_delay(const Policy& policy) {
+    const auto after = policy.completer->after;
+    return policy.delivery == Delivery::async ? std::min(after, policy.lease) : after;
+}
+
+ResendAction decide_resend(const Policy& policy, State state, StoredCopy copy) {
+    if (state == State::in_flight && copy == StoredCopy::none) return ResendAction::reject;
+    if (state != State::unknown || copy == StoredCopy::queued) return ResendAction::acknowledge;
+    if (copy == StoredCopy::not_executed || !sends_once(policy)) return ResendAction::deliver;
+    return copy == StoredCopy::none ? ResendAction::reject : ResendAction::hold;
+}
+
 }  // namespace oncegate::core

@@ -51,4 +51,27 @@ RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::u
 /// marked as a dead letter before it is sent, and requeued only if the attempt is known to have had no effect.
 inline bool sends_once(const Policy& policy) { return policy.unknown_outcome == UnknownOutcome::hold; }
 
+/// Returns the time from a claim until its stored request is first due. An acknowledged request is sent at once, so
+/// this delay only determines how soon it is recovered after a crash. `policy.completer` must be set.
+milliseconds first_due_delay(const Policy& policy);
+
+/// The state of the request that is stored with an unfinished record.
+enum class StoredCopy : std::uint8_t {
+    none,  ///< the record was created before the route used `delivery: async`
+    queued,
+    not_executed,    ///< a dead letter that the upstream did not execute
+    maybe_executed,  ///< a dead letter that the upstream may have executed
+};
+
+/// The action for a duplicate on a route with `delivery: async`.
+enum class ResendAction : std::uint8_t {
+    acknowledge,  ///< the request is delivered or queued
+    deliver,      ///< take over the record and deliver the duplicate
+    hold,         ///< acknowledge the duplicate, and leave the dead letter to an operator
+    reject,       ///< no copy is stored, so an acknowledgment could lose the request
+};
+
+/// Returns the action for a duplicate whose unexpired record is in `state`.
+ResendAction decide_resend(const Policy& policy, State state, StoredCopy copy);
+
 }  // namespace oncegate::core

@@ -21,9 +21,6 @@ using EntityLock = store::LockEntity::Status;
 constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
-/// A dequeued request is hidden from other instances for 60 seconds (`visibility_timeout` in scheduler.cpp). If an
-/// attempt can take longer than `short_attempt`, mark_sending() extends the time for which the request is hidden.
-constexpr milliseconds short_attempt{45'000};
 
 /// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
 store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
@@ -55,32 +52,49 @@ DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const p
 }
 
 Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
-    const auto& entity = message_.request->entity;
-    if (entity.empty()) co_return co_await send(queues);
+    const bool is_retry = token_.attempt > 1;
+    bool allowed = true;
+    if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
+    if (!allowed) co_return co_await requeue(engine_, std::move(message_));
+    if (message_.request->entity.empty()) co_return co_await send(queues);
+
+    // A retry may still hold the lock from its previous attempt. It would cause a deadlock if it queued behind a
+    // message that waits for this lock.
+    std::optional<EntityLock> lock = EntityLock::busy;
+    if (is_retry) lock = co_await try_lock_entity();
+    if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
     // Messages for the same entity queue locally, so that only one of them polls the store for the lock.
-    const auto permit = co_await queues.acquire("order " + entity, 1);
-    std::optional<EntityLock> lock;
+    const auto permit = co_await queues.acquire("order " + message_.request->entity, 1);
+    lock.reset();
     if (permit) lock = co_await lock_entity();
-    if (!lock) co_return co_await requeue(engine_, std::move(message_));
-    if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
-    co_await send(queues);
+    co_await send_in_order(queues, lock);
 }
 
-/// Acquires the store's lock on the message's entity (its `order.entity` value), waiting while another message holds
-/// it. Returns `superseded` if a newer message was already delivered, or nullopt on a store error or during shutdown.
+Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
+    if (!lock) return requeue(engine_, std::move(message_));
+    return *lock == EntityLock::superseded ? drop_superseded() : send(queues);
+}
+
+core::RecordId DeliveryJob::entity() const {
+    core::RecordId id{};
+    std::copy_n(message_.request->entity.begin(), id.size(), id.begin());
+    return id;
+}
+
+/// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
+Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
+    const store::LockEntity command{entity(), message_.request->sequence, token_.id, policy_.ttl};
+    const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
+    if (!lock) co_return std::nullopt;
+    co_return *lock;
+}
+
+/// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
 Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
-    store::LockEntity command;
-    std::copy_n(message_.request->entity.begin(), command.entity.size(), command.entity.begin());
-    command.sequence = message_.request->sequence;
-    command.id = token_.id;
-    command.retention = policy_.ttl;
     Timer timer(engine_.executor);
     for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
-        const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
-        if (!lock) break;
-        if (*lock == EntityLock::acquired)
-            message_.claim.sequence = store::AdvanceSequence{command.entity, command.sequence, policy_.ttl};
-        if (*lock == EntityLock::acquired || *lock == EntityLock::superseded) co_return *lock;
+        const auto lock = co_await try_lock_entity();
+        if (lock != EntityLock::busy) co_return lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
     }
@@ -91,9 +105,8 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     const auto limit =
         std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
     const auto permit = co_await queues.acquire("upstream " + request_.upstream().name, limit);
-    bool marked = false;
-    if (permit) marked = co_await mark_sending();
-    if (!marked) co_return co_await requeue(engine_, std::move(message_));
+    if (!permit) co_return co_await requeue(engine_, std::move(message_));
+    message_.claim.before_send = [this](ActiveClaim& claim) { return mark_sending(claim); };
     if (token_.attempt > 1) ++request_.metrics().takeovers;
 
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
@@ -105,8 +118,14 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     co_await schedule_next(recorder.result());
 }
 
-/// Prevents the request from being dequeued again during the attempt. Returns false if it must not be sent now.
-Task<bool> DeliveryJob::mark_sending() {
+/// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
+Task<bool> DeliveryJob::mark_sending(ActiveClaim& claim) {
+    if (!message_.request->entity.empty()) {
+        const store::AdvanceSequence advance{entity(), message_.request->sequence, policy_.ttl};
+        const auto previous = co_await timed(request_, "advance_sequence", engine_.store.execute(advance));
+        if (!previous) co_return false;
+        claim.sequence = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
+    }
     if (core::sends_once(policy_)) {
         // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that
         // no instance resends it if this process crashes during the attempt.
@@ -114,11 +133,6 @@ Task<bool> DeliveryJob::mark_sending() {
         command.maybe_executed = true;
         const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
         co_return marked.has_value() && *marked == store::WriteResult::applied;
-    }
-    const auto max_duration = request_.upstream().timeouts.connect + request_.upstream().timeouts.response;
-    if (token_.attempt > 1 && max_duration > short_attempt) {
-        const auto command = reschedule(token_, max_duration + short_attempt, "delivery in progress");
-        co_await timed(request_, "reschedule", engine_.store.execute(command));
     }
     co_return true;
 }
@@ -143,12 +157,12 @@ Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
 }
 
 Task<void> DeliveryJob::drop_superseded() {
-    request_.warn("message ordering on route",
-                  "message dropped because a newer message for the same entity was already delivered; key_hash " +
-                      info_.key_hash);
+    request_.warn(
+        "message ordering on route",
+        "message dropped because a newer message for the same entity was already sent; key_hash " + info_.key_hash);
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
     FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr,
-                                       "dropped: a newer message for the same entity was already delivered"};
+                                       "dropped: a newer message for the same entity was already sent"};
     co_await recorder.finalize(std::move(write));
     log(DeliveryLabel::superseded);
 }
@@ -159,6 +173,14 @@ void DeliveryJob::log(DeliveryLabel result) {
     proxy::log_request_end(request_.process, request_.config(), client_, info_, start_);
 }
 
+Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id) {
+    if (!core::sends_once(policy)) co_return true;
+    const store::FindRequest find{id};
+    const auto status = co_await store.execute(find);
+    if (!status || !*status) co_return false;
+    co_return !(*status)->dead_lettered;
+}
+
 Task<void> requeue(Engine& engine, QueuedRequest message) {
     const auto claim = std::move(message.claim);
     const store::MarkUnknown unsent{
@@ -167,10 +189,9 @@ Task<void> requeue(Engine& engine, QueuedRequest message) {
     co_await engine.store.mark_unknown(unsent);
     auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
     command.tries = message.count_if_unsent;
-    const auto written = co_await engine.store.execute(command);
-    // Keep retrying the write. A failed mark_sending() may still have marked the request as a dead letter, and the
-    // request would then never be delivered.
-    if (!written) engine.finalizer.retry(std::move(command));
+    command.unless_dead_lettered = true;
+    // After an error, the request keeps its previous due time.
+    co_await engine.store.execute(command);
 }
 
 }  // namespace oncegate::idempotency

@@ -20,9 +20,12 @@ class DeliveryJob {
     Task<void> run(async::KeyedSemaphore& queues);
 
  private:
+    core::RecordId entity() const;
+    Task<std::optional<store::LockEntity::Status>> try_lock_entity();
     Task<std::optional<store::LockEntity::Status>> lock_entity();
+    Task<void> send_in_order(async::KeyedSemaphore& queues, std::optional<store::LockEntity::Status> lock);
     Task<void> send(async::KeyedSemaphore& queues);
-    Task<bool> mark_sending();
+    Task<bool> mark_sending(ActiveClaim& claim);
     Task<void> schedule_next(const AttemptResult& result);
     Task<void> drop_superseded();
     void log(telemetry::Metrics::Delivery result);
@@ -37,6 +40,11 @@ class DeliveryJob {
     proxy::RequestContext request_;
     const core::Policy& policy_ = *request_.route.policy;
 };
+
+/// Returns false if the policy forbids duplicates and the request `id` is no longer queued, or the store cannot confirm
+/// that it is. Another attempt may have sent the request since it was dequeued. The result is final only if the caller
+/// owns the claim.
+Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id);
 
 /// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
 Task<void> requeue(Engine& engine, QueuedRequest message);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/delivery/job.hpp"
 
@@ -11,9 +12,6 @@ namespace {
 
 using std::chrono::milliseconds;
 
-/// How long a dequeued request is hidden from other instances. The scheduler must start its delivery or reschedule it
-/// within this time, or the request can be dequeued again.
-constexpr milliseconds visibility_timeout{60'000};
 constexpr milliseconds delay_while_full{2'000};
 constexpr milliseconds delay_while_busy{1'000};
 /// How long to postpone a stored request whose route is missing from this instance's configuration. During a rolling
@@ -38,6 +36,30 @@ std::optional<std::size_t> find_delivery_route(const config::Config& config, con
 /// count and the store cannot decrement it, so only a count of 1 can be undone, by resetting it.
 store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
     return due.tries > 1 ? store::Reschedule::RetryCount::keep : store::Reschedule::RetryCount::reset;
+}
+
+/// Restarts the TTL of an `unknown` record by starting an attempt and ending it unsent. Without this, a
+/// request that was queued for longer than the TTL would expire on becoming a dead letter. Returns false on failure.
+Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
+    const store::Lookup operation{id};
+    const auto found = co_await store.lookup(operation);
+    if (!found || !*found) co_return false;
+    const auto& record = **found;
+    store::Claim claim;
+    claim.id = id;
+    claim.owner = core::new_owner_token(std::chrono::system_clock::now());
+    claim.take_over_unknown = true;
+    claim.route = record.route;
+    claim.fingerprint = record.fingerprint;
+    claim.trace = record.trace;
+    const auto outcome = co_await store.claim(claim);
+    const auto* granted = outcome ? std::get_if<store::Claimed>(&*outcome) : nullptr;
+    if (granted == nullptr) co_return false;
+    const store::FencingToken token{id, claim.owner, granted->attempt};
+    FinalWrite undo = store::Release{token};
+    if (granted->took_over) undo = store::MarkUnknown{token, record.reason};
+    co_await apply_write(store, undo);
+    co_return granted->took_over;
 }
 
 }  // namespace
@@ -79,9 +101,11 @@ Task<void> DeliveryScheduler::dequeue_due() {
     for (int batch = 0, window = 0;
          batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
         store::DequeueDue command;
-        command.visibility_timeout = visibility_timeout;
         for (const auto& route : config_->config().routes) {
-            if (stores_requests(route) && backlog(route).is_full()) command.excluded_routes.push_back(route.name);
+            if (!stores_requests(route)) continue;
+            // If this instance crashes, the request must be due again by the time its lease expires.
+            command.visibility_timeout = std::min(command.visibility_timeout, route.policy->lease);
+            if (backlog(route).is_full()) command.excluded_routes.push_back(route.name);
         }
         if (!command.excluded_routes.empty()) {
             const store::FindScanBound find_bound{scan_from_ms_, scan_window};
@@ -126,6 +150,9 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     const auto action = core::due_action(*record ? &**record : nullptr, due.created_ms);
     switch (action.kind) {
         case core::DueAction::Kind::send: {
+            // The job checks this too, but a takeover would prevent the previous attempt from storing its result.
+            const bool allowed = co_await may_send_again(engine_.store, *route.policy, due.id);
+            if (!allowed) co_return;
             auto message = co_await take_over(route, due, **record);
             if (!message) co_return;
             DeliveryJob job(engine_, process_, *config, *index, std::move(*message));
@@ -201,7 +228,10 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     command.id = due.id;
     command.created_ms = due.created_ms;
     command.missing_route_count = count;
-    if (count < max_missing_route_count) command.after = delay_without_route;
+    command.unless_dead_lettered = true;
+    bool give_up = false;
+    if (count >= max_missing_route_count) give_up = co_await restart_ttl(engine_.store, due.id);
+    if (!give_up) command.after = delay_without_route;
     // Instances on schema version 4 parse the count from this text, so it must not be reworded.
     command.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, count);
     process_.log.warn_throttled("delivery on route " + due.route,

@@ -79,7 +79,7 @@ const std::vector<PolicyRow> policy_rows{
      {{"", "{/accepted_status} as soon as the request is stored. It is then delivered asynchronously, with retries."}},
      "/delivery=async"},
     {"Response to a retry",
-     {{"", "{/accepted_status} again, regardless of the delivery status. A retry does not cause a second delivery."}},
+     {{"", "{/accepted_status} again. A retry restarts delivery only if delivery has failed and stopped."}},
      "/delivery=async"},
     {"Concurrent requests",
      {{"", "While the original request is in progress, a duplicate "},

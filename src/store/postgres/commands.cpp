@@ -120,11 +120,9 @@ class PgCommand {
         auto lock_query = make_query(sql().get_entity_lock, {command.entity});
         const auto lock = co_await database_.execute(std::move(lock_query));
         if (!lock) co_return lock.error();
-        std::string holder;
-        if (PQntuples(lock->rows.get()) > 0) {
-            if (blob(*lock, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
-            holder = blob(*lock, 0, 1);
-        }
+        const bool exists = PQntuples(lock->rows.get()) > 0;
+        const auto holder = exists ? blob(*lock, 0, 1) : std::string();
+        const std::int64_t expires_ms = exists ? read_pg_ms(lock->rows, 0, 2) : 0;
         const std::string own_id(command.id.begin(), command.id.end());
         if (!holder.empty() && holder != own_id) {
             auto query = make_query(sql().is_running, {PgValue::blob(holder)});
@@ -132,8 +130,9 @@ class PgCommand {
             if (!running) co_return running.error();
             if (read_pg_bool(running->rows, 0, 0)) co_return CommandResult(LockEntity::Status::busy);
         }
+        if (exists && blob(*lock, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
         auto query = make_query(sql().lock_entity, {command.entity, PgValue::blob(command.sequence), command.id,
-                                                    PgValue::blob(holder), command.retention});
+                                                    PgValue::blob(holder), command.retention, expires_ms});
         const auto reply = co_await database_.execute(std::move(query));
         if (!reply) co_return reply.error();
         const bool is_acquired = PQntuples(reply->rows.get()) > 0;
@@ -141,9 +140,9 @@ class PgCommand {
     }
 
     Task<StoreResult<CommandResult>> run(const AdvanceSequence& command) {
-        auto query =
-            make_query(sql().advance_sequence, {command.entity, PgValue::blob(command.sequence), command.retention});
-        return fetch(std::move(query), applied_if_any_row);
+        auto query = make_query(sql().advance_sequence, {command.entity, PgValue::blob(command.sequence),
+                                                         command.retention, PgValue::blob(command.replaces)});
+        return fetch(std::move(query), [](const PgReply& reply) { return blob(reply, 0, 0); });
     }
 
     Task<StoreResult<CommandResult>> run(const PutCheckpoint& command) {

@@ -124,9 +124,11 @@ constexpr std::string_view lock_entity_sql =
     " SET holder = excluded.holder, sequence = CASE WHEN expires_at > ?4 THEN sequence ELSE x'' END,"
     " expires_at = max(expires_at, excluded.expires_at)";
 
+constexpr std::string_view get_sequence_sql = "SELECT sequence FROM turns WHERE entity = ?1 AND expires_at > ?2";
+
 constexpr std::string_view advance_sequence_sql =
     "INSERT INTO turns (entity, sequence, holder, expires_at) VALUES (?1, ?2, x'', ?3) ON CONFLICT (entity) DO UPDATE"
-    " SET sequence = max(sequence, excluded.sequence), expires_at = max(expires_at, excluded.expires_at)";
+    " SET sequence = excluded.sequence, expires_at = max(expires_at, excluded.expires_at)";
 
 std::string purge_entity_locks_sql() {
     return join(
@@ -211,8 +213,8 @@ StoreResult<CommandResult> SqliteCommands::run(const ListDeadLetters& command, s
 StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
     using LockStatus = LockEntity::Status;
     const auto read = [](const SqliteStatement& row) {
-        if (row.integer(0) != 0) return LockStatus::superseded;
-        return row.integer(1) != 0 ? LockStatus::busy : LockStatus::acquired;
+        if (row.integer(1) != 0) return LockStatus::busy;
+        return row.integer(0) != 0 ? LockStatus::superseded : LockStatus::acquired;
     };
     const auto state =
         db_->query_one(sql_.get_entity_lock, read, now_ms, command.entity, Blob{command.sequence}, command.id);
@@ -225,8 +227,15 @@ StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::i
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {
-    return applied_if_changed(db_->execute(sql_.advance_sequence, command.entity, Blob{command.sequence},
-                                           now_ms + command.retention.count()));
+    const auto read = [](const SqliteStatement& row) { return std::string(row.bytes(0)); };
+    const auto found = db_->query_one(sql_.get_sequence, read, command.entity, now_ms);
+    if (!found) return found.error();
+    const auto previous = found->value_or("");
+    const auto next = previous == command.replaces ? command.sequence : std::max(previous, command.sequence);
+    const auto written =
+        db_->execute(sql_.advance_sequence, command.entity, Blob{next}, now_ms + command.retention.count());
+    if (!written) return written.error();
+    return CommandResult(previous);
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const PutCheckpoint& command, std::int64_t) {
@@ -262,6 +271,7 @@ StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConn
         {&statements.list_dead_letters, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
         {&statements.get_entity_lock, get_entity_lock_sql()},
         {&statements.lock_entity, lock_entity_sql},
+        {&statements.get_sequence, get_sequence_sql},
         {&statements.advance_sequence, advance_sequence_sql},
         {&statements.purge_entity_locks, purge_entity_locks_sql()},
         {&statements.put_checkpoint, put_checkpoint_sql},

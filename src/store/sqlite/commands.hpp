@@ -25,6 +25,7 @@ struct SqliteCommandStatements {
     SqliteStatement list_dead_letters;
     SqliteStatement get_entity_lock;  ///< selects whether the message is superseded and whether the lock is busy
     SqliteStatement lock_entity;
+    SqliteStatement get_sequence;
     SqliteStatement advance_sequence;
     SqliteStatement purge_entity_locks;  ///< deletes a limited number of expired locks that are not held
     SqliteStatement put_checkpoint;

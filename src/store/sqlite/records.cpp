@@ -32,19 +32,20 @@ OperationResult SqliteRecords::run(const Claim& operation, std::int64_t now_ms) 
     }
     if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
     const auto row = begin_attempt(previous, decision, operation, std::move(fingerprint), now_ms);
-    if (operation.request && row.attempt == 1) {
+    if (operation.request && (row.attempt == 1 || operation.request->acknowledged)) {
         // Store the request first, so that the record is unchanged if the request is rejected as too large.
-        if (const auto stored = store_request(operation, row.created_ms); !stored) return stored.error();
+        if (const auto stored = store_request(operation, row); !stored) return stored.error();
     }
     if (const auto stored = store_attempt(operation.id, row, *found); !stored) return stored.error();
     return ClaimOutcome(make_claimed(decision, row));
 }
 
-StoreResult<std::size_t> SqliteRecords::store_request(const Claim& operation, std::int64_t created_ms) {
+StoreResult<std::size_t> SqliteRecords::store_request(const Claim& operation, const StoredRecord& row) {
     const auto& request = *operation.request;
     auto stored = db_->execute(sql_.insert_contents, operation.id, Blob{request.head}, Blob{request.body});
     if (!stored) return stored;
-    return db_->execute(sql_.insert_request, operation.id, created_ms, created_ms + request.after.count(),
+    auto& statement = row.attempt == 1 ? sql_.insert_request : sql_.upsert_request;
+    return db_->execute(statement, operation.id, row.created_ms, row.created_ms + request.after.count(),
                         Blob{request.entity}, Blob{request.sequence}, request.acknowledged);
 }
 

@@ -51,7 +51,7 @@ class SqliteRecords {
     OperationResult fenced_write(const OwnerOperation& operation, Write write);
 
     // These functions return the result of their last statement.
-    StoreResult<std::size_t> store_request(const Claim& operation, std::int64_t created_ms);
+    StoreResult<std::size_t> store_request(const Claim& operation, const StoredRecord& row);
     /// Inserts `row`, or replaces `previous` and deletes the chunks of its earlier attempts.
     StoreResult<std::size_t> store_attempt(const RecordId& id, const StoredRecord& row,
                                            const std::optional<SqliteRow>& previous);

@@ -26,6 +26,11 @@ constexpr std::string_view insert_request_sql =
     "INSERT OR REPLACE INTO requests (id, created_at, due_at, entity, sequence, acknowledged)"
     " VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
 
+/// Like insert_request_sql, but an existing request keeps its delivery status.
+constexpr std::string_view upsert_request_sql =
+    "INSERT INTO requests (id, created_at, due_at, entity, sequence, acknowledged) VALUES (?1, ?2, ?3, ?4, ?5, ?6)"
+    " ON CONFLICT (id) DO UPDATE SET entity = ?4, sequence = ?5, acknowledged = ?6";
+
 constexpr std::string_view insert_contents_sql =
     "INSERT OR REPLACE INTO request_contents (id, head, body) VALUES (?1, ?2, ?3)";
 
@@ -99,6 +104,7 @@ StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connec
         {&statements.insert, insert_sql},
         {&statements.replace, replace_sql},
         {&statements.insert_request, insert_request_sql},
+        {&statements.upsert_request, upsert_request_sql},
         {&statements.insert_contents, insert_contents_sql},
         {&statements.find_pending_request, find_pending_request_sql},
         {&statements.complete, complete_sql},

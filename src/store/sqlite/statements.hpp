@@ -12,8 +12,9 @@ struct SqliteStatements {
     SqliteStatement find;      ///< selects a record by ID
     SqliteStatement response;  ///< selects the response head and body by rowid
     SqliteStatement insert;
-    SqliteStatement replace;               ///< has the same parameters as `insert`, but a rowid instead of the ID
-    SqliteStatement insert_request;        ///< inserts the delivery status of a stored request
+    SqliteStatement replace;         ///< has the same parameters as `insert`, but a rowid instead of the ID
+    SqliteStatement insert_request;  ///< inserts the delivery status of a stored request
+    SqliteStatement upsert_request;
     SqliteStatement insert_contents;       ///< inserts the head and body of a stored request
     SqliteStatement find_pending_request;  ///< returns a row if the stored request exists and is not a dead letter
     SqliteStatement complete;

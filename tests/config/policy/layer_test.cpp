@@ -181,6 +181,14 @@ TEST_CASE("delivery: async enables background retries by default and reports the
     CHECK(policy_value(config.routes[0], "completer").origin == "default");
     CHECK(policy_value(config.routes[0], "accepted").value == "{status: 202}");
 
+    const auto attempts = [](const std::string& completer) {
+        const auto loaded =
+            load_valid(with_policy("{ scope: [route], delivery: async, completer: " + completer + " }"));
+        return loaded.routes[0].policy->completer->attempts;
+    };
+    CHECK(attempts("{ backoff: 1s..1m }") == 200);
+    CHECK(attempts("{ attempts: 5 }") == 5);
+
     const auto custom =
         load_valid(with_policy("{ preset: webhook, scope: [route], delivery: async, "
                                "accepted: { status: 200, body: '{}' }, "

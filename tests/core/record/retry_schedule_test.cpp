@@ -60,6 +60,22 @@ TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
+TEST_CASE("a resent dead letter is delivered unless that could be a forbidden duplicate", "[R57][R62]") {
+    const auto retry = async_policy(UnknownOutcome::retry);
+    const auto hold = async_policy(UnknownOutcome::hold);
+    for (const auto& policy : {retry, hold}) {
+        CHECK(decide_resend(policy, State::unknown, StoredCopy::not_executed) == ResendAction::deliver);
+        CHECK(decide_resend(policy, State::unknown, StoredCopy::queued) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, State::completed, StoredCopy::none) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, State::in_flight, StoredCopy::maybe_executed) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, State::in_flight, StoredCopy::none) == ResendAction::reject);
+    }
+    CHECK(decide_resend(retry, State::unknown, StoredCopy::maybe_executed) == ResendAction::deliver);
+    CHECK(decide_resend(retry, State::unknown, StoredCopy::none) == ResendAction::deliver);
+    CHECK(decide_resend(hold, State::unknown, StoredCopy::maybe_executed) == ResendAction::hold);
+    CHECK(decide_resend(hold, State::unknown, StoredCopy::none) == ResendAction::reject);
+}
+
 TEST_CASE("asynchronous delivery completes only on success and never releases the key") {
     CHECK(classify_status(200) == Disposition::complete);
     CHECK(classify_status(204) == Disposition::complete);

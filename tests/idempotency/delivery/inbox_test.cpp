@@ -169,8 +169,25 @@ TEST_CASE("a message becomes a dead letter after a permanent failure or the last
     proxy.wait_for_metric(undelivered(1));
     const auto attempts = upstream.received().size();
     proxy.store().advance(std::chrono::hours(1));
+    CHECK(attempts == (status == 503 ? 2U : 1U));
+    CHECK(status_code(proxy.send(pay("k")).head) == 202);  // A resend restarts the retry schedule.
+    proxy.wait_for_metric(status == 503 ? rescheduled(2) : undelivered(2));
+    CHECK(upstream.received().size() == attempts + 1);
+}
+
+TEST_CASE("a store failure at any step of a resend does not lose the message", "[R57][R72]") {
+    const auto step = GENERATE(as<std::string>{}, "claim", "find_request", "reschedule");
+    const auto when = GENERATE(When::before_applying, When::after_applying);
+    Receiver upstream({400, 200});
+    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, GENERATE(UnknownOutcome::retry, UnknownOutcome::hold)));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
-    CHECK(upstream.received().size() == attempts);
+    proxy.wait_for_metric(undelivered(1));
+    proxy.store().fail_next(make_store_error(when), when, step);
+    CHECK(status_code(proxy.send(pay("k")).head) == 503);
+    CHECK(status_code(proxy.send(pay("k")).head) == 202);
+    proxy.store().advance(seconds(60));
+    proxy.wait_for_metric(delivered(1));
+    CHECK(upstream.received().size() == 2);
 }
 
 TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been processed", "[R62]") {
@@ -226,6 +243,7 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Gate arrived;
     Gate resume;
+    std::atomic<int> resends = 0;
     ScriptedPeer upstream({[&](RawSocket& proxy) {
                                proxy.read_message();
                                arrived.open();
@@ -233,8 +251,13 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
                                proxy.send("HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
                                proxy.wait_end();
                            },
-                           [](RawSocket& proxy) {
-                               proxy.read_message();
+                           [&](RawSocket& proxy) {
+                               try {
+                                   proxy.read_message();
+                               } catch (const test::PeerFailure&) {
+                                   return;  // The proxy abandoned the attempt after a store failure.
+                               }
+                               ++resends;
                                proxy.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
                                proxy.wait_end();
                            }});
@@ -251,7 +274,7 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
         proxy.store().advance(seconds(1));
         std::this_thread::yield();
     }
-    CHECK(upstream.connections() == 2);
+    CHECK(resends == 1);
 }
 
 TEST_CASE("a message stays queued if its store write is unconfirmed, since a duplicate may have been acknowledged",
@@ -292,6 +315,7 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     store::Claim claim;
     claim.id.fill(1);
     claim.route = "gone";
+    claim.ttl = seconds(120);  // The dead letter must be retained although the message is older than this.
     claim.request = std::move(request);
     store::Batch batch;
     batch.emplace_back(std::move(claim));
@@ -310,6 +334,8 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     }
     proxy.wait_for_metric(metric_line("undelivered", 1));
     CHECK(upstream.received().empty());
+    const auto listed = test::run(io, backend->run(store::ListDeadLetters()));
+    CHECK(std::get<std::vector<store::DeliveryStatus>>(*listed).size() == 1);
 }
 
 TEST_CASE("a message that is too large to store gets 413", "[R131]") {

@@ -53,7 +53,6 @@ ProxyUnderTest::Adjust serial_delivery(const std::function<void(core::Policy&)>&
         policy.delivery = core::Delivery::async;
         policy.unknown_outcome = core::UnknownOutcome::retry;
         policy.completer.emplace();
-        policy.completer->after = std::chrono::hours(1);
         config.upstreams[0].max_connections = 2;
         adjust(policy);
     };
@@ -112,10 +111,9 @@ TEST_CASE("a proxy instance that no longer owns a message's key does not cause a
     CHECK(status_code(proxy.send(pay("lost")).head) == 202);  // Queued behind the first message.
     proxy.store().advance(seconds(61));
     attempt_from_other_instance(proxy, existing_ids);
-    const auto reschedules = proxy.store().call_count("reschedule");
     upstream.resume.open();
     proxy.wait_for_metric(deliveries("delivered", 1));
-    wait_for_calls(proxy, "reschedule", reschedules + 2);
+    proxy.wait_for_metric(deliveries("rescheduled", 1));
     proxy.store().advance(std::chrono::hours(2));
     wait_for_calls(proxy, "dequeue_due", proxy.store().call_count("dequeue_due") + 3);
     CHECK(upstream.messages == 1);

@@ -29,8 +29,8 @@ class Message {
     LockStatus lock_entity(const store::RecordId& target = entity) {
         return client_.execute(LockEntity{target, sequence_, claim.id, 24h});
     }
-    void advance_sequence(store::milliseconds retention = 24h) {
-        CHECK(client_.execute(AdvanceSequence{entity, sequence_, retention}) == WriteResult::applied);
+    std::string advance_sequence(store::milliseconds retention = 24h) {
+        return client_.execute(AdvanceSequence{entity, sequence_, retention});
     }
     void complete() {
         REQUIRE(write_status(client_.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
@@ -89,9 +89,11 @@ TEST_CASE("a message older than the last delivered one is superseded") {
     const bool is_completed = GENERATE(true, false);
     if (is_completed) delivered.complete();
 
-    CHECK(Message(client, 2, "14").lock_entity() == LockStatus::superseded);
-    CHECK(Message(client, 3, "").lock_entity() == LockStatus::superseded);
-    CHECK(Message(client, 4, "100").lock_entity() == LockStatus::superseded);  // compared as bytes, not numbers
+    // Until the holder has finished, it can still restore the previous sequence value.
+    const auto older = is_completed ? LockStatus::superseded : LockStatus::busy;
+    CHECK(Message(client, 2, "14").lock_entity() == older);
+    CHECK(Message(client, 3, "").lock_entity() == older);
+    CHECK(Message(client, 4, "100").lock_entity() == older);  // compared as bytes, not numbers
     CHECK(Message(client, 5, "15").lock_entity() == (is_completed ? LockStatus::acquired : LockStatus::busy));
     CHECK(Message(client, 6, "14").lock_entity(make_id(1'000'001)) == LockStatus::acquired);
 }
@@ -147,6 +149,26 @@ TEST_CASE("the last delivered sequence value of an entity expires after its rete
     sut->advance(2h);
     if (GENERATE(true, false)) reap_all(client);
     CHECK(Message(client, 3, "1").lock_entity() == LockStatus::acquired);
+}
+
+TEST_CASE("an expired sequence value is replaced by a lower one", "[R107]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    Message(client, 1, "9").advance_sequence();
+    sut->advance(25h);
+    CHECK(Message(client, 2, "1").advance_sequence().empty());
+    CHECK(Message(client, 3, "2").lock_entity() == LockStatus::acquired);
+}
+
+TEST_CASE("a sequence value is restored only if it has not changed since it was advanced") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    CHECK(client.execute(AdvanceSequence{entity, "1"}).empty());
+    CHECK(client.execute(AdvanceSequence{entity, "5"}) == "1");
+    CHECK(client.execute(AdvanceSequence{entity, "1", 24h, "4"}) == "5");
+    CHECK(client.execute(AdvanceSequence{entity, "1", 24h, "5"}) == "5");
+    CHECK(client.execute(AdvanceSequence{entity, "", 24h, "1"}) == "1");
+    CHECK(Message(client, 1, "0").lock_entity() == LockStatus::acquired);
 }
 
 TEST_CASE("exactly one of many concurrent messages acquires the entity lock", "[R56]") {

@@ -107,6 +107,27 @@ TEST_CASE("a takeover preserves the stored request of the first attempt", "[R63]
     CHECK(dequeued[0].created_ms == claimed.created_ms);
 }
 
+TEST_CASE("a takeover stores an acknowledged request but does not revive a dead letter", "[R57][R62]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const bool had_request = GENERATE(true, false);
+    auto first = make_claim(make_id(1));
+    if (had_request) first = with_request(first, "original");
+    require_claimed(client.claim(first));
+    REQUIRE(write_status(client.mark_unknown(make_token(first), "reset")) == WriteResult::applied);
+    if (had_request) dead_letter(client, make_id(1));
+
+    auto resent = with_request(make_claim(make_id(1)), "resent");
+    auto copy = std::make_shared<store::StoredRequest>(*resent.request);
+    copy->acknowledged = true;
+    resent.request = copy;
+    resent.take_over_unknown = true;
+    REQUIRE(require_claimed(client.claim(resent)).attempt == 2);
+    CHECK(client.execute(FindRequest{make_id(1)}).value().dead_lettered == had_request);
+    client.execute(Reschedule{make_id(1), 0, 0ms, "redeliver"});
+    CHECK(client.execute(all_due).at(0).request.body == "resent");
+}
+
 TEST_CASE("reusing an expired key replaces its stored request and delivery status", "[R106]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());

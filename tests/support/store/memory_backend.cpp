@@ -218,6 +218,11 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
     if (operation.request && next.record.attempt == 1) {
         next.delivery = Delivery{operation.request, now_ms_ + operation.request->after.count(), 0, false, {}};
         next.record.awaits_delivery = operation.request->acknowledged;
+    } else if (operation.request && operation.request->acknowledged) {
+        if (!next.delivery)
+            next.delivery = Delivery{nullptr, next.record.created_ms + operation.request->after.count(), 0, false, {}};
+        next.delivery->request = operation.request;
+        next.record.awaits_delivery = !next.delivery->dead_lettered;
     }
     const auto claimed = store::make_claimed(decision, next.record);
     std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });

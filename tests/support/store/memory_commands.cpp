@@ -139,8 +139,8 @@ bool MemoryDatabase::is_running(const store::RecordId& id) {
 CommandResult MemoryDatabase::run(const store::LockEntity& command) {
     auto& lock = entity_locks_[command.entity];
     if (lock.expires_ms <= now_ms_) lock.sequence.clear();
-    if (lock.sequence > command.sequence) return store::LockEntity::Status::superseded;
     if (lock.holder != command.id && is_running(lock.holder)) return store::LockEntity::Status::busy;
+    if (lock.sequence > command.sequence) return store::LockEntity::Status::superseded;
     lock.holder = command.id;
     lock.expires_ms = std::max(lock.expires_ms, now_ms_ + command.retention.count());
     return store::LockEntity::Status::acquired;
@@ -148,9 +148,10 @@ CommandResult MemoryDatabase::run(const store::LockEntity& command) {
 
 CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
     auto& lock = entity_locks_[command.entity];
-    lock.sequence = std::max(lock.sequence, command.sequence);
+    const auto previous = lock.expires_ms > now_ms_ ? lock.sequence : std::string();
+    lock.sequence = previous == command.replaces ? command.sequence : std::max(previous, command.sequence);
     lock.expires_ms = std::max(lock.expires_ms, now_ms_ + command.retention.count());
-    return WriteResult::applied;
+    return previous;
 }
 
 std::size_t MemoryDatabase::purge_entity_locks(std::size_t limit) {

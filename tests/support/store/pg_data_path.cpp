@@ -109,8 +109,8 @@ void add_command_statements(std::vector<DataPathStatement>& list, const store::P
     list.push_back({"list_dead_letters", store::make_query(list_dead_letters, {id, number})});
     list.push_back({"get_entity_lock", store::make_query(get_entity_lock, {id})});
     list.push_back({"is_running", store::make_query(is_running, {id})});
-    list.push_back({"lock_entity", store::make_query(lock_entity, {id, id, id, id, number})});
-    list.push_back({"advance_sequence", store::make_query(advance_sequence, {id, id, number})});
+    list.push_back({"lock_entity", store::make_query(lock_entity, {id, id, id, id, number, number})});
+    list.push_back({"advance_sequence", store::make_query(advance_sequence, {id, id, number, id})});
     list.push_back(
         {"put_checkpoint", store::make_query(put_checkpoint, {id, store::OwnerToken{}, number, text, text})});
     list.push_back({"get_checkpoint", store::make_query(get_checkpoint, {id, number})});

@@ -28,18 +28,25 @@ std::string request_rows() {
                        {"acknowledged", "$16::int2[]"}});
 }
 
-/// Extends a claim statement to also store the request of each first attempt. A takeover keeps the existing request.
+/// Extends a claim statement to also store requests, as described at Claim::request.
 /// `statement` must return the columns in claim_column.
 std::string with_requests(const PgSql& sql, const std::string& ctes, const std::string& statement) {
+    // The delivery status is reset only if the existing request belongs to an earlier use of the key.
+    std::string status;
+    for (const char* column : {"due_at", "tries", "given_up", "reason", "maybe_executed", "missing_route_count"}) {
+        status.append(", ").append(column).append(" = CASE q.created_at WHEN excluded.created_at THEN q.");
+        status.append(column).append(" ELSE excluded.").append(column).append(" END");
+    }
     return ctes + ", claimed AS (" + statement + "), stored_requests AS (INSERT INTO " + sql.table("requests") +
            " AS q (id, created_at, due_at, entity, sequence, head, body, acknowledged)"
            " SELECT o.id, o.created_at, o.created_at + " +
            interval_from_ms("n.after_ms") +
            ", n.entity, n.sequence, n.head, n.body, n.acknowledged = 1 FROM claimed o JOIN " + request_rows() +
-           " ON n.id = o.id WHERE o.attempt = 1 ORDER BY o.id ON CONFLICT (id) DO UPDATE SET"
-           " created_at = excluded.created_at, due_at = excluded.due_at, tries = 0, given_up = false, reason = '',"
+           " ON n.id = o.id WHERE o.attempt = 1 OR n.acknowledged = 1 ORDER BY o.id ON CONFLICT (id) DO UPDATE SET"
+           " created_at = excluded.created_at,"
            " entity = excluded.entity, sequence = excluded.sequence, head = excluded.head, body = excluded.body,"
-           " acknowledged = excluded.acknowledged, maybe_executed = false, missing_route_count = 0"
+           " acknowledged = excluded.acknowledged" +
+           status +
            " RETURNING q.id)"
            " SELECT id, attempt, created_at FROM claimed";
 }

@@ -87,7 +87,7 @@ std::string list_dead_letters_sql(const PgSql& sql) {
 }
 
 std::string get_entity_lock_sql(const PgSql& sql) {
-    return "SELECT " + effective_sequence(sql.now()) + ", t.holder FROM " + sql.table("turns") +
+    return "SELECT " + effective_sequence(sql.now()) + ", t.holder, t.expires_at FROM " + sql.table("turns") +
            " t WHERE t.entity = $1::bytea";
 }
 
@@ -96,14 +96,16 @@ std::string is_running_sql(const PgSql& sql) {
 }
 
 std::string lock_entity_sql(const PgSql& sql) {
-    // $4 is the lock holder that the caller read earlier. If another record has acquired the lock since then, the
-    // update has no effect.
+    // $4 and $6 are the holder and the expiry time that the caller read earlier. Every acquisition increases the expiry
+    // time, so the update has no effect if the lock was acquired since then, even by a new attempt of the same holder.
     const auto sequence = effective_sequence(clock_now);
     return sql.write_clock() + " INSERT INTO " + sql.table("turns") +
            " AS t (entity, sequence, holder, expires_at) SELECT $1::bytea, ''::bytea, $3::bytea, c.now + " +
            interval_from_ms("$5::int8") +
            " FROM clock c ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, sequence = " + sequence +
-           ", expires_at = greatest(t.expires_at, excluded.expires_at) WHERE " + sequence +
+           ", expires_at = greatest((t.expires_at AT TIME ZONE 'UTC' + interval '1 millisecond') AT TIME ZONE 'UTC',"
+           " excluded.expires_at) WHERE t.expires_at = (SELECT " +
+           timestamp_from_ms("$6::int8") + ") AND " + sequence +
            " <= $2::bytea AND t.holder IN ($3::bytea, $4::bytea) RETURNING t.entity";
 }
 
@@ -111,14 +113,18 @@ std::string advance_sequence_sql(const PgSql& sql) {
     // The statement also deletes a few expired entity locks that are not held.
     const std::string now = clock_now;
     const auto locks_table = sql.table("turns");
-    return sql.write_clock() + ", old AS (DELETE FROM " + locks_table + " WHERE entity IN (SELECT t.entity FROM " +
-           locks_table + " t WHERE t.expires_at <= " + now + " AND t.entity <> $1::bytea AND NOT " +
-           has_valid_lease(sql, "t.holder", now) + " ORDER BY t.expires_at LIMIT 64) RETURNING entity) INSERT INTO " +
-           locks_table +
+    const auto sequence = effective_sequence(now);
+    return sql.write_clock() + ", previous AS MATERIALIZED (SELECT " + sequence + " AS sequence FROM " + locks_table +
+           " t WHERE t.entity = $1::bytea), old AS (DELETE FROM " + locks_table +
+           " WHERE entity IN (SELECT t.entity FROM " + locks_table + " t WHERE t.expires_at <= " + now +
+           " AND t.entity <> $1::bytea AND NOT " + has_valid_lease(sql, "t.holder", now) +
+           " ORDER BY t.expires_at LIMIT 64) RETURNING entity) INSERT INTO " + locks_table +
            " AS t (entity, sequence, holder, expires_at) SELECT $1::bytea, $2::bytea, ''::bytea, c.now + " +
            interval_from_ms("$3::int8") +
-           " FROM clock c ON CONFLICT (entity) DO UPDATE SET sequence = greatest(t.sequence, excluded.sequence),"
-           " expires_at = greatest(t.expires_at, excluded.expires_at) RETURNING t.entity";
+           " FROM clock c ON CONFLICT (entity) DO UPDATE SET sequence = greatest(nullif(" + sequence +
+           ", $4::bytea), excluded.sequence),"
+           " expires_at = greatest(t.expires_at, excluded.expires_at)"
+           " RETURNING coalesce((SELECT sequence FROM previous), ''::bytea)";
 }
 
 std::string put_checkpoint_sql(const PgSql& sql) {

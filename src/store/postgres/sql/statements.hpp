@@ -39,7 +39,7 @@ struct PgCommandStatements {
     std::string drop_request;
     std::string find_request;       ///< returns request_column
     std::string list_dead_letters;  ///< returns request_column
-    std::string get_entity_lock;    ///< returns the sequence and the holder
+    std::string get_entity_lock;    ///< returns the sequence, the holder and the expiry time
     std::string is_running;         ///< returns a boolean
     std::string lock_entity;
     std::string advance_sequence;

@@ -1,0 +1,139 @@
+"""Tests that resends, crashes and failed deliveries neither lose, repeat nor reorder acknowledged messages."""
+
+import json
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from harness.cases import OnPostgres, SystemCase, on_both_stores
+from harness.http import response_bytes
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+RETRY = {"delivery": "async", "unknown_outcome": "retry"}
+HOLD = {"delivery": "async", "unknown_outcome": "hold"}
+ORDER = {"order": {"entity": "json:/id", "sequence": "json:/version"}}
+
+
+def versions(upstream):
+    return [json.loads(request.body)["version"] for request in upstream.requests]
+
+
+class DeliveryCase(SystemCase):
+    def send(self, proxy, version, **options):
+        body = b'{"id":1,"version":%d}' % version
+        self.assertEqual(proxy.post(f"v{version}", body, **options).status, 202)
+
+    def assert_deliveries(self, proxy, result, count=1):
+        self.assert_metric(proxy, count, "oncegate_deliveries_total", route="pay", result=result)
+
+
+@on_both_stores
+class Recovery(DeliveryCase):
+    def test_resent_dead_letter_is_delivered_with_its_new_headers(self):
+        """[R57] The new copy is also used for later attempts, because the first signature may have expired."""
+        for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503))):
+            upstream, proxy = self.setup_pair(failure, policy={**policy, "completer": {"attempts": 1}})
+            for count, signature in enumerate(("old", "new"), 1):
+                self.send(proxy, 1, fields=[("X-Signature", signature)])
+                self.assert_deliveries(proxy, "undelivered", count)
+            upstream.respond_with(response_bytes(200))
+            proxy.keys("redeliver", "--all", "--reason", "receiver restored")
+            self.assert_deliveries(proxy, "delivered")
+            self.assertEqual([request.get("X-Signature") for request in upstream.requests], ["old", "new", "new"])
+
+    def test_key_from_a_synchronous_route_is_acknowledged_only_if_it_is_queued(self):
+        """[R57][R62] A record that predates `delivery: async` has no stored request."""
+        gate = Gate()
+        upstream, proxy = self.setup_pair()
+        upstream.respond_once(gate, CLOSE)
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(proxy.post, "k", b"{}")
+            upstream.wait_for(1)
+            proxy.reload(self.config(upstream, HOLD))
+            duplicate = proxy.post("k", b"{}")
+            gate.set()
+            self.assertEqual((first.result().status, duplicate.status), (502, 409))
+        self.assert_problem(proxy.post("k", b"{}"), "outcome-unknown")
+        proxy.reload(self.config(upstream, RETRY))
+        self.assertEqual(proxy.post("k", b"{}").status, 202)
+        self.assert_deliveries(proxy, "delivered")
+
+    def test_delivery_resumes_after_one_lease(self):
+        """[R66] The proxy is killed during the first attempt, and again during a dequeued attempt."""
+        upstream, proxy = self.setup_pair(Gate(), policy={**RETRY, **ORDER, "lease": "1s"})
+        self.send(proxy, 1)
+        upstream.wait_for(1)
+        for attempt in (2, 3):
+            proxy.kill()
+            proxy.restart()
+            wait_until(lambda: upstream.hits() >= attempt, "the message is sent again", 10)
+
+    def test_older_message_is_dropped_only_if_a_newer_one_may_have_run(self):
+        upstream, proxy = self.setup_pair(policy={**HOLD, **ORDER})
+        upstream.respond_once(response_bytes(400))
+        self.send(proxy, 2)
+        self.assert_deliveries(proxy, "undelivered")
+        self.send(proxy, 1)
+        self.assert_deliveries(proxy, "delivered")
+        upstream.respond_once(CLOSE)
+        self.send(proxy, 4)
+        self.assert_deliveries(proxy, "undelivered", 2)
+        self.send(proxy, 3)
+        self.send(proxy, 2)
+        self.assert_deliveries(proxy, "superseded", 2)
+        self.assertEqual(versions(upstream), [2, 1, 4])
+
+    def test_retries_for_one_entity_do_not_block_each_other(self):
+        """The retries are dequeued together, and the last of them still holds the entity lock."""
+        policy = {**RETRY, **ORDER, "completer": {"backoff": "1ms..1ms"}}
+        upstream, proxy = self.setup_pair(response_bytes(503), policy=policy, server={"threads": 1})
+        for version in range(1, 5):
+            self.send(proxy, version)
+        upstream.wait_for(4)
+        upstream.respond_with(response_bytes(200))
+        wait_until(lambda: sum(proxy.metric("oncegate_deliveries_total", route="pay", result=result)
+                               for result in ("delivered", "superseded")) == 4, "the queue is empty")
+        self.assertEqual(versions(upstream)[-1], 4)
+
+
+class TwoInstances(OnPostgres, DeliveryCase):
+    def test_older_message_does_not_follow_a_delivery_interrupted_by_a_crash(self):
+        upstream = self.upstream(Gate())
+        config = self.config(upstream, {**HOLD, **ORDER, "lease": "1s"})
+        crashed, survivor = self.proxy(config), self.proxy(config)
+        self.send(crashed, 2)
+        upstream.wait_for(1)
+        self.send(survivor, 1)
+        crashed.kill()
+        self.assert_deliveries(survivor, "superseded")
+        self.assertEqual(versions(upstream), [2])
+
+    def test_concurrent_resends_cause_one_attempt(self):
+        """[R62] Once that attempt may have been executed, further resends only cause a warning."""
+        upstream = self.upstream(CLOSE)
+        upstream.respond_once(response_bytes(400))
+        proxies = [self.proxy(self.config(upstream, HOLD)) for _ in range(2)]
+        self.send(proxies[0], 1)
+        self.assert_deliveries(proxies[0], "undelivered")
+
+        def resend_until_held():
+            with ThreadPoolExecutor(20) as pool:
+                list(pool.map(lambda proxy: self.send(proxy, 1), proxies * 10))
+            return "remains a dead letter" in proxies[0].stderr_text()
+
+        wait_until(resend_until_held, "the proxy warns about the dead letter")
+        self.assertEqual(upstream.hits(), 2)
+
+
+class NumericIds(SystemCase):
+    def test_numeric_ids_are_deduplicated_exactly(self):
+        """[R8] The two large IDs are equal as floating-point numbers."""
+        upstream, proxy = self.setup_pair(policy={"preset": "webhook", "key": {"from": "json:/update_id"}})
+        for number in (7001, 2**64, 2**64 + 1) * 2:
+            self.assertLess(proxy.post(None, b'{"update_id":%d}' % number).status, 300)
+        self.assertEqual(upstream.hits(), 3)
+        self.assert_problem(proxy.post(None, b'{"update_id":[7001]}'), "key-invalid")
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
