@@ -18,6 +18,18 @@ struct Semaphore::Waiter {
     std::list<Waiter*>::iterator position;
 };
 
+Semaphore::Preemption::Preemption(Semaphore& semaphore)
+    : signal(semaphore.executor_),
+      semaphore_(semaphore),
+      position_(semaphore.preemptible_.insert(semaphore.preemptible_.end(), this)) {
+    semaphore_.preempt();
+}
+
+Semaphore::Preemption::~Preemption() {
+    semaphore_.preemptible_.erase(position_);
+    semaphore_.preempt();  // This holder may have received a signal after it had already released its permit.
+}
+
 Semaphore::Semaphore(Executor executor, std::size_t capacity)
     : executor_(std::move(executor)), capacity_(std::max<std::size_t>(capacity, 1)) {}
 
@@ -31,8 +43,14 @@ Task<Semaphore::Permit> Semaphore::acquire(std::chrono::milliseconds timeout, Ev
     constexpr std::size_t max_waiters = 4096;
     if (in_use_ < capacity_ || queue_.size() >= max_waiters) co_return try_acquire();
     Waiter waiter(*this);
+    preempt();
     auto permit = co_await waiter.permit.get_within(timeout, interrupt);
     co_return std::move(permit).value_or(nullptr);
+}
+
+void Semaphore::preempt() {
+    std::for_each_n(preemptible_.begin(), std::min(preemptible_.size(), queue_.size()),
+                    [](Preemption* holder) { holder->signal.set(true); });
 }
 
 void Semaphore::release() {

@@ -19,6 +19,22 @@ class Semaphore {
     /// Holds one unit of the capacity until it is destroyed. A null permit means that the acquisition failed.
     using Permit = std::unique_ptr<Semaphore, Release>;
 
+    /// Registers a permit holder that gives up its permit on request. For each caller that waits in acquire(), the
+    /// semaphore sets the `signal` of one registration, oldest first. The semaphore must outlive the registration.
+    class Preemption {
+     public:
+        explicit Preemption(Semaphore& semaphore);
+        ~Preemption();
+        Preemption(const Preemption&) = delete;
+        Preemption& operator=(const Preemption&) = delete;
+
+        OneShot<bool> signal;
+
+     private:
+        Semaphore& semaphore_;
+        std::list<Preemption*>::iterator position_;
+    };
+
     /// Creates a semaphore with `capacity` permits. A capacity of zero is treated as one.
     Semaphore(Executor executor, std::size_t capacity);
 
@@ -32,11 +48,13 @@ class Semaphore {
  private:
     struct Waiter;
     void release();
+    void preempt();
 
     Executor executor_;
     std::size_t capacity_;
     std::size_t in_use_ = 0;
     std::list<Waiter*> queue_;
+    std::list<Preemption*> preemptible_;
 };
 
 }  // namespace oncegate::async

@@ -88,4 +88,19 @@ TEST_CASE_METHOD(Exhausted, "a full semaphore queue rejects further waiters") {
     CHECK(granted.size() == 4096);
 }
 
+TEST_CASE_METHOD(Exhausted, "a semaphore preempts one holder for each waiter, oldest first") {
+    std::optional<Semaphore::Preemption> oldest(std::in_place, semaphore);
+    Semaphore::Preemption newer(semaphore);
+    CHECK_FALSE(oldest->signal.is_set());
+    tasks.spawn(acquire(1));
+    io.poll();
+    CHECK(oldest->signal.is_set());
+    CHECK_FALSE(newer.signal.is_set());
+    oldest.reset();  // No permit was released, so the next holder is asked.
+    CHECK(newer.signal.is_set());
+    held.reset();
+    io.poll();
+    CHECK(granted.size() == 1);
+}
+
 }  // namespace semaphore_test
