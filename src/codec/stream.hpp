@@ -24,7 +24,7 @@ class Stream {
     virtual BodyLength declared_length() const = 0;
     /// Returns all available body data, waiting at most `idle` each time for more to arrive. If the length is known,
     /// the call waits for `min_bytes` or for the rest of the body. The data is valid until the next read. After an
-    /// error, all later reads fail.
+    /// error, all later reads fail, except that a ClientStream can continue after a timeout.
     virtual Task<ReadResult> read(Timeout idle, std::size_t min_bytes) = 0;
     /// Like read(), but returns nullopt instead of waiting.
     virtual std::optional<ReadResult> try_read(std::size_t min_bytes) = 0;

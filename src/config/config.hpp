@@ -51,7 +51,7 @@ struct Limits {
     std::size_t request_head = 64U << 10;
     std::uint64_t request_body = 64ULL << 20;
     std::uint64_t memory_body = 1ULL << 20;
-    std::uint64_t spool = 1ULL << 30;  ///< Maximum total bytes of request bodies in temporary files, per process.
+    std::uint64_t spool = 1ULL << 30;  ///< Maximum total bytes of bodies in temporary files, per process.
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;
     std::uint64_t min_body_rate = 256;  ///< Minimum bytes per second of a request body. 0 disables the limit.

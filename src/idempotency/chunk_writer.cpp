@@ -25,22 +25,32 @@ void ChunkWriter::discard() {
     pending_.reset();
 }
 
-Task<void> ChunkWriter::add(std::string_view data) {
+Task<void> ChunkWriter::add(const proxy::RequestContext& request, std::string_view data) {
     bytes_ += data.size();
-    if (bytes_ > request_.route.policy->record.body_limit) discard();
+    if (bytes_ > request.route.policy->record.body_limit) discard();
     while (!discarded_ && !pending_ && !data.empty()) {
         const auto part = data.substr(0, chunk_bytes - buffer_.size());
         buffer_.append(part);
         data.remove_prefix(part.size());
-        if (buffer_.size() == chunk_bytes) co_await flush();
+        if (!data.empty()) co_await flush(request);
     }
     if (pending_ && pending_->bytes.append(data)) discard();
 }
 
-Task<void> ChunkWriter::flush() {
+Task<void> ChunkWriter::finish(const proxy::RequestContext& request, core::StoredResponse& response) {
+    response.body_bytes = bytes_;
+    if (bytes_ <= chunk_bytes) {
+        response.body = std::move(buffer_);
+        co_return;
+    }
+    response.chunks = static_cast<std::uint32_t>((bytes_ + chunk_bytes - 1) / chunk_bytes);
+    co_await flush(request);
+}
+
+Task<void> ChunkWriter::flush(const proxy::RequestContext& request) {
     if (buffer_.empty()) co_return;
     store::PutChunk chunk{token_, next_chunk_, buffer_};
-    const auto result = co_await timed(request_, "put_chunk", store_.put_chunk(std::move(chunk)));
+    const auto result = co_await timed(request, "put_chunk", store_.put_chunk(std::move(chunk)));
     if (!result) {
         pending_ = std::make_unique<PendingBody>();
         pending_->next_chunk = next_chunk_;

@@ -8,6 +8,7 @@
 
 namespace oncegate::idempotency {
 
+/// A body up to this size is stored in the record itself. A larger body is stored in chunks of this size.
 inline constexpr std::size_t chunk_bytes = 256U << 10;
 
 /// The part of a response body that has not been stored yet.
@@ -24,26 +25,25 @@ Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, 
 
 class ChunkWriter {
  public:
-    ChunkWriter(const proxy::RequestContext& request, store::Store& store, const store::FencingToken& token)
-        : request_(request), store_(store), token_(token) {}
+    ChunkWriter(store::Store& store, const store::FencingToken& token) : store_(store), token_(token) {}
 
-    /// Appends `data` and stores each chunk that becomes full.
-    Task<void> add(std::string_view data);
-    /// Stores the last chunk.
-    Task<void> flush();
+    /// Appends `data`. A full chunk is stored when more data follows it.
+    Task<void> add(const proxy::RequestContext& request, std::string_view data);
+    /// Stores the last chunk and sets the length and chunk count of `response`. A body that fits in one chunk is moved
+    /// into `response` instead.
+    Task<void> finish(const proxy::RequestContext& request, core::StoredResponse& response);
     /// Stops storing the response body and drops any buffered data. The writer calls this itself if the body exceeds
     /// `record.body_limit` or this attempt no longer owns the idempotency key.
     void discard();
 
     bool is_discarded() const { return discarded_; }
     std::uint64_t bytes() const { return bytes_; }
-    /// Returns the number of chunks, including pending ones.
-    std::uint32_t count() const { return static_cast<std::uint32_t>((bytes_ + chunk_bytes - 1) / chunk_bytes); }
     /// Returns the data that could not be stored because of a store error, or null.
     std::unique_ptr<PendingBody> take_pending() { return std::move(pending_); }
 
  private:
-    const proxy::RequestContext& request_;
+    Task<void> flush(const proxy::RequestContext& request);
+
     store::Store& store_;
     store::FencingToken token_;
     std::string buffer_;

@@ -42,6 +42,7 @@ struct Engine {
     store::Store& store;
     SharedState& shared;
     async::Event& draining;
+    async::TaskSet& tasks;  ///< Work that outlives a request. A drain waits for it.
     LeaseRenewer leases;
     Finalizer finalizer;
     DeliveryQueue* deliveries = nullptr;

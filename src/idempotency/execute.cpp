@@ -2,10 +2,10 @@
 
 #include <fmt/format.h>
 
+#include "base/text/ascii.hpp"
 #include "core/record/attempt_token.hpp"
-#include "http/field_list.hpp"
-#include "http/retry_after.hpp"
 #include "http/routing/rewrite.hpp"
+#include "idempotency/response/late_reader.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/date.hpp"
 
@@ -13,17 +13,9 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// A response body up to this size is stored in the record itself. A larger body is stored in separate chunks.
-constexpr std::uint64_t max_inline_body = 256U << 10;
-
-core::Storability response_storability(const core::Policy& policy, const http::Fields& fields) {
-    auto storability = core::Storability::replayable;
-    if (!policy.record.respect_no_store) return storability;
-    http::for_each_element(fields.combined("Cache-Control").value_or(""), [&](std::string_view directive) {
-        if (base::iequals(directive, "no-store")) storability = core::Storability::no_store;
-    });
-    return storability;
-}
+/// A body of unknown length is streamed if it is still incomplete after this time. Many servers use chunked encoding
+/// for ordinary responses, and buffering those lets the proxy report a truncated body or a store failure to the client.
+constexpr codec::Timeout max_buffering_time{100};
 
 }  // namespace
 
@@ -84,15 +76,21 @@ Task<Reply> Execution::record_unsent(std::string_view cause) {
     request_.warn("route", fmt::format("{}; the request was not sent", cause));
     const core::UpstreamOutcome outcome = core::Failure{core::Failure::Cause::unreachable, http::SendState::not_sent};
     co_await recorder_.record(classify(outcome), outcome, nullptr);
-    co_return proxy::rejection(core::ProblemKind::overloaded,
-                               "The request was not forwarded because the state of its idempotency key could not be "
-                               "confirmed. Retry with the same key.");
+    Reply error =
+        proxy::rejection(core::ProblemKind::overloaded,
+                         "The request was not forwarded because the state of its idempotency key could not be "
+                         "confirmed. Retry with the same key.");
+    if (is_superseded()) co_return co_await prefer_recorded(std::move(error));
+    co_return std::move(error);
 }
 
 Task<Reply> Execution::record_failure(core::Failure failure) {
-    co_await upstream_.finish();
     const core::UpstreamOutcome outcome = failure;
     const auto disposition = classify(outcome);
+    std::optional<upstream::PooledConnection> late;
+    if (failure.cause == core::Failure::Cause::timeout && disposition == core::Disposition::unknown)
+        late = co_await upstream_.detach();
+    co_await upstream_.finish();
     auto error = proxy::rejection(proxy::problem_kind(failure));
     if (disposition == core::Disposition::complete_failure) {
         auto response = proxy::render(error.problem, &request_.route, request_.client);
@@ -101,6 +99,8 @@ Task<Reply> Execution::record_failure(core::Failure failure) {
     }
     co_await recorder_.record(disposition, outcome, nullptr);
     if (upstream_committed()) co_return co_await committed_reply(nullptr);
+    if (is_superseded()) co_return co_await prefer_recorded(std::move(error));
+    if (late) read_late_response(recorder_, std::move(*late), std::move(recording_));
     co_return std::move(error);
 }
 
@@ -113,28 +113,36 @@ Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
 }
 
 Task<Reply> Execution::receive(const http::ResponseHead& received) {
-    const auto outcome_field = received.fields.combined("Idempotency-Outcome").value_or("");
-    const core::UpstreamResponse outcome{received.status, response_storability(policy_, received.fields), outcome_field,
-                                         http::retry_after(received.fields)};
+    const ResponseOutcome outcome(policy_, received);
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
+    std::optional<std::chrono::steady_clock::time_point> buffer_until;
+    if (!upstream_.stream().declared_length()) buffer_until = std::chrono::steady_clock::now() + max_buffering_time;
     std::string body;
-    for (auto part = upstream_.read_available();;) {
-        if (!part) co_return co_await record_failure(part.error());
+    auto part = upstream_.read_available();
+    while (part) {
         body.append(part->data);
-        if (streaming || body.size() > std::min(max_inline_body, policy_.record.body_limit)) {
-            co_return co_await receive_stream(std::move(head), outcome, std::move(body), part->last);
+        if (streaming || body.size() > max_buffered_bytes()) break;
+        if (part->last) {
+            co_await upstream_.finish();
+            const core::UpstreamOutcome complete = outcome.get();
+            co_return co_await record_buffered(classify(complete), complete, std::move(head), std::move(body));
         }
-        if (part->last) break;
-        part = co_await upstream_.read();
+        auto wait = codec::Timeout::max();
+        if (buffer_until) wait = std::chrono::ceil<codec::Timeout>(*buffer_until - std::chrono::steady_clock::now());
+        if (wait.count() <= 0) break;
+        part = co_await upstream_.read_within(wait);
+        if (part && part->data.empty() && !part->last) break;
     }
-    co_await upstream_.finish();
-    co_return co_await record_buffered(classify(outcome), outcome, std::move(head), std::move(body));
+    recording_.emplace(recorder_, head, outcome);
+    if (part) co_return co_await receive_stream(std::move(head), std::move(body), part->last);
+    co_await recording_->body().add(request_, body);  // The rest may still arrive as a late response.
+    co_return co_await record_failure(part.error());
 }
 
 Task<Reply> Execution::record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome,
                                        http::ResponseHead head, std::string body) {
-    auto response = stored_head(head);
+    auto response = stored_head(request_, head);
     response->body_bytes = body.size();
     response->body = std::move(body);
     co_await recorder_.record(disposition, outcome, response);
@@ -146,63 +154,94 @@ Task<Reply> Execution::record_buffered(core::Disposition disposition, core::Upst
         request_.response_fields.add("Idempotency-Recorded", "false");
     FirstResponse reply{std::move(head), std::move(response)};
     if (failure != nullptr) reply.outcome = proxy::outcome_of(proxy::problem_kind(*failure));
+    if (is_superseded()) co_return co_await prefer_recorded(std::move(reply));
     co_return std::move(reply);
 }
 
-Task<Reply> Execution::receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld,
-                                      bool last) {
-    auto response = stored_head(head);
-    const auto length = upstream_.stream().declared_length();
+/// Streams the response, unless the record already holds one. `first` is the body data that has been read so far.
+Task<Reply> Execution::receive_stream(http::ResponseHead head, std::string first, bool last) {
     std::shared_ptr<const core::Record> committed;
     if (policy_.expose_token && !transparent_) committed = co_await recorder_.find_committed();
     if (committed) {
+        auto& response = recording_->response();
+        response.body_bytes = upstream_.stream().declared_length().value_or(committed->response->body_bytes);
         co_await upstream_.finish();
-        response->body_bytes = length.value_or(committed->response->body_bytes);
-        matches_committed(*response, committed.get());
+        matches_committed(response, committed.get());
         co_return Committed{std::move(committed)};
     }
+    // The response cannot be replaced once its head is sent, so check now if the key may have been taken over.
+    if (!recorder_.claim().lease.is_valid()) {
+        Reply reply = StreamEnd();
+        reply = co_await prefer_recorded(std::move(reply));
+        if (is_superseded()) {
+            co_await upstream_.finish();
+            log_stale_completion(request_.process, request_.metrics(), token_.id);
+            co_return std::move(reply);
+        }
+    }
+    auto relaying =
+        async::on_exception(relay_and_record(std::move(head), {first, last}), [this] { return abort_relay(); });
+    co_return co_await std::move(relaying);
+}
 
-    ChunkWriter chunks(request_, store_, token_);
-    const bool recordable = classify(outcome) == core::Disposition::complete;
-    if (!recordable) chunks.discard();
+/// Reads and stores the body at the upstream's pace. Every part except the last is queued for the client immediately.
+Task<Reply> Execution::relay_and_record(http::ResponseHead head, codec::BodyPart part) {
+    auto& body = recording_->body();
     const bool streaming = is_streaming(head);
-    auto& client = request_.client;
+    const auto length = upstream_.stream().declared_length();
+    const bool may_replay = !transparent_ && length.value_or(0) <= policy_.record.body_limit;
     request_.edit_response(head);
     request_.info.outcome = telemetry::Outcome::forwarded;
-    client.start_response(std::move(head), length);
-    co_await chunks.add(withheld);
-    while (!last) {
-        if (streaming) {
-            co_await client.write(withheld);
-            withheld.clear();
-        }
-        // Stop reading if the body is neither recorded nor relayed, because the response might never end.
-        if (chunks.is_discarded() && client.disconnected()) break;
-        const auto part = co_await upstream_.read();
-        if (!part) {
-            client.stream().reset();  // Abort the response now, because the store write may be slow.
-            request_.info.outcome = proxy::outcome_of(proxy::problem_kind(part.error()));
-            co_await record_failure(part.error());
+    request_.client.start_response(std::move(head), length);
+    if (!part.last) relay_ = std::make_unique<ResponseRelay>(recorder_.engine().executor, request_);
+    for (;;) {
+        co_await body.add(request_, part.data);
+        if (part.last) break;
+        using WhenFull = ResponseRelay::WhenFull;
+        const auto when_full = may_replay && !body.is_discarded() ? WhenFull::abort : WhenFull::wait;
+        co_await relay_->push(part.data, when_full);
+        // Stop reading a body that is neither recorded nor relayed if it might never end.
+        const bool may_be_endless = streaming || body.bytes() > max_buffered_bytes();
+        if (may_be_endless && body.is_discarded() && request_.client.disconnected()) break;
+        const auto next = co_await upstream_.read();
+        if (!next) {
+            request_.client.stream().reset();  // Abort the response now, because the store write may be slow.
+            request_.info.outcome = proxy::outcome_of(proxy::problem_kind(next.error()));
+            co_await record_failure(next.error());
+            co_await relay_->close();
             co_return StreamEnd();
         }
-        last = part->last;
-        if (part->data.empty()) continue;
-        if (!withheld.empty()) co_await client.write(withheld);
-        withheld = part->data;
-        co_await chunks.add(withheld);
+        part = *next;
     }
+    StreamEnd end{std::string(part.data)};
     co_await upstream_.finish();
-    co_await chunks.flush();
+    co_await recording_->finish(recorder_);
 
-    if (recordable && chunks.is_discarded()) outcome.storability = core::Storability::too_large;
-    response->chunks = chunks.count();
-    response->body_bytes = chunks.bytes();
-    co_await recorder_.record(classify(outcome), outcome, response, chunks.take_pending());
+    // The client must not receive a complete response that differs from the recorded one.
     if (upstream_committed()) {
-        committed = co_await recorder_.find_committed();
-        if (!matches_committed(*response, committed.get())) co_return StreamEnd();
+        const auto committed = co_await recorder_.find_committed();
+        if (!matches_committed(recording_->response(), committed.get())) request_.client.stream().reset();
+    } else if (is_superseded() && !transparent_) {
+        const auto superseding = co_await recorder_.find_superseding();
+        if (superseding) request_.client.stream().reset();
     }
-    co_return StreamEnd{std::move(withheld)};
+    if (relay_) co_await relay_->close();
+    co_return std::move(end);
+}
+
+Task<void> Execution::abort_relay() {
+    request_.client.stream().reset();
+    if (relay_) co_await relay_->close();
+}
+
+/// Returns a replay if the record was taken over and completed, so that the client gets the same response as its
+/// retries. Returns `own` otherwise.
+Task<Reply> Execution::prefer_recorded(Reply own) {
+    if (transparent_ || request_.client.disconnected()) co_return std::move(own);
+    auto record = co_await recorder_.find_superseding();
+    if (!record) co_return std::move(own);
+    request_.response_fields.remove("Idempotency-Recorded");
+    co_return Replayed{std::move(record)};
 }
 
 /// Builds the reply from the response that the upstream wrote to the store with its attempt token (`expose_token`). The
@@ -237,17 +276,7 @@ bool Execution::matches_committed(const core::StoredResponse& received, const co
     return false;
 }
 
-std::shared_ptr<core::StoredResponse> Execution::stored_head(const http::ResponseHead& head) const {
-    auto response = std::make_shared<core::StoredResponse>();
-    response->status = head.status;
-    response->reason = head.reason;
-    response->fields = head.fields;
-    response->span = request_.info.tracing.span;
-    for (const auto& name : policy_.record.exclude_headers) response->fields.remove(name);
-    return response;
-}
-
-/// Returns true if each part of the response body must be sent to the client as soon as it arrives.
+/// Returns true if the response is streamed from the start, whatever its size and speed.
 bool Execution::is_streaming(const http::ResponseHead& head) const {
     constexpr std::string_view event_stream = "text/event-stream";
     return transparent_ ||

@@ -1,13 +1,14 @@
 #pragma once
 // Executes a claimed request and records its response.
 //
-// A small response is recorded before any of it is sent. A large one streams to the client while its chunks are stored,
-// and its last part is withheld until the record is complete. A response that the client has received in full is
-// therefore already recorded, unless the store failed. Event streams and shadow mode are exceptions: their data is sent
-// as soon as it arrives.
+// A small response is recorded before any of it is sent. A large or slow one streams to the client while it is stored,
+// and its end is withheld until the record is complete. A response that the client has received in full is therefore
+// already recorded, unless the store failed.
 
 #include "idempotency/recorder.hpp"
 #include "idempotency/reply.hpp"
+#include "idempotency/response/recording.hpp"
+#include "idempotency/response/relay.hpp"
 #include "proxy/upstream_request.hpp"
 
 namespace oncegate::idempotency {
@@ -25,6 +26,7 @@ class Execution {
     }
     /// Updates the record for an attempt that got no complete response. Depending on `failure` and the policy, this
     /// releases the key, marks the outcome as unknown, or stores a 502 or 504 error. Sends nothing to the upstream.
+    /// If a timeout leaves the outcome unknown, a background task continues to wait for the response.
     Task<Reply> record_failure(core::Failure failure);
     /// Stores `response` as the result of the original request. The response comes from an outcome probe: a GET of the
     /// `ask.get` URL, which confirmed that the upstream executed the request.
@@ -35,17 +37,19 @@ class Execution {
     Task<bool> confirm_lease();
     Task<Reply> record_unsent(std::string_view cause);
     Task<Reply> receive(const http::ResponseHead& received);
-    Task<Reply> receive_stream(http::ResponseHead head, core::UpstreamResponse outcome, std::string withheld,
-                               bool last);
+    Task<Reply> receive_stream(http::ResponseHead head, std::string first, bool last);
+    Task<Reply> relay_and_record(http::ResponseHead head, codec::BodyPart part);
+    Task<void> abort_relay();
+    Task<Reply> prefer_recorded(Reply own);
     Task<Reply> record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head,
                                 std::string body);
     Task<Reply> committed_reply(const core::StoredResponse* received);
     bool matches_committed(const core::StoredResponse& received, const core::Record* committed) const;
 
-    std::shared_ptr<core::StoredResponse> stored_head(const http::ResponseHead& head) const;
-    core::Disposition classify(const core::UpstreamOutcome& outcome) const {
-        return core::classify(policy_, outcome, token_.attempt);
-    }
+    core::Disposition classify(const core::UpstreamOutcome& outcome) const { return recorder_.classify(outcome); }
+    /// Returns the size above which a response body is streamed.
+    std::uint64_t max_buffered_bytes() const { return std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit); }
+    bool is_superseded() const { return recorder_.result().write == AttemptResult::Write::superseded; }
     bool is_streaming(const http::ResponseHead& head) const;
     bool upstream_committed() const {
         return !transparent_ && recorder_.result().write == AttemptResult::Write::committed;
@@ -59,6 +63,8 @@ class Execution {
     Recorder& recorder_;
     store::FencingToken token_;
     proxy::UpstreamRequest upstream_;
+    std::optional<Recording> recording_;  ///< Set if the response is streamed or its body is incomplete.
+    std::unique_ptr<ResponseRelay> relay_;
 };
 
 }  // namespace oncegate::idempotency

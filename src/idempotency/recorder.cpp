@@ -57,8 +57,9 @@ Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pen
     if (!written) {
         result_.write = AttemptResult::Write::deferred;
         ++request_.metrics().unrecorded;
+        ActiveClaim held{claim_.token, std::move(claim_.leader), std::move(claim_.lease), claim_.sequence};
         engine_.finalizer.retry(
-            PendingWrite{std::move(write), std::move(claim_), request_.metrics(), std::move(pending)});
+            PendingWrite{std::move(write), std::move(held), request_.metrics(), std::move(pending)});
         co_return;
     }
     const auto* complete = std::get_if<store::Complete>(&write);
@@ -86,6 +87,19 @@ Task<std::shared_ptr<const core::Record>> Recorder::find_committed() {
     claim_.lease.drop();
     claim_.leader.finish(committed);
     co_return committed;
+}
+
+Task<std::shared_ptr<const core::Record>> Recorder::find_superseding() {
+    auto found = co_await lookup(request_, engine_.store, claim_.token.id);
+    if (!found || !*found || (*found)->state != core::State::completed) co_return nullptr;
+    // If the key was released and claimed again, the new record may belong to a different request or caller.
+    const bool same_record = (*found)->created_ms == claim_.token.created_ms;
+    if (!same_record && (*found)->fingerprint != fingerprint_) co_return nullptr;
+    auto superseding = std::make_shared<const core::Record>(std::move(**found));
+    result_.write = AttemptResult::Write::superseded;
+    claim_.lease.drop();
+    claim_.leader.finish(superseding);
+    co_return superseding;
 }
 
 std::shared_ptr<const core::Record> Recorder::completed_record(const store::Complete& write) const {

@@ -30,8 +30,15 @@ class Recorder {
     Recorder(Engine& engine, proxy::RequestContext& request, const core::Fingerprint& fingerprint, ActiveClaim claim)
         : engine_(engine), request_(request), fingerprint_(fingerprint), claim_(std::move(claim)) {}
 
+    Engine& engine() const { return engine_; }
+    proxy::RequestContext& request() const { return request_; }
+    const core::Fingerprint& fingerprint() const { return fingerprint_; }
+    /// Returns the claim. After the attempt has ended, only its token and sequence remain valid.
     ActiveClaim& claim() { return claim_; }
     const AttemptResult& result() const { return result_; }
+    core::Disposition classify(const core::UpstreamOutcome& outcome) const {
+        return core::classify(*request_.route.policy, outcome, claim_.token.attempt);
+    }
 
     /// Updates the record according to `disposition`. `pending` holds any chunks of `response` that are not yet stored.
     Task<void> record(core::Disposition disposition, core::UpstreamOutcome outcome,
@@ -45,6 +52,9 @@ class Recorder {
     /// lease, wakes any waiting duplicate requests, and returns the completed record. Returns null if the upstream has
     /// not written a response or the lookup fails.
     Task<std::shared_ptr<const core::Record>> find_committed();
+    /// Returns the record if another attempt or an operator has completed it for the same request, and gives up the
+    /// claim in that case. Returns null otherwise, or if the lookup fails.
+    Task<std::shared_ptr<const core::Record>> find_superseding();
 
  private:
     std::shared_ptr<const core::Record> completed_record(const store::Complete& write) const;

@@ -254,4 +254,18 @@ Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read() {
     co_return checked(part);
 }
 
+Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_within(codec::Timeout wait) {
+    const auto idle = request_.server().timeouts.body_idle;
+    const auto part = co_await stream().read(std::min(wait, idle), 1);
+    if (!part && part.error().kind == ErrorKind::timeout && wait < idle) co_return codec::BodyPart();
+    co_return checked(part);
+}
+
+Task<std::optional<upstream::PooledConnection>> UpstreamRequest::detach() {
+    if (pump_) co_await stop_pump();
+    if (!connection_ || stream().write_failed() || stream().send_state() != http::SendState::maybe_processed)
+        co_return std::nullopt;
+    co_return std::exchange(connection_, std::nullopt);
+}
+
 }  // namespace oncegate::proxy

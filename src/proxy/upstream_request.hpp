@@ -53,6 +53,11 @@ class UpstreamRequest {
     Task<Result<codec::BodyPart, core::Failure>> read();
     /// Like read(), but returns an empty part instead of waiting.
     Result<codec::BodyPart, core::Failure> read_available();
+    /// Like read(), but returns an empty part if no data arrives within `wait`.
+    Task<Result<codec::BodyPart, core::Failure>> read_within(codec::Timeout wait);
+    /// Gives the connection to the caller, which can continue to read the response after a timeout. Returns nullopt if
+    /// the request was not sent completely.
+    Task<std::optional<upstream::PooledConnection>> detach();
     /// Stops sending and returns the connection to the pool if it is reusable. Further calls do nothing.
     Task<void> finish();
 

@@ -27,7 +27,7 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
       config(std::make_shared<proxy::WorkerConfig>(std::move(snapshot), executor, index,
                                                    process.metrics.upstream_connections(), nullptr)),
       tasks(executor, [this](const std::exception_ptr& error) { log_task_failure(process, error); }),
-      engine{executor, *store, shared, draining, {executor, *store, tasks}, {*store, tasks, process, draining}},
+      engine{executor, *store, shared, draining, tasks, {executor, *store, tasks}, {*store, tasks, process, draining}},
       deliveries(engine, process, tasks, config) {
     engine.deliveries = &deliveries;
 }

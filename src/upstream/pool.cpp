@@ -244,6 +244,7 @@ bool Pool::is_unreachable() const {
 std::size_t Pool::idle() const { return state_->idle.size(); }
 std::size_t Pool::in_use() const { return state_->permits.in_use(); }
 std::size_t Pool::capacity() const { return state_->permits.capacity(); }
+async::Semaphore& Pool::permits() { return state_->permits; }
 
 void Pool::shut_down() {
     state_->is_shut_down = true;

@@ -126,6 +126,8 @@ class Pool {
     std::size_t idle() const;
     std::size_t in_use() const;
     std::size_t capacity() const;
+    /// Returns the semaphore that limits the connections in use, for async::Semaphore::Preemption.
+    async::Semaphore& permits();
 
     /// Closes idle connections. Connections that are in use are closed when they are released.
     void shut_down();

@@ -227,11 +227,21 @@ void Steps::record_result(const World& world, std::uint8_t index, const Visit& v
     } else {
         visit(next, {number, "ends without recording a response"});
     }
+    if (!applied && next.row.state == State::completed) {
+        send_recorded(next, next.row.token);
+        visit(next, {number, "was superseded and sends the recorded response"});
+    }
     if (world.pending.kind != PendingWrite::Kind::none) return;
     next = world;
     next.pending = {PendingWrite::Kind::disposition, client.proxy, client.token, client.disposition};
     end_request(next.clients[index]);
     visit(next, {number, "sends its response while the store is unavailable"});
+
+    // Models idempotency/response/late_reader: the result arrives only after the timeout has been recorded.
+    const core::Failure timeout{core::Failure::Cause::timeout, http::SendState::maybe_processed};
+    if (rules_.classify(policy_, timeout, client.token.attempt) != Disposition::unknown) return;
+    next.pending.kind = PendingWrite::Kind::late_response;
+    if (finalize(next, client.token, Disposition::unknown)) visit(next, {number, "times out before its response"});
 }
 
 /// Models an outcome probe. The upstream either reports the true outcome or fails with 500.
@@ -294,6 +304,11 @@ void Steps::retry_pending(const World& world, const Visit& visit) const {
     if (kind == PendingWrite::Kind::none) return;
     World next = world;
     next.pending = {};
+    if (kind == PendingWrite::Kind::late_response) {
+        visit(next, {0, "the proxy stops waiting for a late response"});
+        finalize(next, token, disposition);
+        return visit(next, {0, "the proxy records a late response"});
+    }
     if (kind == PendingWrite::Kind::disposition) {
         finalize(next, token, disposition);
         return visit(next, {0, "the finalizer writes a pending outcome"});

@@ -46,9 +46,9 @@ struct Row {
     friend bool operator==(const Row&, const Row&) = default;
 };
 
-/// A write that the proxy retries later because a store call failed.
+/// A write that the proxy makes after the request has ended, because a store call failed or the upstream timed out.
 struct PendingWrite {
-    enum class Kind : std::uint8_t { none, disposition, lost_claim };
+    enum class Kind : std::uint8_t { none, disposition, lost_claim, late_response };
     Kind kind = Kind::none;
     std::uint8_t proxy = 0;
     Token token;

@@ -1,12 +1,13 @@
 """Tests takeovers, in which a retry claims the key of an attempt whose outcome is unknown, and upstream responses that
 arrive after the lease has expired."""
 
+import json
 import re
 import unittest
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
-from harness.http import request_bytes, response_bytes
+from harness.http import ProtocolError, request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -69,7 +70,7 @@ class SuspendedOwner(OnPostgres, SystemCase):
                 second = self.retry_while_in_flight(lambda: other.post('"k"', BODY))
                 self.assertEqual((second.status, second.body), (201, b"second"))
                 gate.set()
-            self.assertEqual(connection.receive().status, 201)
+            self.assert_replay_of(second, connection.receive())
         self.assertEqual(upstream.wait_for(2).get("Idempotency-Attempt"), "2")
         self.assert_replay_of(second, other.post('"k"', BODY))
         self.assert_replay_of(second, self.retry_while_in_flight(lambda: owner.post('"k"', BODY)))
@@ -78,6 +79,39 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual(other.metric("oncegate_takeovers_total", route="pay"), 1)
         record, = re.findall(r"may have been executed twice; record (\w+)", owner.stderr_text())
         self.assertIn("second", other.keys("show", record).stdout)
+
+    def test_superseded_owner_never_completes_a_different_response(self):
+        """[R68] The owner's client gets the recorded response, or a reset if the owner's response has started. It does
+        not get the response to a different request that reused the key after an operator released it."""
+        gate = Gate()
+        large = response_bytes(201, b"x" * 300_000)
+        scripts = {"reused": (gate, response_bytes(201, b"own")), "large": (gate, large), "failed": (gate, CLOSE),
+                   "released": (gate, response_bytes(429)), "started": (large[:-1], gate, large[-1:])}
+        upstream = self.upstream(response_bytes(201, b"second"))
+        config = self.config(upstream, {"lease": "1s", "unknown_outcome": "retry"})
+        owner, other = self.proxy(config), self.proxy(config)
+        connections = {}
+        for key, steps in scripts.items():
+            upstream.respond_once(*steps)
+            connections[key] = owner.connect()
+            self.addCleanup(connections[key].close)
+            connections[key].send(request_bytes("POST", "/pay", keyed(key), BODY))
+            upstream.wait_for(len(connections))
+        self.assertEqual(connections["started"].receive_head().status, 201)
+        with owner.suspended():
+            second = {key: self.retry_while_in_flight(lambda key=key: other.post(key, BODY))
+                      for key in scripts if key != "reused"}
+            record, = wait_until(
+                lambda: json.loads(other.keys("list", "--state", "unknown", "--json").stdout)["records"],
+                "the lease expires")
+            self.assertEqual(other.keys("release", record["id"], "--reason", "not processed").returncode, 0)
+            self.assertEqual(other.post("reused", b"different").body, b"second")
+            gate.set()
+        for key in ("large", "failed", "released"):
+            self.assert_replay_of(second[key], connections[key].receive())
+        own = connections["reused"].receive()
+        self.assertEqual((own.body, own.get("Idempotency-Recorded")), (b"own", "false"))
+        self.assertRaises((ProtocolError, ConnectionResetError), connections["started"].input.read_exactly, 300_000)
 
 
 @on_both_stores

@@ -56,6 +56,10 @@ class MessageStream : public Interface {
                 part = BodyPart{{}, true};
                 break;
             }
+            if (!IsServer && filled.error == asio::error::timed_out && !read_error_) {
+                part = StreamError{StreamError::Kind::timeout};
+                break;
+            }
             if (filled.error) fail_read(filled.error);
             part = MessageStream::try_read(min_bytes);
         }

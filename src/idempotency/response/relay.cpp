@@ -1,0 +1,93 @@
+#include "idempotency/response/relay.hpp"
+
+#include <algorithm>
+#include <boost/asio/post.hpp>
+
+namespace oncegate::idempotency {
+
+namespace {
+
+constexpr std::size_t relay_memory_bytes = 256U << 10;
+constexpr std::uint64_t relay_segment_bytes = 4U << 20;
+/// The queue of one response holds up to `record.body_limit`, but at least this much.
+constexpr std::uint64_t min_relay_capacity = 64U << 20;
+
+}  // namespace
+
+ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& request)
+    : request_(request),
+      data_available_(executor, Timer::time_point::max()),
+      space_available_(executor),
+      sender_(executor, async::on_exception(send_queued(), [this] { return abort(); })) {}
+
+Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
+    while (!data.empty() && !request_.client.disconnected() && !try_push(data)) {
+        const bool aborts = when_full == WhenFull::abort;
+        if (aborts && wait_budget_.count() <= 0) {
+            request_.warn("slow client on route",
+                          "client disconnected because there is no space to buffer its response; check "
+                          "server.limits.spool and TMPDIR");
+            request_.client.stream().reset();
+            break;
+        }
+        const auto start = std::chrono::steady_clock::now();
+        space_available_.expires_at(aborts ? start + wait_budget_ : Timer::time_point::max());
+        co_await space_available_.async_wait(as_result);
+        wait_budget_ -= std::chrono::steady_clock::now() - start;
+    }
+    // Let an idle sender run now, so that the data for a fast client never reaches a file.
+    if (data_available_.cancel() > 0) co_await asio::post(data_available_.get_executor(), use_task);
+}
+
+/// Returns false if there is no space. An empty queue accepts any data.
+bool ResponseRelay::try_push(std::string_view data) {
+    if (queue_.empty() || queue_.back().data.size() >= relay_segment_bytes) {
+        const auto capacity = std::max(request_.route.policy->record.body_limit, min_relay_capacity);
+        if (queue_.size() * relay_segment_bytes > capacity) return false;
+        queue_.emplace_back(std::max(relay_memory_bytes, data.size()), request_.process.spooled_bytes);
+        return !queue_.back().data.append(data);
+    }
+    auto& segment = queue_.back();
+    const auto size = segment.data.size() + data.size();
+    // Slow clients must leave space for request bodies, so responses use only half of the limit.
+    if (size > relay_memory_bytes && !segment.file_bytes.grow_to(size, request_.server().limits.spool / 2))
+        return false;
+    return !segment.data.append(data);
+}
+
+Task<void> ResponseRelay::close() {
+    closed_ = true;
+    data_available_.cancel();
+    return sender_.join();
+}
+
+Task<void> ResponseRelay::send_queued() {
+    auto& client = request_.client;
+    std::string part;
+    co_await client.write(part);  // Sends the head, because the first data may take a long time to arrive.
+    while (!client.disconnected()) {
+        if (queue_.empty()) {
+            if (closed_) co_return;
+            co_await data_available_.async_wait(as_result);
+            continue;
+        }
+        auto& segment = queue_.front();
+        if (segment.data.read(segment.sent, part)) break;
+        segment.sent += part.size();
+        if (segment.sent == segment.data.size()) {
+            queue_.pop_front();
+            space_available_.cancel();
+        }
+        co_await client.write(part);
+    }
+    co_await abort();
+}
+
+Task<void> ResponseRelay::abort() {
+    request_.client.stream().reset();
+    queue_.clear();
+    space_available_.cancel();
+    co_return;
+}
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,56 @@
+#pragma once
+// Sends a response body to the client from a separate task, so that a slow client does not delay the recording.
+
+#include <list>
+
+#include "async/child_task.hpp"
+#include "async/reservation.hpp"
+#include "net/spool.hpp"
+#include "proxy/request_context.hpp"
+
+namespace oncegate::idempotency {
+
+/// A bounded queue of body data, and the task that writes it to the client. Data that does not fit in memory is queued
+/// in temporary files, which count toward `limits.spool`.
+///
+/// The caller must start the response before it creates the relay, and must await close() on every code path. The
+/// relay never ends the response.
+class ResponseRelay {
+ public:
+    /// What push() does if the queue is full.
+    enum class WhenFull : std::uint8_t {
+        wait,   ///< Waits for the client, which has no other way to get the response.
+        abort,  ///< Waits briefly and then resets the client's stream. The client's retry gets a replay.
+    };
+
+    ResponseRelay(const Executor& executor, proxy::RequestContext& request);
+
+    /// Queues a copy of `data`. Does nothing if the client has disconnected.
+    Task<void> push(std::string_view data, WhenFull when_full);
+    /// Waits until the queued data has been sent or the client's stream has failed.
+    Task<void> close();
+
+ private:
+    /// A part of the queue. The queue is divided so that space is freed while the client reads.
+    struct Segment {
+        Segment(std::size_t memory, std::atomic<std::uint64_t>& spooled) : data(memory), file_bytes(spooled) {}
+        net::Spool data;
+        async::Reservation file_bytes;
+        std::uint64_t sent = 0;
+    };
+
+    bool try_push(std::string_view data);
+    Task<void> send_queued();
+    Task<void> abort();
+
+    proxy::RequestContext& request_;
+    std::list<Segment> queue_;
+    /// The remaining total time for which push() waits with WhenFull::abort.
+    std::chrono::steady_clock::duration wait_budget_ = std::chrono::seconds(1);
+    bool closed_ = false;
+    Timer data_available_;
+    Timer space_available_;
+    async::ChildTask sender_;
+};
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,159 @@
+"""Tests upstream responses that arrive after the client has received a timeout error."""
+
+import json
+import unittest
+
+from harness.cases import SystemCase, on_both_stores
+from harness.client import keyed
+from harness.http import ProtocolError, response_bytes
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+BODY = b'{"amount":100}'
+LATE = response_bytes(201, b"late")
+LARGE_BODY = bytes(range(251)) * 4000
+TIMEOUT = {"timeouts": {"response": "300ms"}}
+
+
+def retry_until_known(proxy, key='"k"'):
+    return wait_until(lambda: (response := proxy.post(key)).status != 409 and response, "the outcome is known")
+
+
+def records(proxy, state):
+    return json.loads(proxy.keys("list", "--state", state, "--json").stdout)["records"]
+
+
+class TimeoutCase(SystemCase):
+    def time_out(self, *late_steps, app=None, **options):
+        """Sends a request that gets 504. Returns (upstream, proxy, gate). The gate starts `late_steps`."""
+        gate = Gate()
+        upstream, proxy = self.setup_pair(response_bytes(201, b"second"), upstreams={"app": {**TIMEOUT, **(app or {})}},
+                                          **options)
+        upstream.respond_once(gate, *late_steps)
+        self.assert_problem(proxy.post('"k"'), "upstream-timeout")
+        upstream.wait_for(1)
+        return upstream, proxy, gate
+
+    def assert_replayed(self, proxy, body, key='"k"'):
+        replay = retry_until_known(proxy, key)
+        self.assertEqual((replay.status, replay.replayed, replay.body == body), (201, True, True))
+
+
+@on_both_stores
+class LateRecords(TimeoutCase):
+    def test_late_response_is_replayed(self):
+        """[R68] The client's connection serves retries while the proxy waits for the response."""
+        upstream, proxy = self.setup_pair(upstreams={"app": TIMEOUT})
+        for key, body in (('"small"', b"late"), ('"large"', LARGE_BODY)):
+            with self.subTest(key), proxy.connect() as connection:
+                gate = Gate()
+                upstream.respond_once(gate, b"HTTP/1.1 102 Processing\r\n\r\n", response_bytes(201, body))
+                self.assert_problem(connection.request("POST", "/pay", keyed(key), BODY), "upstream-timeout")
+                self.assert_problem(connection.request("POST", "/pay", keyed(key), BODY), "outcome-unknown")
+                gate.set()
+                self.assert_replayed(proxy, body, key)
+                self.assertEqual(upstream.hits(key), 1)
+
+    def test_late_response_does_not_replace_second_attempt(self):
+        """[R68]"""
+        _, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "retry"})
+        self.assertEqual(proxy.post('"k"').body, b"second")
+        gate.set()
+        self.assert_metric(proxy, 1, "oncegate_stale_completions_total", route="pay")
+        self.assert_replayed(proxy, b"second")
+
+    def test_late_response_completes_dead_letter(self):
+        gate = Gate()
+        upstream, proxy = self.setup_pair(gate, LATE, policy={"delivery": "async", "unknown_outcome": "hold"},
+                                          upstreams={"app": TIMEOUT})
+        self.assertEqual(proxy.post('"k"').status, 202)
+        wait_until(lambda: records(proxy, "undelivered"), "the message is a dead letter")
+        self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
+        gate.set()
+        wait_until(lambda: records(proxy, "completed"), "the late response is recorded")
+        self.assertEqual((records(proxy, "undelivered"), upstream.hits()), ([], 1))
+
+
+class LateOutcomes(TimeoutCase):
+    def test_late_response_does_not_replace_resolved_record(self):
+        """[R68]"""
+        _, proxy, gate = self.time_out(LATE)
+        record, = records(proxy, "unknown")
+        resolution = {"reason": "checked", "status": 201, "body_text": "resolved"}
+        self.assertEqual(proxy.admin_request("POST", f"/v1/records/{record['id']}/resolve", resolution).status, 200)
+        gate.set()
+        self.assert_metric(proxy, 1, "oncegate_stale_completions_total", route="pay")
+        self.assert_replayed(proxy, b"resolved")
+
+    def test_recorded_failure_is_final(self):
+        """[R63]"""
+        _, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "fail"})
+        self.assertEqual(proxy.metric("oncegate_connections", side="upstream"), 0)
+        gate.set()
+        replay = proxy.post('"k"')
+        self.assertEqual((replay.status, replay.replayed), (504, True))
+
+    def test_late_response_is_recorded_after_inconclusive_probe(self):
+        """[R68]"""
+        upstream, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "ask", "ask": {"get": "/by-key/{key}"}})
+        upstream.respond_with(response_bytes(500))
+        self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+        gate.set()
+        wait_until(lambda: records(proxy, "completed"), "the late response is recorded")
+        self.assert_replayed(proxy, b"late")
+
+    def test_late_free_status_releases_key(self):
+        _, proxy, gate = self.time_out(response_bytes(429))
+        gate.set()
+        self.assertEqual(retry_until_known(proxy).body, b"second")
+
+    def test_truncated_late_response_is_not_recorded(self):
+        """[R87]"""
+        _, proxy, gate = self.time_out(LATE[:-1], CLOSE)
+        self.assertEqual(proxy.metric("oncegate_connections", side="upstream"), 1)
+        gate.set()
+        wait_until(lambda: proxy.metric("oncegate_connections", side="upstream") == 0, "the connection is closed")
+        self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+
+    def test_body_that_resumes_after_idle_timeout_is_recorded(self):
+        upstream, proxy = self.setup_pair(server={"timeouts": {"body_idle": "200ms"}})
+        chunked = b"HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nlate\r\n0\r\n\r\n"
+        for key, body, response in (('"small"', b"late", LATE), ('"chunked"', b"late", chunked),
+                                    ('"large"', LARGE_BODY, response_bytes(201, LARGE_BODY))):
+            with self.subTest(key):
+                gate = Gate()
+                upstream.respond_once(response[:-2], gate, response[-2:])
+                try:
+                    self.assert_problem(proxy.post(key), "upstream-timeout")
+                except (ProtocolError, ConnectionResetError):
+                    pass  # The proxy had already sent the response head.
+                gate.set()
+                self.assert_replayed(proxy, body, key)
+
+
+class LateResources(TimeoutCase):
+    def test_new_request_takes_the_place_in_a_full_pool(self):
+        _, proxy, _ = self.time_out(app={"pool": {"max_connections": 1}}, server={"threads": 1})
+        self.assertEqual(proxy.post('"other"').status, 201)
+        self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+
+    def test_late_response_is_recorded_after_reload(self):
+        _, proxy, gate = self.time_out(LATE)
+        proxy.reload(self.config(self.upstream()))
+        gate.set()
+        self.assert_replayed(proxy, b"late")
+
+    def test_drain_waits_only_briefly(self):
+        """One response arrives during the drain and is recorded. The other never arrives."""
+        upstream, proxy, gate = self.time_out(LATE, server={"timeouts": {"drain": "10m"}})
+        upstream.respond_once(Gate())
+        self.assert_problem(proxy.post('"hung"'), "upstream-timeout")
+        proxy.terminate()
+        wait_until(lambda: proxy.admin("/readyz").status != 200, "the drain starts")
+        gate.set()
+        self.assertEqual(proxy.wait(), 0)
+        self.assert_replayed(proxy.restart(), b"late")
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
