@@ -57,9 +57,8 @@ Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pen
     if (!written) {
         result_.write = AttemptResult::Write::deferred;
         ++request_.metrics().unrecorded;
-        ActiveClaim held{claim_.token, std::move(claim_.leader), std::move(claim_.lease), claim_.sequence};
         engine_.finalizer.retry(
-            PendingWrite{std::move(write), std::move(held), request_.metrics(), std::move(pending)});
+            PendingWrite{std::move(write), std::move(claim_), request_.metrics(), std::move(pending)});
         co_return;
     }
     const auto* complete = std::get_if<store::Complete>(&write);
@@ -98,6 +97,7 @@ Task<std::shared_ptr<const core::Record>> Recorder::find_superseding() {
     auto superseding = std::make_shared<const core::Record>(std::move(**found));
     result_.write = AttemptResult::Write::superseded;
     claim_.lease.drop();
+    claim_.scope_permit.reset();
     claim_.leader.finish(superseding);
     co_return superseding;
 }

@@ -33,7 +33,7 @@ class Recorder {
     Engine& engine() const { return engine_; }
     proxy::RequestContext& request() const { return request_; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
-    /// Returns the claim. After the attempt has ended, only its token and sequence remain valid.
+    /// Returns the claim. After the attempt has ended, only its token remains valid.
     ActiveClaim& claim() { return claim_; }
     const AttemptResult& result() const { return result_; }
     core::Disposition classify(const core::UpstreamOutcome& outcome) const {
