@@ -53,6 +53,7 @@ policies:
     policy: api
     ttl: 72h
 
+# A keyed request that would reach a protected endpoint under another host name or path spelling gets 400.
 routes:
   - name: create-payment
     match: { host: api.example.com, methods: [POST], path: /v1/payments }
@@ -69,7 +70,7 @@ routes:
       scope: [route, caller]
 
   - name: orders
-    match: { host: api.example.com, methods: [POST, PATCH, DELETE], path: /v1/orders/** }
+    match: { host: api.example.com, methods: [POST, PUT, PATCH, DELETE], path: /v1/orders/** }
     upstream: orders
     idempotency:
       policy: api
@@ -84,11 +85,11 @@ routes:
       # Two senders may use the same message ID, so the scope includes the path, which identifies the sender.
       scope: [route, path]
 
-  - name: hooks-else
+  - name: other-webhook-requests
     match: { host: hooks.example.com, path: /** }
     upstream: hooks
 
-  - name: payments-else
+  - name: other-payment-requests
     match: { path: /v1/payments/** }
     upstream: payments
 

@@ -51,6 +51,8 @@ store:
   cache: { size: 64MiB, max_age: 2s }
   # Enables encryption of stored headers and bodies. Each line of the file is a 32-byte key, written as KEYID:BASE64.
   encryption_key_file:
+  # A reload that would make unexpired records unreachable fails, unless it adds their route IDs to this list.
+  abandon_keys: []
 
 upstreams:                                     # required; at least one
   payments:
@@ -74,11 +76,14 @@ policies:                                      # named policies that routes can 
   partner-webhooks: { preset: webhook, store_down: pass }
 
 routes:                                        # required; the first matching route is used
-  - name: create-payment                       # required; used in logs, metrics and the scope
+  - name: create-payment                       # required; used in logs and metrics
+    id: create-payment                         # identifies the records; defaults to name; keep it when renaming
     match:                                     # required; an omitted condition matches every request
       host: api.example.com                    # or "*.example.com"; without a port
       methods: [POST]
       path: /v1/payments                       # /exact, /prefix/**, /v1/orders/{id}/refunds
+      # By default, a request that would bypass this route through another host or path spelling gets 400.
+      exact: false                             # false | host | path | true (both)
     upstream: payments                         # required
     host: preserve                             # Host header for the upstream: preserve | upstream | a host name
     # headers: { request: { set: { X-From: edge }, remove: [Cookie] }, response: { remove: [Server] } }

@@ -21,7 +21,7 @@ upstreams:
 
 routes:
   - name: api
-    match: { methods: [POST, PATCH], path: /** }
+    match: { methods: [POST, PUT, PATCH, DELETE], path: /** }
     upstream: app
     idempotency:
       # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.

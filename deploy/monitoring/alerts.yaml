@@ -78,6 +78,13 @@ groups:
           summary: "Clients retry expired keys on route {{ $labels.route }}; increase the ttl"
           runbook: deploy/docs/how-to/operations.md#expired-keys
 
+      - alert: OncegateRequestsUnprotected
+        expr: sum by (route) (increase(oncegate_unprotected_requests_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Route {{ $labels.route }} forwards requests with idempotency keys that no policy covers"
+          runbook: deploy/docs/how-to/operations.md#unprotected-requests
+
       - alert: OncegateUpstreamServerDown
         expr: min by (upstream, server) (oncegate_upstream_server_up) == 0
         for: 5m

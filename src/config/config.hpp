@@ -6,7 +6,9 @@
 #include <chrono>
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/cidr.hpp"
@@ -101,6 +103,7 @@ struct Store {
         friend bool operator==(const Cache&, const Cache&) = default;
     };
     Cache cache;
+    std::set<std::string> abandon_keys;  ///< IDs of the routes whose records a reload may make unreachable.
 
     friend bool operator==(const Store&, const Store&) = default;
 };
@@ -212,6 +215,7 @@ struct Cors {
 
 struct Route {
     std::string name;
+    std::string explicit_id;  ///< The `id` setting, or empty.
     http::RouteMatch match;
     std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
@@ -233,6 +237,13 @@ struct Route {
     /// `mode: off`.
     std::vector<std::string> enforced_methods;
     std::vector<PolicyValue> policy_values;
+
+    /// Returns the route's identity in the store, which a rename can preserve. Several routes can share an ID.
+    const std::string& id() const { return explicit_id.empty() ? name : explicit_id; }
+    /// Returns true if the route prevents duplicates of `method` requests, which excludes shadow mode.
+    bool deduplicates(std::string_view method) const {
+        return policy && policy->mode == core::Mode::enforce && std::ranges::count(enforced_methods, method) > 0;
+    }
 };
 
 struct Log {

@@ -7,6 +7,7 @@
 #include <boost/json/object.hpp>
 
 #include "config/addresses.hpp"
+#include "config/coverage.hpp"
 #include "config/format.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
@@ -132,11 +133,14 @@ std::string upstream_text(const Upstream& upstream) {
 std::string route_text(const Config& config, std::size_t index) {
     const Route& route = config.routes[index];
     const Upstream& upstream = config.upstreams[route.upstream];
-    return table(fmt::format("route: {} (number {} of {})", route.name, index + 1, config.routes.size()),
-                 {{"host", route.match.host.empty() ? "any" : route.match.host},
-                  {"methods", list_or(route.match.methods, "any")},
-                  {"path", route.match.path ? route.match.path->text() : "any"},
-                  {"upstream", fmt::format("{} [{}]", upstream.name, comma_separated(upstream.servers, server_text))}});
+    Rows rows{{"host", route.match.host.empty() ? "any" : route.match.host},
+              {"methods", list_or(route.match.methods, "any")},
+              {"path", route.match.path ? route.match.path->text() : "any"},
+              {"upstream", fmt::format("{} [{}]", upstream.name, comma_separated(upstream.servers, server_text))}};
+    if (route.match.exact_host) rows.emplace_back("exact", "host");
+    if (route.match.exact_path) rows.emplace_back("exact", "path");
+    if (route.id() != route.name) rows.emplace_back("id", route.id());
+    return table(fmt::format("route: {} (number {} of {})", route.name, index + 1, config.routes.size()), rows);
 }
 
 std::string policy_text(const Route& route) {
@@ -196,13 +200,13 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
         if (part.kind == Kind::auth) auth_headers.set(part.name, "the value returned by the authorization service");
     }
     const auto* token = route.jwt && head.fields.contains(route.jwt->header) ? &claims : nullptr;
-    const auto scope = core::read_scope(route.policy->scope, {route.name, head, "the client's address",
+    const auto scope = core::read_scope(route.policy->scope, {route.id(), head, "the client's address",
                                                               "the client's certificate", token, &auth_headers});
     if (!scope)
         return fmt::format("scope: rejected (400 principal-missing): the request is missing {}\n",
                            scope.error().message);
     Rows rows;
-    for (const auto& [part, value] : *scope) {
+    for (const auto& [part, value] : canonical_scope(route, head, *scope).value_or(*scope)) {
         const auto kind = route.policy->scope[rows.size()].kind;
         const bool placeholder =
             kind == Kind::client_ip || kind == Kind::client_cert || kind == Kind::jwt || kind == Kind::auth;
@@ -275,9 +279,7 @@ std::string fingerprint_text(const core::FingerprintRule& rule, const http::Requ
 std::string explain(const Config& config, const http::RequestHead& head) {
     std::string out = fmt::format("listeners: {}\nrequest: {} {}\n",
                                   comma_separated(config.server.listeners, listener_text), head.method, head.target);
-    std::vector<http::RouteMatch> matches;
-    for (const auto& route : config.routes) matches.push_back(route.match);
-    const http::RouteTable table(std::move(matches));
+    const auto table = make_route_table(config);
     if (const auto intended = http::find_miscased_method(head.method, table.methods()); !intended.empty()) {
         return fmt::format("{}rejected (400 bad-request): methods are case-sensitive; use {}\n", out, intended);
     }
@@ -292,6 +294,8 @@ std::string explain(const Config& config, const http::RequestHead& head) {
                "route: rejected (400 bad-request): the path contains an encoded separator that makes the route "
                "ambiguous\n";
     }
+    if (const auto bypass = find_bypass(config, table, *found, head))
+        return fmt::format("{}route: rejected (400 bad-request): {}\n", out, *bypass);
     const Route& route = config.routes[*found];
     out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]);
     if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);

@@ -12,7 +12,7 @@ store::Claim PendingClaim::operation(const core::Fingerprint& fingerprint) const
     store::Claim claim;
     claim.id = id_;
     claim.owner = owner_;
-    claim.route = route_.name;
+    claim.route = route_.id();
     claim.fingerprint = fingerprint;
     claim.lease = policy.lease;
     claim.ttl = policy.ttl;

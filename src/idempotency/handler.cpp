@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.hpp"
+#include "config/coverage.hpp"
 #include "config/units.hpp"
 #include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
@@ -66,6 +67,9 @@ class Handler {
         request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
+        if (auto scope = config::canonical_scope(request_.route, request_.head(), identity_.scope)) {
+            if (auto used = co_await use_canonical_scope(*scope); !used) co_return std::move(used).error();
+        }
 
         for (int round = 0; round < max_rounds; ++round) {
             if (std::exchange(waited_, false)) {
@@ -107,6 +111,21 @@ class Handler {
     }
 
  private:
+    /// Switches to the record that all variants of the request share. A record under the request's own spelling takes
+    /// precedence, because earlier versions and routes with `match.exact` write such records.
+    Task<Result<void, Next>> use_canonical_scope(const std::vector<core::ScopeValue>& scope) {
+        const auto found = co_await lookup(request_, engine_.store, identity_.id);
+        if (!found) co_return store_failed(found.error());
+        const bool is_free =
+            !*found || ((*found)->state == core::State::tombstone && policy_.after_ttl == core::AfterTtl::execute);
+        if (is_free) {
+            identity_.scope = scope;
+            identity_.id = core::make_record_id(scope, identity_.key);
+            request_.info.key_hash = request_.process.log_ids.encode_record(identity_.id);
+        }
+        co_return Result<void, Next>();
+    }
+
     /// Claims the key, unless another request in this process is already handling it. In that case, this request
     /// becomes a single-flight follower and does not query the store.
     Task<Result<void, Next>> claim_or_follow() {
@@ -195,6 +214,10 @@ class Handler {
         // delivered.
         if (error.certainty == store::StoreError::Certainty::uncertain && !is_async())
             engine_.finalizer.abandon_claim(identity_.id, owner);
+        return store_failed(error);
+    }
+
+    Next store_failed(const store::StoreError& error) {
         const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
         if (policy_.store_down != core::StoreDown::pass || record_exists || shadow_)
             return reject(ProblemKind::store_unavailable);
@@ -233,7 +256,7 @@ class Handler {
         if (!claim_) co_return DecideAgain();
         log_claim();
         if (is_async()) {
-            engine_.deliveries->enqueue({request_.route.name, fingerprint_, std::move(*claim_), stored_request_});
+            engine_.deliveries->enqueue({request_.route.id(), fingerprint_, std::move(*claim_), stored_request_});
             co_return Reply(Acknowledged());
         }
         request_.info.attempt = granted_.attempt;

@@ -30,12 +30,14 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
             break;
     }
     ++request.metrics().keyless;
+    if (request.route.deduplicates(request.head().method) && request.head().fields.contains("Idempotency-Key"))
+        request.report_unprotected();
     return std::nullopt;
 }
 
 IdentityResult make_identity(const proxy::RequestContext& request, std::string key,
                              const std::optional<boost::json::object>& claims) {
-    core::ScopeSource source{request.route.name, request.head(), request.info.client};
+    core::ScopeSource source{request.route.id(), request.head(), request.info.client};
     std::string subject;
     if (const auto* certificate = request.client.stream().peer().certificate) {
         subject = http::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);

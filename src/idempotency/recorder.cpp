@@ -105,7 +105,7 @@ Task<std::shared_ptr<const core::Record>> Recorder::find_superseding() {
 std::shared_ptr<const core::Record> Recorder::completed_record(const store::Complete& write) const {
     auto completed = std::make_shared<core::Record>();
     completed->id = claim_.token.id;
-    completed->route = request_.route.name;
+    completed->route = request_.route.id();
     completed->state = write.state;
     completed->attempt = claim_.token.attempt;
     completed->fingerprint = fingerprint_;

@@ -29,7 +29,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     std::string decoded;
     const auto content = http::readable_content(request.head().fields, *bytes, decoded);
     if (const auto key =
-            core::read_sequence_key(*policy.order, request.route.name, identity.scope, content ? *content : *bytes)) {
+            core::read_sequence_key(*policy.order, request.route.id(), identity.scope, content ? *content : *bytes)) {
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {

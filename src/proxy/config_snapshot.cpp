@@ -6,18 +6,13 @@
 #include <iterator>
 
 #include "config/addresses.hpp"
+#include "config/coverage.hpp"
 #include "config/yaml/readers.hpp"
 #include "telemetry/health_reporter.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
-
-std::vector<http::RouteMatch> route_matches(const config::Config& config) {
-    std::vector<http::RouteMatch> list;
-    for (const auto& route : config.routes) list.push_back(route.match);
-    return list;
-}
 
 net::TlsServerOptions tls_options(const config::ListenerTls& tls) {
     net::TlsServerOptions options;
@@ -70,7 +65,8 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 
 }  // namespace
 
-ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), routes_(route_matches(config_)) {}
+ConfigSnapshot::ConfigSnapshot(config::Config config)
+    : config_(std::move(config)), routes_(config::make_route_table(config_)) {}
 
 /// Loads the listener's TLS context. An unchanged context is reused, so that clients can resume their TLS sessions.
 Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& listener,

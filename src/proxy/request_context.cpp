@@ -46,6 +46,13 @@ Task<void> RequestContext::reject(Rejection rejection) const {
     return client.reject(std::move(rejection), &route);
 }
 
+void RequestContext::report_unprotected() const {
+    ++metrics().unprotected;
+    warn("unprotected request on route",
+         fmt::format("no policy covers the idempotency key of a {:.32} request, so a retry executes again",
+                     head().method));
+}
+
 void RequestContext::warn(std::string_view subject, std::string_view message) const {
     process.log.warn_throttled(fmt::format("{} {}", subject, route.name), message);
 }

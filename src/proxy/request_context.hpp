@@ -29,6 +29,8 @@ struct RequestContext {
     Task<void> reject(Rejection rejection) const;
     /// Logs a rate-limited warning that starts with `subject` and the route name.
     void warn(std::string_view subject, std::string_view message) const;
+    /// Counts and logs a request that has an idempotency key but is forwarded without deduplication.
+    void report_unprotected() const;
 
     enum class Origin : std::uint8_t { client, subrequest };
     /// Returns the request head to send to the upstream. Adds forwarding, trace and authorization headers and applies

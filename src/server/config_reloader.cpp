@@ -8,6 +8,7 @@
 #include <fmt/ranges.h>
 #include <set>
 #include "config/load/load.hpp"
+#include "server/orphaned_keys.hpp"
 #include "store/backend.hpp"
 
 namespace oncegate::server {
@@ -101,11 +102,14 @@ void ConfigReloader::start(std::function<void()> on_change) {
     update_health_checks();
 }
 
-void ConfigReloader::reload() {
+Task<void> ConfigReloader::reload(store::Store& store) {
     auto loaded = config::load_file(file_, config::process_environment());
-    if (loaded.config) return apply(std::move(*loaded.config), "configuration reloaded");
     for (const auto& error : loaded.errors) log_.error(error.text());
-    reject("");
+    if (!loaded.config) co_return reject("");
+    const auto previous = snapshot_;  // watch_files() can replace the snapshot during the search.
+    const auto safe = co_await check_orphaned_keys(store, previous->config(), *loaded.config);
+    if (!safe) co_return reject(safe.error().message);
+    apply(std::move(*loaded.config), "configuration reloaded");
 }
 
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {

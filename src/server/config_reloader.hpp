@@ -8,6 +8,7 @@
 
 #include "async/task_set.hpp"
 #include "proxy/config_snapshot.hpp"
+#include "store/store.hpp"
 
 namespace oncegate::server {
 
@@ -29,8 +30,9 @@ class ConfigReloader {
     /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
     void start(std::function<void()> on_change);
     /// Reloads the configuration file. On failure, logs the errors and keeps the active configuration. The caller must
-    /// call start() first.
-    void reload();
+    /// call start() first, and must not run two reloads at once. `store` is searched for keys that the change would
+    /// orphan.
+    Task<void> reload(store::Store& store);
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "async/reservation.hpp"
+#include "config/coverage.hpp"
 #include "config/preflight.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
@@ -121,7 +122,13 @@ class ActiveRequest {
             return rejection(ProblemKind::no_route);
         }
         const auto index = routes().find(head_);
-        if (index) return *index;
+        if (index) {
+            if (auto bypass = config::find_bypass(config_, routes(), *index, head_)) {
+                process_.log.warn_throttled("rejected a request variant (see match.exact)", *bypass);
+                return rejection(ProblemKind::bad_request, std::move(*bypass));
+            }
+            return *index;
+        }
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
         return close_after(rejection(ProblemKind::bad_request,
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
@@ -137,6 +144,7 @@ class ActiveRequest {
     Task<void> handle() {
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
         if (is_enforced(context_->route, head_.method)) return idempotency::handle(engine_, *context_);
+        if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
         return proxy::passthrough(*context_);
     }
 

@@ -11,6 +11,7 @@
 #include <fmt/format.h>
 #include "base/cpu_count.hpp"
 #include "config/load/server.hpp"
+#include "server/orphaned_keys.hpp"
 #include "server/version.hpp"
 #include "telemetry/trace_context.hpp"
 
@@ -108,6 +109,12 @@ void Server::bind_listeners() {
 
 void Server::run() {
     store_->start(threads_.front(), blocking_);
+    auto known_routes = config()->store.abandon_keys;
+    for (const auto& route : config()->routes) {
+        if (route.policy) known_routes.insert(route.id());
+    }
+    threads_.front().add_service(
+        warn_about_orphaned_keys(*threads_.front().worker().store, std::move(known_routes), log_));
     for (auto& thread : threads_) thread.start();
     admin_tasks_.spawn(admin_listener_->run([this](std::unique_ptr<net::Stream> stream) {
         if (admin_connections_.size() < admin_connections_max)
@@ -135,7 +142,7 @@ Task<void> Server::handle_signals() {
         if (signal == SIGUSR2) continue;  // nginx uses this signal for binary upgrades, which are not supported.
         if (signal == SIGUSR1 || signal == SIGHUP) {
             if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
-            if (signal == SIGHUP) reloader_.reload();
+            if (signal == SIGHUP) co_await reloader_.reload(*admin_store_);
             continue;
         }
         const auto now = std::chrono::steady_clock::now();

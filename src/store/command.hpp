@@ -162,6 +162,7 @@ struct ListRecords {
     std::vector<std::uint8_t> id_prefix;
     std::string cursor;  ///< Page::next of the previous page, or empty for the first page
     std::size_t limit = 100;
+    bool with_response_heads = true;  ///< If false, Record::response is null, so nothing needs to be decrypted.
 
     bool matches_state(core::State state) const {
         return states.empty() || std::find(states.begin(), states.end(), state) != states.end();

@@ -35,6 +35,7 @@ ALERT_SERIES = {
     "OncegateLateCompletion": {f"oncegate_stale_completions_total{{{LABELS}}}": ("5x30", "0x20 1x10")},
     "OncegateMessagesUndelivered": {f'oncegate_deliveries_total{{result="undelivered",{LABELS}}}': ("5x30", "0x20 1x10")},
     "OncegateKeysUsedAfterExpiry": {f"oncegate_expired_key_retries_total{{{LABELS}}}": ("5x30", "0x20 1x10")},
+    "OncegateRequestsUnprotected": {f"oncegate_unprotected_requests_total{{{LABELS}}}": ("5x30", "0x20 1x10")},
     "OncegateUpstreamServerDown": {f'oncegate_upstream_server_up{{server="s",{LABELS}}}': ("1x30", "0x30")},
     "OncegateUpstreamFailing": {f'oncegate_upstream_failures_total{{kind="connect",{LABELS}}}': ("0+1x30", "0+10x30"),
                                 f"oncegate_upstream_duration_seconds_count{{{LABELS}}}": ("0+100x30", "0+100x30")},

@@ -137,6 +137,7 @@ class AsyncDelivery(SystemCase):
         correct_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
         misspelled_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
         misspelled_config["routes"][0]["name"] = "pya"
+        misspelled_config["store"]["abandon_keys"] = ["pay"]
         upstream.respond_with(response_bytes(503, b""))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
         # Wait for each attempt separately. They are about a second apart, so one wait for all 12 could time out.

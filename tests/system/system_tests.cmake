@@ -4,6 +4,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         delivery_recovery
         late_response recording
+        request_variants route_identity
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
         credentials

@@ -35,7 +35,7 @@ config: |
       servers: ["http://app:9000"]
   routes:
     - name: api
-      match: { methods: [POST, PATCH], path: /** }
+      match: { methods: [POST, PUT, PATCH, DELETE], path: /** }
       upstream: app
       idempotency:
         key: { syntax: any, required: false }

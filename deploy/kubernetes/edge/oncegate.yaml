@@ -38,12 +38,12 @@ routes:
       policy: api
       scope: [route, caller]
 
-  - name: payments-else
+  - name: other-payment-requests
     match: { path: /v1/payments/** }
     upstream: payments
 
   - name: orders
-    match: { methods: [POST, PATCH], path: /v1/orders/** }
+    match: { methods: [POST, PUT, PATCH, DELETE], path: /v1/orders/** }
     upstream: orders
     idempotency:
       policy: api

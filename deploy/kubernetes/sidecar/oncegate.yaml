@@ -22,7 +22,7 @@ upstreams:
 
 routes:
   - name: api
-    match: { methods: [POST, PATCH], path: /** }
+    match: { methods: [POST, PUT, PATCH, DELETE], path: /** }
     upstream: application
     idempotency:
       key: { syntax: any, required: false }

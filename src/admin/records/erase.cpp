@@ -96,7 +96,7 @@ Task<Response> erase_scope(const Request& request) {
     const auto* route = find_keyed_route(*config, event.route);
     if (route == nullptr) co_return problem(404, "The route does not exist or has no idempotency policy.");
     if (all) {
-        query.route = event.route;
+        query.route = route->id();
     } else {
         const auto values = read_scope(*route, scope, MissingPart::rejected);
         if (values.has_error())

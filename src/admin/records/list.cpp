@@ -37,7 +37,9 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
                 return problem(400, fmt::format("The state parameter must be {}.", state_names));
             query.state = std::move(value);
         } else if (name == "route") {
-            query.route = std::move(value);
+            const auto config = request.services.status.config();
+            const auto* route = find_keyed_route(*config, value);
+            query.route = route != nullptr ? route->id() : value;
         } else if (name == "cursor") {
             query.cursor = std::move(value);
         } else if (name == "limit") {

@@ -23,10 +23,10 @@ using Scope = Result<std::vector<core::ScopeValue>, Error>;
 namespace {
 
 /// Normalizes a value in the same way as core::read_scope().
-std::string normalize_scope_value(const ScopePart& part, std::string_view text) {
+std::string normalize_scope_value(const config::Route& route, const ScopePart& part, std::string_view text) {
     switch (part.kind) {
         case ScopePart::Kind::host: return base::to_lower(http::extract_host(text));
-        case ScopePart::Kind::path: return http::normalise_path(text);
+        case ScopePart::Kind::path: return text.empty() ? "" : route.match.canonical_path(http::normalise_path(text));
         case ScopePart::Kind::client_ip: return base::canonical_address(text).value_or(std::string(text));
         case ScopePart::Kind::caller: return core::claimed_caller(base::trim_ows(text));
         case ScopePart::Kind::header:
@@ -42,7 +42,7 @@ std::string normalize_scope_value(const ScopePart& part, std::string_view text) 
 
 /// Returns the value that the route configuration implies for `part`, or an empty string if it depends on the request.
 std::string implied_value(const config::Route& route, const ScopePart& part) {
-    if (part.kind == ScopePart::Kind::route) return route.name;
+    if (part.kind == ScopePart::Kind::route) return route.id();
     const bool one_method = part.kind == ScopePart::Kind::method && route.enforced_methods.size() == 1;
     return one_method ? route.enforced_methods.front() : std::string();
 }
@@ -83,9 +83,12 @@ std::optional<core::RecordId> read_id(std::string_view hex) {
 }
 
 const config::Route* find_keyed_route(const config::Config& config, std::string_view name) {
-    const auto found = std::find_if(config.routes.begin(), config.routes.end(),
-                                    [&](const config::Route& route) { return route.policy && route.name == name; });
-    return found == config.routes.end() ? nullptr : &*found;
+    const config::Route* by_id = nullptr;
+    for (const auto& route : config.routes) {
+        if (route.policy && route.name == name) return &route;
+        if (route.policy && route.id() == name) by_id = &route;
+    }
+    return by_id;
 }
 
 Scope read_scope(const config::Route& route, const json::value* input, MissingPart missing) {
@@ -108,7 +111,7 @@ Scope read_scope(const config::Route& route, const json::value* input, MissingPa
             if (supplied.is_structured()) return Error{fmt::format("The scope part \"{}\" must be a string.", name)};
             // A JWT claim can be a number or a Boolean.
             const auto text = supplied.is_string() ? std::string(supplied.get_string()) : json::serialize(supplied);
-            if (!supplied.is_null()) value = normalize_scope_value(part, text);
+            if (!supplied.is_null()) value = normalize_scope_value(route, part, text);
         }
         if (value.empty() && !part.optional)
             return Error{

@@ -1,5 +1,6 @@
 #include "admin/records/update.hpp"
 
+#include <algorithm>
 #include <boost/json/object.hpp>
 #include <chrono>
 #include <utility>
@@ -225,8 +226,9 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
 /// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
 /// the route is not configured, because it could be added again with a policy that forbids duplicates.
 bool allows_duplicates(const config::Config& config, const std::string& route) {
-    const auto* found = find_keyed_route(config, route);
-    return found != nullptr && !core::sends_once(*found->policy);
+    return std::ranges::any_of(config.routes, [&](const config::Route& found) {
+        return found.id() == route && found.policy && !core::sends_once(*found.policy);
+    });
 }
 
 bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); }

@@ -1,6 +1,7 @@
 #include "config/load/routes.hpp"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
@@ -64,6 +65,12 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
             if (!pattern) errors.add(*path, "'{}' is not a valid path pattern: {}", *value, pattern.error().message);
         }
     }
+    static const Choice<std::pair<bool, bool>> host_and_path{
+        {{"false", {false, false}}, {"true", {true, true}}, {"host", {true, false}}, {"path", {false, true}}}};
+    std::pair<bool, bool> exact;
+    section.read("exact", exact, host_and_path);
+    match.exact_host = exact.first;
+    match.exact_path = exact.second;
     section.finish();
 }
 
@@ -114,6 +121,20 @@ void load_name(Section& section, const std::vector<Route>& previous_routes, Rout
     route.name = name(*node, errors).value_or("");
     const bool is_duplicate = !route.name.empty() && std::ranges::count(previous_routes, route.name, &Route::name) > 0;
     if (is_duplicate) errors.add(*node, "duplicate route name '{}'", route.name);
+}
+
+/// Reads `id`. The route's policy must already be loaded.
+void load_route_id(const Node& node, Section& section, const std::vector<Route>& previous_routes, Route& route,
+                   Diagnostics& errors) {
+    section.read("id", route.explicit_id, name);
+    for (const auto& other : previous_routes) {
+        if (other.id() != route.id() || other.name == route.name || !other.policy || !route.policy) continue;
+        // A queued request names its route only by ID, and it must be delivered to the right upstream.
+        if (other.policy->completer || route.policy->completer)
+            errors.add(node,
+                       "route '{}' also has the id '{}'; a route with a completer or delivery: async needs a unique id",
+                       other.name, route.id());
+    }
 }
 
 void load_upstream_reference(Section& section, const std::vector<Upstream>& upstreams, Route& route,
@@ -168,6 +189,7 @@ void load_routes(const Node& node, const RouteContext& context, std::vector<Rout
         if (policy != nullptr) load_policy(*policy, context, route, errors);
         if (errors.count() == errors_before_auth) check_auth(*item, route, errors);
         load_forwarding(section, route, errors);
+        load_route_id(*item, section, routes, route, errors);
         section.finish();
         routes.push_back(std::move(route));
     }

@@ -103,6 +103,9 @@ void load_store(const Node& node, Store& store, Diagnostics& errors) {
     section.read("migrate", store.migrate, migrations);
     if (const Node* cache = section.optional("cache")) load_cache(*cache, store.cache, errors);
     section.read_nullable("encryption_key_file", store.encryption_key_file, readable_file);
+    if (const Node* routes = section.optional("abandon_keys")) {
+        for (const Node* id : list_items(*routes, errors)) store.abandon_keys.insert(name(*id, errors).value_or(""));
+    }
     section.finish();
 }
 

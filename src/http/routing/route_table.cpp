@@ -1,9 +1,13 @@
 #include "http/routing/route_table.hpp"
 
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
 #include <algorithm>
 
 #include <array>
 #include <boost/url/encode.hpp>
+#include <boost/url/rfc/pchars.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 #include "base/text/ascii.hpp"
 #include "base/text/hex.hpp"
@@ -117,22 +121,34 @@ Result<void, Error> validate_literal(std::string_view segment) {
     return {};
 }
 
-bool host_matches(std::string_view pattern, std::string_view host) {
-    if (pattern.empty()) return true;
-    if (!pattern.starts_with("*.")) return base::iequals(pattern, host);
-    const auto suffix = pattern.substr(1);
-    return host.size() > suffix.size() && base::iequals(host.substr(host.size() - suffix.size()), suffix);
+/// A pattern must encode a leading `$` or `:`, as in `%24export` for FHIR's `$export`, and matches both spellings.
+bool literal_matches(std::string_view pattern, std::string_view segment) {
+    return segment == pattern ||
+           (pattern.starts_with('%') && segment.find_first_of("$:") == 0 &&
+            encoded_byte(pattern, 0) == segment.front() && pattern.substr(3) == segment.substr(1));
 }
 
-std::optional<std::size_t> first_match(const std::vector<RouteMatch>& routes, const RequestHead& head,
-                                       std::string_view host, std::string_view path) {
-    const auto found = std::find_if(routes.begin(), routes.end(), [&](const RouteMatch& route) {
-        const bool method = route.methods.empty() ||
-                            std::find(route.methods.begin(), route.methods.end(), head.method) != route.methods.end();
-        return method && (!route.path || route.path->matches(path)) && host_matches(route.host, host);
-    });
-    if (found == routes.end()) return std::nullopt;
-    return static_cast<std::size_t>(found - routes.begin());
+/// Returns the parameter name if `segment` uses another router's placeholder syntax, such as `:id`, `<int:id>`, `[id]`,
+/// `$id` or `{id:int}`. As a literal, such a segment would never match. `x:cancel` is an ordinary literal.
+std::optional<std::string_view> foreign_placeholder(std::string_view segment) {
+    const auto is_name = [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_' || c == '-'; };
+    // OData defines these literal segments.
+    for (const std::string_view literal : {"$batch", "$count", "$metadata", "$ref", "$value"}) {
+        if (segment == literal) return std::nullopt;
+    }
+    if (is_placeholder(segment)) {
+        if (segment.find_first_of(":*?=<+") == std::string_view::npos && !segment.ends_with("...}"))
+            return std::nullopt;
+    } else if (segment.find_first_of(":$(") != 0 && segment.find_first_of("<>[]\\^|") == std::string_view::npos &&
+               segment.find(".:") == std::string_view::npos && segment.find("-:") == std::string_view::npos) {
+        return std::nullopt;
+    }
+    // Flask and Django put the type before the name.
+    if (segment.starts_with('<')) segment.remove_prefix(segment.find(':') + 1);
+    if (segment.find_first_of(":$<[{") != 0 && !segment.ends_with('>')) return "id";
+    base::take_while(segment, [&](char c) { return !is_name(c); });
+    const auto name = base::take_while(segment, is_name);
+    return name.empty() || base::is_digit(name.front()) ? "id" : name;
 }
 
 }  // namespace
@@ -143,6 +159,7 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
     }
     PathPattern pattern;
     pattern.text_ = text;
+    pattern.subtree_ = false;
     auto rest = text.substr(1);
     for (bool more = true; more;) {
         const auto segment = take_segment(rest, more);
@@ -150,6 +167,11 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
             pattern.subtree_ = true;
         } else if (segment.empty() && more) {
             return Error{"consecutive slashes are not allowed"};
+        } else if (const auto name = foreign_placeholder(segment)) {
+            return Error{
+                fmt::format("'{}' is not a supported placeholder; use {{{}}} to match one segment, or a trailing /** "
+                            "to match several",
+                            segment, *name)};
         } else if (is_placeholder(segment)) {
             pattern.segments_.emplace_back(any_segment);
         } else if (segment.find_first_of("{}") != std::string_view::npos) {
@@ -160,6 +182,7 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
             pattern.segments_.push_back(decode_unreserved(segment));
         }
     }
+    pattern.lenient_ = lenient_segments(fmt::format("{}", fmt::join(pattern.segments_, "/")));
     return pattern;
 }
 
@@ -171,9 +194,69 @@ bool PathPattern::matches(std::string_view path) const {
     for (const auto& pattern : segments_) {
         if (!more) return false;
         const auto segment = take_segment(rest, more);
-        if (pattern == any_segment ? segment.empty() : segment != pattern) return false;
+        if (pattern == any_segment ? segment.empty() : !literal_matches(pattern, segment)) return false;
     }
     return subtree_ || !more;
+}
+
+bool PathPattern::resembles(const PathSegments& segments) const {
+    if (subtree_ ? segments.size() < lenient_.size() : segments.size() != lenient_.size()) return false;
+    for (std::size_t i = 0; i < lenient_.size(); ++i) {
+        std::string_view segment = segments[i];
+        if (i + 1 == segments.size()) segment = segment.substr(0, segment.find('.', lenient_[i].size()));
+        if (lenient_[i] != any_segment && !base::iequals(lenient_[i], segment)) return false;
+    }
+    return true;
+}
+
+std::string PathPattern::canonical(std::string_view path) const {
+    std::string out;
+    const auto segments = lenient_segments(path);
+    for (std::size_t i = 0; i < segments.size(); ++i) {
+        out += '/';
+        out +=
+            boost::urls::encode(i < lenient_.size() ? segments[i] : base::to_lower(segments[i]), boost::urls::pchars);
+    }
+    return out.empty() ? "/" : out;
+}
+
+std::vector<std::string> PathPattern::common_examples(const PathPattern& other) const {
+    constexpr int max_extra_segments = 8;
+    std::string path;
+    for (std::size_t i = 0; i < std::max(segments_.size(), other.segments_.size()); ++i) {
+        std::string_view segment = "{ID}";
+        for (const auto* list : {&segments_, &other.segments_}) {
+            if (i < list->size() && (*list)[i] != any_segment) segment = (*list)[i];
+        }
+        path.append("/").append(segment);
+    }
+    std::vector<std::string> examples;
+    for (int extra = 0; extra <= max_extra_segments; ++extra, path += "/{ID}") {
+        const std::string example = path.empty() ? "/" : path;
+        if (!matches(example) || !other.matches(example)) break;
+        examples.push_back(example);
+    }
+    return examples;
+}
+
+bool RouteMatch::matches_host(std::string_view name) const {
+    if (host.empty()) return true;
+    if (!host.starts_with("*.")) return base::iequals(host, name);
+    const auto suffix = std::string_view(host).substr(1);
+    return name.size() > suffix.size() && base::iequals(name.substr(name.size() - suffix.size()), suffix);
+}
+
+bool RouteMatch::matches_method(std::string_view method) const {
+    return methods.empty() || std::find(methods.begin(), methods.end(), method) != methods.end();
+}
+
+bool RouteMatch::matches(std::string_view method, std::string_view host_name, std::string_view normalised_path) const {
+    return matches_method(method) && (!path || path->matches(normalised_path)) && matches_host(host_name);
+}
+
+std::string RouteMatch::canonical_path(std::string_view normalised_path) const {
+    if (exact_path) return std::string(normalised_path);
+    return path ? path->canonical(normalised_path) : PathPattern().canonical(normalised_path);
 }
 
 std::string normalise_path(std::string_view raw_path) {
@@ -205,15 +288,22 @@ RouteTable::RouteTable(std::vector<RouteMatch> routes)
     }
 }
 
+std::optional<std::size_t> RouteTable::find(std::string_view method, std::string_view host,
+                                            std::string_view path) const {
+    const auto found =
+        std::ranges::find_if(routes_, [&](const RouteMatch& route) { return route.matches(method, host, path); });
+    if (found == routes_.end()) return std::nullopt;
+    return static_cast<std::size_t>(found - routes_.begin());
+}
+
 Result<std::size_t, RouteTable::Miss> RouteTable::find(const RequestHead& head) const {
     const auto raw = split_target(head.target).path;
     const auto host = extract_host(effective_host(head));
-    const auto found = is_normalised(raw) ? first_match(routes_, head, host, raw)
-                                          : first_match(routes_, head, host, normalise_path(raw));
+    const auto found = is_normalised(raw) ? find(head.method, host, raw) : find(head.method, host, normalise_path(raw));
     if (may_hide_separator(raw)) {
         for (const auto& decoding : alternative_decodings) {
             const auto decoded = decode_separators(decoding, raw);
-            if (decoded != raw && first_match(routes_, head, host, normalise_path(decoded)) != found) {
+            if (decoded != raw && find(head.method, host, normalise_path(decoded)) != found) {
                 return Miss::ambiguous;
             }
         }

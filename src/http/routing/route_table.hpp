@@ -10,23 +10,34 @@
 
 #include "base/result.hpp"
 #include "http/message.hpp"
+#include "http/routing/variants.hpp"
 
 namespace oncegate::http {
 
 /// A route's path pattern. `/v1/payments` matches exactly, `/v1/**` matches `/v1` and every path below it, and a
-/// placeholder as in `/v1/orders/{id}/refunds` matches one segment.
+/// placeholder as in `/v1/orders/{id}/refunds` matches one segment. The default pattern is `/**`.
 class PathPattern {
  public:
     /// Parses a pattern. The error states the rule that `text` violates.
     static Result<PathPattern, Error> parse(std::string_view text);
 
     bool matches(std::string_view normalised_path) const;
+    /// Returns true if a framework could route a path like this pattern. `segments` is a result of lenient_segments().
+    /// Ignores case and any suffix that starts with a dot in the last segment.
+    bool resembles(const PathSegments& segments) const;
+    /// Returns the spelling that the variants of a matching path share. Placeholders keep their case, because they hold
+    /// identifiers. Record IDs depend on the result.
+    std::string canonical(std::string_view normalised_path) const;
+    /// Returns the most general paths that match both patterns, one of each length up to eight extra segments. "{ID}"
+    /// stands for a segment that neither pattern specifies.
+    std::vector<std::string> common_examples(const PathPattern& other) const;
     const std::string& text() const { return text_; }
 
  private:
-    std::string text_;
+    std::string text_ = "/**";
     std::vector<std::string> segments_;  ///< The pattern's segments. "{}" is a placeholder for any non-empty segment.
-    bool subtree_ = false;
+    PathSegments lenient_;               ///< The result of lenient_segments() for `segments_`.
+    bool subtree_ = true;
 };
 
 /// The match conditions of a route. An empty condition matches every request.
@@ -35,6 +46,14 @@ struct RouteMatch {
     std::string host;
     std::vector<std::string> methods;
     std::optional<PathPattern> path;
+    bool exact_host = false;  ///< The upstream treats other hosts as different resources.
+    bool exact_path = false;  ///< The upstream treats variants of the path as different resources.
+
+    bool matches_host(std::string_view name) const;
+    bool matches_method(std::string_view method) const;
+    bool matches(std::string_view method, std::string_view host_name, std::string_view normalised_path) const;
+    /// Returns the value of the scope part `path` for a matching request.
+    std::string canonical_path(std::string_view normalised_path) const;
 };
 
 /// Decodes unreserved characters, removes dot segments (RFC 3986, section 6.2.2) and merges consecutive slashes.
@@ -50,6 +69,8 @@ class RouteTable {
     };
     /// Returns the index of the first matching route.
     Result<std::size_t, Miss> find(const RequestHead& head) const;
+    std::optional<std::size_t> find(std::string_view method, std::string_view host,
+                                    std::string_view normalised_path) const;
 
     /// Returns the standard methods and those listed in routes, for use with find_miscased_method().
     const std::vector<std::string>& methods() const { return methods_; }

@@ -26,9 +26,10 @@ constexpr int max_batches_per_poll = 32;
 
 bool stores_requests(const config::Route& route) { return route.policy && route.policy->stores_requests(); }
 
-std::optional<std::size_t> find_delivery_route(const config::Config& config, const std::string& name) {
-    const auto found = std::ranges::find(config.routes, name, &config::Route::name);
-    if (found == config.routes.end() || !stores_requests(*found)) return std::nullopt;
+std::optional<std::size_t> find_delivery_route(const config::Config& config, const std::string& id) {
+    const auto found = std::ranges::find_if(
+        config.routes, [&](const config::Route& route) { return route.id() == id && stores_requests(route); });
+    if (found == config.routes.end()) return std::nullopt;
     return static_cast<std::size_t>(found - config.routes.begin());
 }
 
@@ -105,7 +106,7 @@ Task<void> DeliveryScheduler::dequeue_due() {
             if (!stores_requests(route)) continue;
             // If this instance crashes, the request must be due again by the time its lease expires.
             command.visibility_timeout = std::min(command.visibility_timeout, route.policy->lease);
-            if (backlog(route).is_full()) command.excluded_routes.push_back(route.name);
+            if (backlog(route).is_full()) command.excluded_routes.push_back(route.id());
         }
         if (!command.excluded_routes.empty()) {
             const store::FindScanBound find_bound{scan_from_ms_, scan_window};

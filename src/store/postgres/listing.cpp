@@ -121,7 +121,7 @@ class Listing {
         auto record = make_record(read_pg_id(reply.rows, row, record_column::id), stored, *state);
         if (!record) return true;
         record->now_ms = now_ms;
-        if (*state == core::State::completed) record->response = read_head(reply, row);
+        if (*state == core::State::completed && command_.with_response_heads) record->response = read_head(reply, row);
         page_.records.push_back(std::move(*record));
         return true;
     }

@@ -90,7 +90,7 @@ StoreResult<std::optional<Record>> SqliteListing::read_if_matching(const ListRec
     auto record = make_record(row.id, row.record, *state);
     if (!record) return std::optional<Record>();
     record->now_ms = now_ms;
-    if (*state != core::State::completed) return record;
+    if (*state != core::State::completed || !command.with_response_heads) return record;
     const StatementUse use(head_, row.rowid);
     if (const int code = head_.step(); code != SQLITE_ROW) return connection_->error(code);
     if (auto response = decode_head(head_.bytes(0))) {
