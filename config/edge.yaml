@@ -77,6 +77,14 @@ routes:
       key: { required: false }
       scope: [route, caller]
 
+  # To verify and queue a sender's webhooks at the gateway, give that sender its own route and secret file:
+  # - name: billing-events
+  #   match: { host: hooks.example.com, path: /in/billing }
+  #   upstream: hooks
+  #   signature: { scheme: standard-webhooks, secret_file: /run/secrets/billing-webhook }
+  #   idempotency: { preset: webhook, scope: [route], delivery: async, accepted: { status: 200 } }
+
+  # On this route, the receiver verifies signatures. If it rejects a forged event, the event's ID is released.
   - name: webhooks-in
     match: { host: hooks.example.com, methods: [POST], path: "/in/{sender}" }
     upstream: hooks

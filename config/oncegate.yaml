@@ -91,6 +91,16 @@ routes:                                        # required; the first matching ro
     upgrade: false
     # How many times to resend a request with a safe method, such as GET, that got no response. At most 10.
     retries: 0
+    # signature:                               # rejects requests without a valid webhook signature
+    #   scheme: hmac                           # standard-webhooks | stripe | github | shopify | hmac
+    #   secret_file: /run/secrets/webhook      # one secret per line; reloaded when it changes
+    #   tolerance: 5m
+    #   header: X-Signature                    # this and the following settings require scheme: hmac
+    #   prefix: ""
+    #   algorithm: sha256                      # sha256 | sha512 | sha1
+    #   encoding: hex                          # hex | base64
+    #   timestamp_header: X-Timestamp          # no default
+    #   payload: "{timestamp}.{body}"
     # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false, max_age: 10m }
     # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User], timeout: 5s }
     # jwt: { keys: [/etc/oncegate/jwks.json], issuer: me, audience: [me], algorithms: [RS256], header: Authorization }

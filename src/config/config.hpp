@@ -14,6 +14,7 @@
 #include "base/cidr.hpp"
 #include "base/endpoint.hpp"
 #include "core/policy/policy.hpp"
+#include "core/signature/rule.hpp"
 #include "http/handoff.hpp"
 #include "http/routing/header_edits.hpp"
 #include "http/routing/route_table.hpp"
@@ -229,7 +230,8 @@ struct Route {
     /// method, such as GET, and no body.
     unsigned retries = 0;
     std::optional<Authorize> authorize;
-    std::optional<Jwt> jwt;  ///< Present if the policy's `scope` has a `jwt:CLAIM` entry.
+    std::optional<Jwt> jwt;                        ///< Present if the policy's `scope` has a `jwt:CLAIM` entry.
+    std::optional<core::SignatureRule> signature;  ///< If present, every request on the route must be signed.
     std::optional<Cors> cors;
     std::optional<core::Policy> policy;  ///< The idempotency policy. Absent if the route only forwards requests.
     /// The HTTP methods that the idempotency policy applies to: those in `match` other than GET, HEAD, OPTIONS and

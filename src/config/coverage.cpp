@@ -43,7 +43,9 @@ class BypassCheck {
             if (same_host && !overridden && &route >= &selected_ && is_plain_) continue;
             if ((!overridden && &route == &selected_) || !route.match.matches_method(method)) continue;
             if (!same_host && !is_reachable_by_other_host(route)) continue;
-            if (!(same_host && skips_authorization(route)) && !skips_policy(route, method, same_host)) continue;
+            if (!(same_host && skips_authorization(route)) && !skips_signature(route, same_host) &&
+                !skips_policy(route, method, same_host))
+                continue;
             if (!resembles_path(route)) continue;
             const auto first = table_.find(method, same_host ? host_ : route.match.host, http::normalise_path(path_));
             if (first && *first < index && is_exception(config_.routes[*first], route)) continue;
@@ -67,6 +69,12 @@ class BypassCheck {
 
     bool skips_authorization(const Route& route) const {
         return route.authorize && route.authorize != selected_.authorize;
+    }
+
+    bool skips_signature(const Route& route, bool same_host) const {
+        if (!route.signature || route.signature == selected_.signature) return false;
+        // A signed route for all paths of one host must not block all paths of the other hosts.
+        return same_host || (!selected_.signature && route.match.path && route.match.path->text() != "/**");
     }
 
     bool skips_policy(const Route& route, std::string_view method, bool same_host) const {

@@ -9,6 +9,7 @@
 #include "config/addresses.hpp"
 #include "config/coverage.hpp"
 #include "config/format.hpp"
+#include "config/load/signature.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
 #include "core/key/canonical.hpp"
@@ -73,6 +74,18 @@ std::string jwt_text(const Jwt& jwt) {
         rows.push_back({"refresh", duration_text(jwt.refresh)});
     }
     return table("jwt:", rows);
+}
+
+std::string signature_text(const Route& route) {
+    const auto& rule = *route.signature;
+    Rows rows{{"scheme", signature_scheme_name(rule.scheme)},
+              {"secret_file", yaml_text(rule.secret_file)},
+              {"header", rule.header},
+              {"payload", yaml_text(core::payload_template(rule.payload))},
+              {"tolerance", rule.signs_timestamp() ? duration_text(rule.tolerance) : "none; no timestamp is signed"}};
+    if (route.policy && !core::signature_covers_identity(rule, *route.policy))
+        rows.emplace_back("key and scope", "not signed; a payload is bound to the first key with which it arrives");
+    return table("signature (required on every request; explain does not verify it):", rows);
 }
 
 std::string edits_text(const http::HeaderEdits& edits) {
@@ -162,7 +175,8 @@ std::string missing_key_text(const core::KeyRule& rule, const std::string& rejec
                        date_text(rule.required_from), rejection);
 }
 
-std::string key_text(const core::Policy& policy, const http::RequestHead& head) {
+std::string key_text(const Route& route, const http::RequestHead& head) {
+    const auto& policy = *route.policy;
     const auto key = core::read_key(policy.key, head);
     if (key) {
         const auto parts = core::key_parts(*key);
@@ -175,6 +189,8 @@ std::string key_text(const core::Policy& policy, const http::RequestHead& head) 
     std::string text = core::reads_body(policy.key)
                            ? "key: may be in the request body, which explain does not read; otherwise "
                            : "key: ";
+    if (route.signature && policy.key.required == core::KeyRule::Required::no)
+        return text + "the hash of the signed payload\n";
     return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
 }
 
@@ -300,6 +316,7 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]);
     if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);
     if (route.jwt) out += jwt_text(*route.jwt);
+    if (route.signature) out += signature_text(route);
     if (!route.policy) return out + "policy: none; the request is forwarded without idempotency protection\n";
     out += policy_text(route);
     if (route.policy->mode == core::Mode::off)
@@ -309,8 +326,7 @@ std::string explain(const Config& config, const http::RequestHead& head) {
                            fmt::join(route.enforced_methods, ", "));
         return out + "; the request is forwarded without idempotency protection, even if it has a key\n";
     }
-    return out + key_text(*route.policy, head) + scope_text(route, head) +
-           fingerprint_text(route.policy->fingerprint, head);
+    return out + key_text(route, head) + scope_text(route, head) + fingerprint_text(route.policy->fingerprint, head);
 }
 
 }  // namespace oncegate::config

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
+#include "config/load/signature.hpp"
 
 namespace oncegate::config {
 
@@ -30,6 +31,7 @@ void warn_about_scope(const Route& route, std::vector<std::string>& messages) {
 std::vector<std::string> warnings(const Config& config) {
     std::vector<std::string> messages;
     for (const auto& route : config.routes) {
+        warn_about_senders(config.server, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
         warn_about_scope(route, messages);
     }

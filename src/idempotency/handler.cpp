@@ -10,6 +10,7 @@
 #include "core/record/scope_limit.hpp"
 #include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
+#include "idempotency/payload_binding.hpp"
 #include "idempotency/probe.hpp"
 #include "idempotency/store_call.hpp"
 #include "idempotency/stored_request.hpp"
@@ -41,7 +42,8 @@ using Next = std::variant<DecideAgain, Bypass, Reply>;
 
 class Handler {
  public:
-    Handler(Engine& engine, proxy::RequestContext& request) : engine_(engine), request_(request), body_(request) {}
+    Handler(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody& body)
+        : engine_(engine), request_(request), body_(body) {}
 
     Task<Next> run() {
         auto identity = co_await identify(request_, body_);
@@ -69,6 +71,9 @@ class Handler {
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
         if (auto scope = config::canonical_scope(request_.route, request_.head(), identity_.scope)) {
             if (auto used = co_await use_canonical_scope(*scope); !used) co_return std::move(used).error();
+        }
+        if (needs_payload_binding(request_)) {
+            if (auto bound = co_await use_bound_record(); !bound) co_return std::move(bound).error();
         }
 
         for (int round = 0; round < max_rounds; ++round) {
@@ -122,6 +127,33 @@ class Handler {
             identity_.scope = scope;
             identity_.id = core::make_record_id(scope, identity_.key);
             request_.info.key_hash = request_.process.log_ids.encode_record(identity_.id);
+        }
+        co_return Result<void, Next>();
+    }
+
+    /// Replaces the record ID with the one under which the request's signed payload first arrived.
+    Task<Result<void, Next>> use_bound_record() {
+        // A payload that is bound to the key of a different request could never be executed, so check the key first.
+        auto found = co_await lookup(request_, engine_.store, identity_.id);
+        if (!found) co_return store_failed(found.error());
+        if (*found && (*found)->state != core::State::tombstone) {
+            existing_ = std::make_shared<const core::Record>(std::move(**found));
+            const auto input = decision_input();
+            if (!input) co_return reject(input.error());
+            const auto action = core::decide(policy_, existing_.get(), *input);
+            const auto* rejected = std::get_if<core::Reject>(&action);
+            if (rejected != nullptr && !(input->fingerprint_matches && input->credentials_match))
+                co_return reject(rejected->kind);
+        }
+        const auto bound = co_await bind_payload(request_, engine_.store, identity_.id);
+        if (!bound) co_return store_failed(bound.error());
+        existing_.reset();
+        recomputed_.reset();
+        if (*bound != identity_.id) {
+            const auto is_retry = check_repeated_payload(request_, identity_.id, *bound);
+            if (!is_retry) co_return reject(is_retry.error());
+            identity_.id = *bound;
+            request_.info.key_hash = request_.process.log_ids.encode_record(*bound);
         }
         co_return Result<void, Next>();
     }
@@ -457,7 +489,7 @@ class Handler {
     proxy::RequestContext& request_;
     const core::Policy& policy_ = *request_.route.policy;
     const bool shadow_ = policy_.mode == core::Mode::shadow;
-    proxy::BufferedBody body_;
+    proxy::BufferedBody& body_;
     RequestIdentity identity_;
     core::Fingerprint fingerprint_;
     /// This request's fingerprint, recomputed with the settings saved in `existing_` if they differ from the route's.
@@ -476,9 +508,10 @@ class Handler {
 
 }  // namespace
 
-Task<void> handle(Engine& engine, proxy::RequestContext& request) {
+Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody* buffered) {
     request.info.outcome = telemetry::Outcome::rejected;  // The outcome to log if a drain aborts the request.
-    Handler handler(engine, request);
+    proxy::BufferedBody unread(request);
+    Handler handler(engine, request, buffered != nullptr ? *buffered : unread);
     auto next = co_await handler.run();
     // Wake any waiting duplicates before sending the response, so that a slow client cannot delay them.
     handler.leave_single_flight();

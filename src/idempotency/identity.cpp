@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/text/ascii.hpp"
 #include "config/units.hpp"
 #include "core/key/key.hpp"
 #include "core/record/credentials.hpp"
@@ -60,8 +61,14 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
     request.info.key_hash = request.process.log_ids.encode_record(id);
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
     std::optional<base::Digest> digest;
-    if (const auto credentials = core::read_credentials(*request.route.policy, *scope, source))
+    if (auto credentials = core::read_credentials(*request.route.policy, *scope, source)) {
+        // A webhook signature changes between retries, even if it is sent in a header such as Authorization.
+        std::erase_if(*credentials, [&](const core::Credential& item) {
+            return request.route.signature && item.kind == core::CredentialPart::Kind::header &&
+                   base::iequals(item.name, request.route.signature->header);
+        });
         digest = core::credential_digest(*credentials, key);
+    }
     return RequestIdentity{id, std::move(key), std::move(*scope), digest};
 }
 
@@ -82,7 +89,12 @@ Task<IdentityResult> identify(proxy::RequestContext& request, proxy::BufferedBod
         if (!body_bytes) co_return body_bytes.error();
     }
     auto key = core::read_key(rule, request.head(), *body_bytes);
-    if (!key) co_return handle_key_error(request, key.error());
+    if (!key) {
+        auto keyless = handle_key_error(request, key.error());
+        if (!keyless || !request.signed_payload) co_return keyless;
+        // Otherwise an attacker could repeat a captured message by removing its optional key.
+        key = base::to_hex(*request.signed_payload);
+    }
     co_return make_identity(request, std::move(*key), *claims);
 }
 

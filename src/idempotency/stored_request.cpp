@@ -3,6 +3,7 @@
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "http/content_coding.hpp"
+#include "proxy/filters/signature_auth.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
@@ -19,6 +20,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     const auto bytes = body.bytes(mapping);
     if (!bytes) return bytes.error();
     if (head.fields.contains("Content-Length")) head.fields.set("Content-Length", std::to_string(body.size()));
+    proxy::mark_if_verified(request, head);
 
     auto stored = std::make_shared<store::StoredRequest>();
     stored->head = store::encode_request_head(head);

@@ -77,7 +77,8 @@ Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::Finge
 
 RequestBody BufferedBody::to_forward() const {
     RequestBody body{spool_.size(), {spool_.memory(), spool_.in_memory()}, &spool_};
-    if (request_.route.policy->mode == core::Mode::shadow) body.trailers = request_.upstream_trailers();
+    if (!request_.route.signature && request_.route.policy->mode == core::Mode::shadow)
+        body.trailers = request_.upstream_trailers();
     if (!body.trailers.empty()) body.length = std::nullopt;
     return body;
 }

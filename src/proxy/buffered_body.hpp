@@ -1,6 +1,6 @@
 #pragma once
-// Buffers the body of a request that has an idempotency key. The whole body is read before the key is claimed, so that
-// an incomplete request is never forwarded.
+// Buffers the body of a request that has an idempotency key or a signature. The whole body is read before the key is
+// claimed, so that an incomplete request is never forwarded.
 
 #include "async/reservation.hpp"
 #include "core/key/fingerprint.hpp"
@@ -35,6 +35,7 @@ class BufferedBody {
     Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
     /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
     /// retry with the original request does not cover them. Shadow mode keeps them, because it must not alter requests.
+    /// A route with a `signature` block always drops them, because they are not signed.
     RequestBody to_forward() const;
 
  private:

@@ -164,8 +164,24 @@ Result<void, Error> ConfigSnapshot::read_encryption_keys() {
     return {};
 }
 
+Result<void, Error> ConfigSnapshot::read_signature_secrets() {
+    for (const auto& route : config_.routes) {
+        auto& secrets = signature_secrets_.emplace_back();
+        if (!route.signature) continue;
+        const auto& path = route.signature->secret_file;
+        const auto prefix = fmt::format("route {}: signature.secret_file: {}: ", route.name, path);
+        const auto content = config::read_file(path);
+        if (!content) return Error{prefix + content.error().message};
+        auto parsed = core::parse_signature_secrets(route.signature->scheme, *content);
+        if (!parsed) return Error{prefix + parsed.error().message};
+        secrets = std::move(*parsed);
+    }
+    return {};
+}
+
 Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
     if (const auto result = read_encryption_keys(); !result) return result.error();
+    if (const auto result = read_signature_secrets(); !result) return result.error();
     for (const auto& listener : config_.server.listeners) {
         if (const auto result = read_listener_files(listener, previous); !result) return result.error();
     }

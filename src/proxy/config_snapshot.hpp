@@ -54,6 +54,8 @@ class ConfigSnapshot {
     const std::vector<RemoteKeys>& remote_keys(std::size_t route) const { return remote_keys_[route]; }
     /// Returns the keys that encrypt records. Never null.
     const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
+    /// Returns the HMAC keys of a route that has a `signature` block. The list is not empty.
+    const std::vector<std::string>& signature_secrets(std::size_t route) const { return signature_secrets_[route]; }
     /// Returns the options for each upstream that has active health checks.
     std::vector<upstream::HealthCheckOptions> health_checks() const;
     /// Returns the listener's TLS context, or null if it does not use TLS.
@@ -70,6 +72,7 @@ class ConfigSnapshot {
     Result<void, Error> add_remote_keys(const config::Route& route, const ConfigSnapshot* previous);
     const RemoteKeys* find_remote_keys(const RemoteKeys::Source& source) const;
     Result<void, Error> read_encryption_keys();
+    Result<void, Error> read_signature_secrets();
     Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
     /// Carries over the server health state of upstreams that a reload did not change. For changed or removed
     /// upstreams, stops the old state from being reported in logs and metrics.
@@ -85,6 +88,8 @@ class ConfigSnapshot {
     std::vector<base::TokenRules> token_rules_;         ///< Indexed by route. Empty for routes without `jwt`.
     std::vector<std::shared_ptr<const net::TlsServer>> listener_tls_;
     std::vector<base::Digest> listener_files_;  ///< Hash of each listener's TLS files.
+    /// Indexed by route. Empty for routes without `signature`.
+    std::vector<std::vector<std::string>> signature_secrets_;
 };
 
 /// The index of a worker and the total number of workers.

@@ -17,6 +17,8 @@ struct RequestContext {
     const config::Route& route = worker_config.config().routes[route_index];
     http::Fields response_fields = {};                         ///< Headers that the proxy adds to the response.
     std::optional<http::Fields> authorization = std::nullopt;  ///< The response fields of the authorization service.
+    /// The hash of the data that the sender signed. Set only after the signature has been verified.
+    std::optional<base::Digest> signed_payload = std::nullopt;
 
     const http::RequestHead& head() const { return client.request(); }
     const ConfigSnapshot& snapshot() const { return worker_config.snapshot(); }

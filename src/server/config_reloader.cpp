@@ -61,6 +61,7 @@ FileStamps read_stamps(const config::Config& config) {
         for (const auto* path : {&upstream.tls.ca, &upstream.tls.certificate, &upstream.tls.private_key}) add(*path);
     }
     for (const auto& route : config.routes) {
+        if (route.signature) add(route.signature->secret_file);
         if (!route.jwt) continue;
         for (const auto& path : route.jwt->keys) add(path);
         add(route.jwt->ca);

@@ -4,6 +4,7 @@
 
 #include "async/reservation.hpp"
 #include "config/coverage.hpp"
+#include "config/load/forwarding.hpp"
 #include "config/preflight.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
@@ -13,6 +14,7 @@
 #include "proxy/filters/cors.hpp"
 #include "proxy/filters/forward_auth.hpp"
 #include "proxy/filters/max_forwards.hpp"
+#include "proxy/filters/signature_auth.hpp"
 #include "proxy/passthrough.hpp"
 #include "proxy/request_log.hpp"
 
@@ -141,7 +143,26 @@ class ActiveRequest {
         co_await handle();
     }
 
+    Task<void> verify_and_handle() {
+        info_.outcome = telemetry::Outcome::rejected;
+        proxy::BufferedBody body(*context_);
+        auto verified = co_await proxy::authenticate_sender(*context_, body);
+        // The method is not signed, so a captured message must not avoid the policy by changing it.
+        const auto& policy = context_->route.policy;
+        const bool is_safe = config::is_safe_method(head_.method);
+        if (verified && is_safe && body.size() > 0 && policy && policy->mode == core::Mode::enforce)
+            verified = rejection(ProblemKind::bad_request, "A signed request with a safe method must not have a body.");
+        if (!verified) co_return co_await context_->reject(std::move(verified).error());
+        if (!is_safe && policy && policy->mode != core::Mode::off)
+            co_return co_await idempotency::handle(engine_, *context_, &body);
+        if (is_key_status_ || client_.stream().declared_length() == 0U) co_return co_await handle();
+        if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
+        const auto buffered = body.to_forward();
+        co_await proxy::passthrough(*context_, &buffered);
+    }
+
     Task<void> handle() {
+        if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
         if (is_enforced(context_->route, head_.method)) return idempotency::handle(engine_, *context_);
         if (config::expects_deduplication(config_, head_)) context_->report_unprotected();

@@ -83,6 +83,10 @@ const std::vector<std::pair<std::string, Settings>> prerequisites{
      {{"server.listeners[].tls.certificate", ONCEGATE_TEST_DATA "/config/files/some.txt"},
       {"server.listeners[].tls.private_key", ONCEGATE_TEST_DATA "/config/files/some.txt"}}},
     {"upstreams.NAME.health.", {{"upstreams.NAME.health.path", "/healthz"}}},
+    {"routes[].signature.",
+     {{"routes[].signature.scheme", "hmac"},
+      {"routes[].signature.timestamp_header", "X-Timestamp"},
+      {"routes[].signature.secret_file", ONCEGATE_TEST_DATA "/config/files/some.txt"}}},
     {"routes[].cors.", {{"routes[].cors.allow_origins", "['https://shop.example']"}}},
     {"routes[].authorize.", {{"routes[].authorize.url", "'http://127.0.0.1:9100/check'"}}},
     {"routes[].jwt.",
@@ -124,6 +128,7 @@ std::string first_difference(const Config& a, const Config& b) {
     if (a.tracing != b.tracing) return "tracing";
     if (first.host != second.host || first.upgrade != second.upgrade || first.retries != second.retries) return "route";
     if (first.cors != second.cors || first.jwt != second.jwt || first.authorize != second.authorize) return "access";
+    if (first.signature != second.signature) return "signature";
     for (std::size_t i = 0; i < std::min(first.policy_values.size(), second.policy_values.size()); ++i) {
         if (first.policy_values[i].value != second.policy_values[i].value) return first.policy_values[i].key;
     }

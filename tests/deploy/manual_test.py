@@ -14,7 +14,7 @@ from harness.cases import OnPostgres, SystemCase
 from harness.certificates import CertificateAuthority
 from harness.http import response_bytes
 
-ROUTE_KEYS = {"idempotency", "headers", "cors", "authorize", "jwt"}
+ROUTE_KEYS = {"idempotency", "headers", "cors", "authorize", "jwt", "signature"}
 DEFAULT_ROUTE = {"name": "example", "match": {"path": "/**"}, "upstream": "app"}
 DEFAULT_SECTIONS = {
     "server": {"listeners": [{"bind": "127.0.0.1:8080"}]},

@@ -1,10 +1,9 @@
 #include "admin/api/access_control.hpp"
 
-#include <openssl/crypto.h>
-
 #include <string_view>
 
 #include "base/cidr.hpp"
+#include "base/crypto/hmac.hpp"
 #include "base/text/ascii.hpp"
 #include "http/authority.hpp"
 #include "http/target.hpp"
@@ -13,16 +12,11 @@ namespace oncegate::admin {
 
 namespace {
 
-/// Compares two strings without leaking the position of the first difference through timing.
-bool constant_time_equals(std::string_view a, std::string_view b) {
-    return a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;
-}
-
 bool has_token(const http::RequestHead& head, std::string_view token) {
     constexpr std::string_view scheme = "bearer ";
     const auto authorization = head.fields.find("Authorization").value_or("");
     return authorization.size() > scheme.size() && base::iequals(authorization.substr(0, scheme.size()), scheme) &&
-           constant_time_equals(base::trim_ows(authorization.substr(scheme.size())), token);
+           base::equal_in_constant_time(base::trim_ows(authorization.substr(scheme.size())), token);
 }
 
 /// Returns true if Host is an IP address or localhost, neither of which can be used for DNS rebinding.

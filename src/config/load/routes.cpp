@@ -8,6 +8,7 @@
 #include "config/format.hpp"
 #include "config/load/auth.hpp"
 #include "config/load/forwarding.hpp"
+#include "config/load/signature.hpp"
 #include "config/policy/validate.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
@@ -95,7 +96,8 @@ void reject_bare_policy(const Node& node, const NamedPolicies& policies, Diagnos
 void load_policy(const Node& node, const RouteContext& context, Route& route, Diagnostics& errors) {
     if (node.kind == Node::Kind::scalar) return reject_bare_policy(node, context.policies, errors);
     const auto layer = read_policy_layer(node, "route " + route.name, errors);
-    auto resolved = resolve_policy(layer, context.policies, errors);
+    const auto adjust = [&route](ResolvedPolicy& policy) { apply_sender_defaults(route, policy); };
+    auto resolved = resolve_policy(layer, context.policies, adjust, errors);
     if (!resolved) return;
     check_combinations(*resolved, errors);
     if (!context.allow_client_cert && has_kind(resolved->policy.scope, core::ScopePart::Kind::client_cert)) {
@@ -186,6 +188,7 @@ void load_routes(const Node& node, const RouteContext& context, std::vector<Rout
         const auto errors_before_auth = errors.count();
         if (authorize != nullptr) load_authorize(*authorize, context.upstreams, route, errors);
         if (jwt != nullptr) load_jwt(*jwt, route, errors);
+        if (const Node* signature = section.optional("signature")) load_signature(*signature, route, errors);
         if (policy != nullptr) load_policy(*policy, context, route, errors);
         if (errors.count() == errors_before_auth) check_auth(*item, route, errors);
         load_forwarding(section, route, errors);

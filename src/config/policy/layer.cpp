@@ -253,7 +253,7 @@ NamedPolicies read_named_policies(const Node& node, Diagnostics& errors) {
 }
 
 std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named,
-                                             Diagnostics& errors) {
+                                             const std::function<void(ResolvedPolicy&)>& adjust, Diagnostics& errors) {
     const auto chain = build_chain(route, named, errors);
     if (!chain) return std::nullopt;
 
@@ -290,6 +290,7 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
         if (!out.is_explicit("completer") || out.node_for("completer").find("attempts") == nullptr)
             out.policy.completer->attempts = 200;
     }
+    adjust(out);
 
     out.values.push_back({"preset", preset_name, origins["preset"]});
     for (const auto& setting : policy_settings()) {

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -60,7 +61,8 @@ struct ResolvedPolicy {
 };
 
 /// Returns the route's effective policy. Reports an error and returns nullopt if a base policy is unknown or the
-/// inheritance is circular.
-std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named, Diagnostics& errors);
+/// inheritance is circular. `adjust` applies the defaults that depend on the rest of the route.
+std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named,
+                                             const std::function<void(ResolvedPolicy&)>& adjust, Diagnostics& errors);
 
 }  // namespace oncegate::config

@@ -5,6 +5,7 @@
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/store_call.hpp"
+#include "proxy/filters/signature_auth.hpp"
 #include "proxy/request_log.hpp"
 #include "store/record_codec.hpp"
 
@@ -112,7 +113,8 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
     Execution execution(engine_.store, request_, recorder);
     const proxy::RequestBody body{message_.request->body.size(), {message_.request->body, true}};
-    auto reply = co_await execution.forward(stream_.request(), body);
+    auto head = proxy::head_for_delivery(request_, message_.request->body);
+    auto reply = co_await execution.forward(std::move(head), body);
     // There is no client to receive the reply, but send_reply() also sets the status and outcome for the access log.
     co_await send_reply(request_, engine_.store, reply);
     co_await schedule_next(recorder.result());

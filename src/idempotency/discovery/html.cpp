@@ -44,12 +44,16 @@ struct PolicyRow {
 
 const std::vector<PolicyRow> policy_rows{
     {"Requests", {{"", "{/methods} {/host}{/path}"}}},
+    {"Signature",
+     {{"", "A request without a valid signature in {/signature_header} receives 401 (#unauthorized)."}},
+     "/signature_header"},
     {"Key location", {{"", "{/key/from}"}}},
     {"Key required", {{"", "Yes. A request without a key is rejected."}}, "/key/required"},
     {"Key required",
      {{"/key/required_from", "Starting on {/key/required_from}. Until then, a"},
       {"!/key/required_from", "No. A"},
-      {"", " request without a key is forwarded without duplicate protection."}},
+      {"/signature_header", " request without a key is identified by its signed content."},
+      {"!/signature_header", " request without a key is forwarded without duplicate protection."}},
      "!/key/required"},
     {"Key format",
      {{"/key/syntax=string", "A Structured Field String in double quotes (RFC 9651), such as \"8e03978e-40d5\"."},

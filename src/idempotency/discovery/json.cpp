@@ -71,6 +71,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"path", route.match.path ? route.match.path->text() : "/**"},
             {"methods", to_json_array(route.enforced_methods, [](const std::string& method) { return method; })},
             {"documentation", custom_page.empty() ? page_url : std::string_view(custom_page)},
+            {"signature_header", route.signature ? json::value(route.signature->header) : json::value()},
             {"key", key_json(policy.key)},
             {"scope",
              to_json_array(policy.scope,
