@@ -16,7 +16,7 @@ constexpr std::chrono::sys_seconds sent_at{1614265330s};
 TEST_CASE("the Standard Webhooks test vector is valid up to the tolerance in both directions") {
     const auto rule = signature_rule(SignatureScheme::standard_webhooks);
     const auto secrets = parse_signature_secrets(rule.scheme, "AAAA\nwhsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n");
-    REQUIRE(secrets);
+    REQUIRE(secrets.has_value());
     const Fields fields{{"webhook-id", "msg_p5jXN8AQM9LWM0D4loKWxJek"},
                         {"webhook-timestamp", "1614265330"},
                         {"webhook-signature", "v1a,AAAA v1,AAAA v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="}};
