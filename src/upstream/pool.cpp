@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <array>
 #include <boost/asio/co_spawn.hpp>
-#include <boost/asio/detached.hpp>
 #include <utility>
 
 #include "async/coarse_clock.hpp"
@@ -44,7 +43,7 @@ AcquireError exhausted() {
 /// Closes `stream` after the server has closed its end, or resets it after a short wait. The side that closes first
 /// holds the port in TIME_WAIT for a minute, which would limit the proxy to about 470 connections per second and
 /// server.
-Task<void> close_after_server(std::unique_ptr<net::Stream> stream, std::shared_ptr<std::size_t> closing) {
+Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
     std::array<char, 1> unexpected{};
     stream->deadline(std::chrono::milliseconds(250));
     const auto read = co_await stream->read_some(asio::buffer(unexpected));
@@ -53,7 +52,6 @@ Task<void> close_after_server(std::unique_ptr<net::Stream> stream, std::shared_p
     } else {
         stream->reset();
     }
-    --*closing;
 }
 
 }  // namespace
@@ -269,7 +267,12 @@ void PooledConnection::finish() && {
     auto stream = std::unique_ptr<net::BufferedStream>(connection_.release())->release_stream();
     if (*state.closing >= state.options.max_connections) return stream->reset();
     ++*state.closing;
-    asio::co_spawn(state.executor, close_after_server(std::move(stream), state.closing), asio::detached);
+    // The task is not in a TaskSet, because a reload destroys the pool without waiting. It owns everything it uses.
+    asio::co_spawn(state.executor, close_after_server(std::move(stream)),
+                   [closing = state.closing](const std::exception_ptr& error) {
+                       --*closing;
+                       if (error) std::rethrow_exception(error);
+                   });
 }
 
 void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) && {

@@ -33,8 +33,8 @@ BANNED = [
 # Matches only unindented directives, because a directive inside a function does not affect other files.
 USING_NAMESPACE = re.compile(r"^using namespace\b")
 PYTHON_SLEEP = re.compile(r"\btime\.sleep\(")
-# Only the polling helpers may sleep.
-PYTHON_SLEEP_ALLOWED = re.compile(r"tests/(system|store|support)/(.*/)?wait\w*\.py$")
+# Only the polling helpers may sleep, and the application whose handler simulates work.
+PYTHON_SLEEP_ALLOWED = re.compile(r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:
