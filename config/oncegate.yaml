@@ -58,7 +58,7 @@ upstreams:                                     # required; at least one
   payments:
     servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT] or unix:/run/app.sock
     balance: round_robin                       # round_robin | least_requests
-    handoff: auto                              # auto | confirm | fresh | expect | reuse
+    handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | expect | reuse
     timeouts:
       connect: 2s
       response: 30s                            # time from the end of the request to the response headers

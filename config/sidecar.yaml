@@ -26,8 +26,9 @@ routes:
     idempotency:
       # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.
       key: { syntax: any, required: false }
-      # Each API key or JWT subject in Authorization has a separate set of keys. A retry with another JWT, cookie or
-      # API key header gets 422. If clients refresh tokens that are not JWTs, use [route] instead.
+      # Each API key or JWT subject in Authorization has a separate set of keys. A retry with a refreshed JWT, another
+      # cookie or another API key header gets 422. A refreshed token that is not a JWT counts as a new caller, so the
+      # retry executes again. If clients refresh such tokens, use [route] instead.
       scope: [route, "caller?"]
       # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409.
       # Waiting helps because most HTTP clients treat 409 as a permanent error.

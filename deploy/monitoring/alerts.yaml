@@ -117,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot fetch JWT keys; new and revoked keys are not noticed"
-          runbook: deploy/docs/reference/routes.md#jwtrefresh
+          runbook: deploy/docs/how-to/operations.md#jwt-key-fetch-failures
 
       - alert: OncegateReloadFailed
         expr: sum by (instance) (increase(oncegate_config_reloads_total{result="failure"}[15m])) > 0

@@ -20,7 +20,7 @@ class ScopeLimit(SystemCase):
         return proxy
 
     def hold(self, proxy, key, caller):
-        """Starts a request that the upstream does not answer until the gate is set, and returns its connection."""
+        """Starts a request whose response is delayed until the gate is set, and returns its connection."""
         connection = self.enterContext(proxy.connect())
         hits = self.app.hits()
         self.app.respond_once(self.gate, response_bytes(201))
