@@ -24,6 +24,9 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
+/// How long a receiver may delay its response. A test sends hundreds of requests in this time, also on a slow machine.
+constexpr seconds longest_pause{120};
+
 /// An upstream that responds to the first message with `first_status` after `resume` opens, and to the rest with 200.
 struct Receiver {
     std::atomic<int> messages = 0;
@@ -39,7 +42,7 @@ struct Receiver {
             }
             const bool first = ++messages == 1;
             if (first) arrived.open();
-            if (first) resume.wait();
+            if (first) resume.wait_for(longest_pause);
             proxy.send("HTTP/1.1 " + std::to_string(first ? first_status : 200) +
                        " Status\r\nContent-Length: 0\r\n\r\n");
         }
@@ -67,6 +70,17 @@ void wait_for_calls(ProxyUnderTest& proxy, std::string_view operation, std::size
     while (proxy.store().call_count(operation) < count) {
         if (std::chrono::steady_clock::now() > deadline) FAIL("timed out waiting for store operation " << operation);
         std::this_thread::yield();
+    }
+}
+
+/// Waits until `receiver` has read `count` messages. The timeout applies to each message separately.
+void wait_for_messages(const Receiver& receiver, int count) {
+    for (int number = 1; number <= count; ++number) {
+        const auto deadline = std::chrono::steady_clock::now() + test::test_timeout;
+        while (receiver.messages < number) {
+            if (std::chrono::steady_clock::now() > deadline) FAIL("timed out waiting for message " << number);
+            std::this_thread::yield();
+        }
     }
 }
 
@@ -143,7 +157,8 @@ TEST_CASE("an ordered message whose lease expired reacquires its entity's orderi
 }
 
 TEST_CASE("messages for a saturated upstream stay in the store and do not delay other upstreams") {
-    constexpr int message_count = 520;  // More than the in-memory delivery queue holds.
+    constexpr int queue_capacity = 500;  // The size of the in-memory delivery queue.
+    constexpr int message_count = queue_capacity + 20;
     Receiver hanging;
     Receiver upstream;
     upstream.first_status = 503;
@@ -153,6 +168,7 @@ TEST_CASE("messages for a saturated upstream stay in the store and do not delay 
         auto target = config.upstreams[0];
         target.name = "hanging";
         target.servers[0].port = hanging.peer.port();
+        target.timeouts.response = longest_pause;
         config.upstreams.push_back(target);
         auto route = config.routes[0];
         route.name = "hangs";
@@ -167,7 +183,7 @@ TEST_CASE("messages for a saturated upstream stay in the store and do not delay 
         CHECK(status_code(sender.read_message().head) == 202);
     }
     hanging.arrived.wait();
-    wait_for_calls(proxy, "reschedule", message_count - 500);
+    wait_for_calls(proxy, "reschedule", message_count - queue_capacity);
     const auto reschedules = proxy.store().call_count("reschedule");
     wait_for_calls(proxy, "find_scan_bound", proxy.store().call_count("find_scan_bound") + 3);
     CHECK(proxy.store().call_count("reschedule") == reschedules);
@@ -178,14 +194,14 @@ TEST_CASE("messages for a saturated upstream stay in the store and do not delay 
     proxy.wait_for_metric(deliveries("delivered", 1));
     CHECK(hanging.messages == 1);
     hanging.resume.open();
-    const auto all_delivered = "{result=\"delivered\",route=\"hangs\"} " + std::to_string(message_count) + "\n";
-    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
-    while (proxy.metrics().find(all_delivered) == std::string::npos) {
-        if (std::chrono::steady_clock::now() > deadline) FAIL("the backlog was not delivered");
-        wait_for_calls(proxy, "dequeue_due", proxy.store().call_count("dequeue_due") + 3);
-        // The proxy postpones messages that it has no capacity to send. Advance the clock to make them due again.
-        proxy.store().advance(seconds(2));
-    }
+    // Leases are renewed in real time. If the store's clock ran ahead now, the leases of the messages in memory would
+    // expire, and every poll would dequeue those messages again.
+    wait_for_messages(hanging, queue_capacity);
+    // The proxy postponed the messages that it had no capacity to send. Advance the clock to make them due again.
+    proxy.store().advance(seconds(2));
+    proxy.wait_for_metric("oncegate_deliveries_total{result=\"delivered\",route=\"hangs\"} " +
+                          std::to_string(message_count));
+    CHECK(hanging.messages == message_count);
 }
 
 }  // namespace delivery_shared_inbox_test

@@ -39,9 +39,11 @@ void Gate::open() {
     changed_.notify_all();
 }
 
-void Gate::wait() {
+void Gate::wait() { wait_for(raw_socket_timeout); }
+
+void Gate::wait_for(std::chrono::milliseconds timeout) {
     std::unique_lock lock(mutex_);
-    if (!changed_.wait_for(lock, raw_socket_timeout, [&] { return open_; }))
+    if (!changed_.wait_for(lock, timeout, [&] { return open_; }))
         throw PeerFailure("timed out waiting for the gate to open");
 }
 

@@ -24,6 +24,7 @@ class Gate {
     void open();
     /// Waits until the gate is open. Throws PeerFailure on timeout.
     void wait();
+    void wait_for(std::chrono::milliseconds timeout);
 
  private:
     std::mutex mutex_;
