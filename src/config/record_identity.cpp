@@ -7,6 +7,7 @@
 
 #include "base/text/ascii.hpp"
 #include "config/policy/settings.hpp"
+#include "core/signature/rule.hpp"
 
 namespace oncegate::config {
 namespace {
@@ -67,7 +68,9 @@ std::string_view identity_difference(const Route& previous, const Route& next) {
     const auto& before = *previous.policy;
     const auto& after = *next.policy;
     const bool uses_id = has_kind(before.scope, core::ScopePart::Kind::route) || before.stores_requests();
-    if (uses_id && previous.id() != next.id()) return "id";
+    // The records that bind signed payloads to keys depend on the route's ID, whatever the scope is.
+    const bool binds_payloads = previous.signature && !core::signature_covers_identity(*previous.signature, before);
+    if ((uses_id || binds_payloads) && previous.id() != next.id()) return "id";
     if (!std::ranges::equal(before.scope, after.scope, is_same_scope_part)) return "scope";
     // An alternative at the end of the list applies only to requests that had no key before.
     if (std::ranges::mismatch(before.key.from, after.key.from, is_same_key_source).in1 != before.key.from.end())
