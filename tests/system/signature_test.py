@@ -11,7 +11,7 @@ import unittest
 from harness.blocked import blocked_store
 from harness.cases import SystemCase, on_both_stores
 from harness.client import Connection
-from harness.http import response_bytes
+from harness.http import request_bytes, response_bytes
 from harness.programs import NodeServer
 from harness.proxy import run_command
 from harness.waiting import wait_until
@@ -24,6 +24,7 @@ HMAC_SETTINGS = {"header": "X-Token", "prefix": "v0=", "algorithm": "sha512", "e
                  "timestamp_header": "X-Time", "payload": "v0:{timestamp}:{body}"}
 ASYNC = {"delivery": "async", "accepted": {"status": 200},
          "completer": {"after": "1s", "attempts": 100, "backoff": "100ms..200ms"}}
+IETF = {"preset": "ietf", "key": {"from": "header:webhook-id", "syntax": "bare"}}
 BODY, OTHER_BODY = '{"id":"evt_1", "name":"Zoë"}', '{"id":"evt_2"}'
 OK, UNAVAILABLE = response_bytes(200, b"processed"), response_bytes(503, b"")
 
@@ -242,6 +243,17 @@ class CapturedMessages(SignatureCase):
             self.send("stripe", {**captured, "Content-Encoding": coding})
         self.assertEqual(self.receiver.hits(), 1)
 
+    def test_rename_does_not_allow_another_execution(self):
+        """The record ID does not depend on the route here, but the binding of the payload does."""
+        policy = {"scope": ["path"]}
+        self.start(policy)
+        first = self.send("github", sign("github"))
+        config = self.configure(policy)
+        for change, result in (({"name": "renamed"}, "failure"), ({"id": "github"}, "success")):
+            config["routes"][SCHEMES.index("github")].update(change)
+            self.gate.reload(config, expect=result)
+            self.assert_replay_of(first, self.send("github", sign("github", "m2")))
+
     def test_concurrent_copies_are_delivered_once(self):
         self.start(ASYNC)
         captured = sign("github")
@@ -269,6 +281,37 @@ class CapturedMessages(SignatureCase):
         wait_until(lambda: self.send("github", captured).status == 412, "the key expires", pause_seconds=0.1)
         self.assert_problem(self.send("github", {**captured, "webhook-id": "m2"}), "key-expired")
         self.assertEqual(self.receiver.hits(), 1)
+
+
+@on_both_stores
+class Resends(SignatureCase):
+    def send_as(self, scheme, token, path=""):
+        credentials = {"Authorization": f"Bearer {token}", "X-Api-Key": token, "Cookie": f"route={token}"}
+        return self.send(scheme, {**sign(scheme), **credentials}, path=path)
+
+    def test_resend_with_new_credentials_replaces_a_dead_letter(self):
+        self.start({**ASYNC, "completer": {"attempts": 1}})
+        self.receiver.respond_with(lambda request: OK if request.get("X-Api-Key") == "new" else response_bytes(401))
+        for scheme in SCHEMES:
+            for token, result in (("old", "undelivered"), ("new", "delivered")):
+                self.assertEqual(self.send_as(scheme, token, f"?token={token}").status, 200)
+                self.assert_metric(self.gate, 1, "oncegate_deliveries_total", route=scheme, result=result)
+
+    def test_resend_to_another_host_name_is_a_duplicate(self):
+        self.start(IETF)
+        first = self.send("stripe", sign("stripe"))
+        self.assert_executed(first)
+        with self.gate.connect() as connection:
+            connection.send(request_bytes("POST", "/stripe", list(sign("stripe").items()), BODY.encode(), "b.example"))
+            self.assert_replay_of(first, connection.receive("POST"))
+
+    def test_credentials_are_compared_on_request_and_for_signed_api_calls(self):
+        self.start()
+        for scheme, policy in (("hmac", IETF), ("stripe", {"credentials": {"include": ["header:X-Api-Key"]}}),
+                               ("github", {"credentials": {"ignore": ["cookie:*"]}})):
+            self.gate.reload(self.configure(policy))
+            self.assert_executed(self.send_as(scheme, "alice"))
+            self.assert_problem(self.send_as(scheme, "bob"), "credentials-mismatch")
 
 
 class Check(SignatureCase):

@@ -54,6 +54,28 @@ bool authenticates_senders(const Route& route, const core::Policy& policy) {
            });
 }
 
+/// Returns true if the signature alone identifies the caller. The `hmac` scheme can also sign the API requests of an
+/// application that has many users, so it qualifies only with a preset for events.
+bool receives_signed_webhooks(const Route& route, const core::Policy& policy) {
+    return route.signature && (route.signature->scheme != SignatureScheme::hmac || policy.preset == "webhook" ||
+                               policy.preset == "cloudevents");
+}
+
+/// A sender resends an event for days, during which its tokens or the endpoint's host name can change. Neither is
+/// signed, so comparing them would also let an altered copy of an event block the genuine one.
+void ignore_credentials_and_host(ResolvedPolicy& resolved) {
+    using Kind = core::CredentialPart::Kind;
+    auto& policy = resolved.policy;
+    if (!resolved.is_explicit("credentials.ignore")) {
+        policy.credentials.ignore = {
+            {Kind::header, "*"}, {Kind::cookie, "*"}, {Kind::query, "*"}, {Kind::client_cert, ""}};
+    }
+    if (!resolved.is_explicit("fingerprint.include")) {
+        std::erase_if(policy.fingerprint.include,
+                      [](const core::FingerprintPart& part) { return part.kind == core::FingerprintPart::Kind::host; });
+    }
+}
+
 bool requires_certificate(const Listener& listener) {
     return listener.tls && listener.tls->client_auth == base::ClientAuth::required;
 }
@@ -82,6 +104,7 @@ std::string signature_scheme_name(SignatureScheme scheme) { return signature_sch
 
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     auto& policy = resolved.policy;
+    if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
     // A signature without a timestamp never expires, so a captured message is still valid after the TTL.
     if (route.signature && !route.signature->signs_timestamp()) {
         const bool executes = resolved.is_explicit("after_ttl") && policy.after_ttl == core::AfterTtl::execute;
