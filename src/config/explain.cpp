@@ -269,7 +269,7 @@ std::string input_text(const core::FingerprintPart& part, const core::Fingerprin
         }
         case Kind::host: {
             const auto host = core::canonical_host(head);
-            return host.empty() ? "no host name" : yaml_text(host);
+            return host.empty() ? "no domain name" : yaml_text(host);
         }
         case Kind::operation: {
             const auto headers = core::operation_headers(head.fields);

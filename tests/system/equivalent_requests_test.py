@@ -149,6 +149,20 @@ class Heads(EquivalenceCase):
                 self.assert_problem(self.post(b"{}", (name, "PATCH"), key=name), "key-reused")
                 self.assert_problem(self.post(b"{}", key=name), "key-reused")
 
+    def test_different_documents_labelled_as_forms(self):
+        self.start()
+        for key, body in (("object", b'{"a":"1+2"}'), ("array", b'["1+2"]'), ("xml", b"<a>1+2</a>")):
+            with self.subTest(key):
+                self.assert_replay_of(self.post(body, FORM, key=key), self.post(body, FORM, key=key))
+                self.assert_problem(self.post(body.replace(b"+", b" "), FORM, key=key), "key-reused")
+
+    def test_retry_through_another_instance(self):
+        self.start()
+        first = self.post(b"{}", target="http://127.0.0.1:8080/pay")
+        for host in ("127.0.0.1:8081", "localhost", "localhost.", "[::1]:8080", "10.0.0.2", "oncegate-2:8080"):
+            with self.subTest(host):
+                self.assert_replay_of(first, self.post(b"{}", target=f"http://{host}/pay"))
+
     def test_different_hosts(self):
         self.start()
         self.assertEqual(self.post(b"{}", target="http://a.example/pay").status, 201)

@@ -52,7 +52,7 @@ bool implies_utf8(std::string_view type) {
 std::string canonical_host(const http::RequestHead& head) {
     const auto host = http::extract_host(http::effective_host(head));
     const bool is_address = host.starts_with('[') || host.find_first_not_of("0123456789.") == std::string_view::npos;
-    return is_address || base::iequals(host, "localhost") ? std::string() : base::to_lower(host);
+    return is_address || host.find('.') == std::string_view::npos ? std::string() : base::to_lower(host);
 }
 
 std::string canonical_path(std::string_view path) { return canonical_escapes(path, "%:/?#[]@!$&'()*+,;=\\", '+'); }

@@ -10,7 +10,8 @@
 namespace oncegate::core {
 
 /// Returns the requested host name in lower case, without a port or a trailing dot. Returns an empty string for an IP
-/// address or `localhost`, which selects a proxy instance and may change when the client retries.
+/// address or a name without a dot, such as `localhost` or a container name. Such a host selects a proxy instance and
+/// may change when the client retries.
 std::string canonical_host(const http::RequestHead& head);
 
 /// Decodes the percent escapes that are not delimiters and converts the others to upper case (RFC 3986, section 6.2.2).

@@ -39,6 +39,9 @@ base::Digest unparsed_digest(std::string_view coding, std::string_view form_type
 }
 
 base::Digest uncompressed_digest(std::string_view form_type, std::string_view content, const base::Digest& digest) {
+    // `curl -d` and Python's urllib label any body as a URL-encoded form. In JSON and XML, '+' is not a space.
+    const bool is_document = content.starts_with('{') || content.starts_with('[') || content.starts_with('<');
+    if (is_document && http::multipart_boundary(form_type).empty()) return unparsed_digest("", form_type, digest);
     if (const auto fields = http::form_digest(form_type, content)) return *fields;
     if (const auto parts = http::mime_digest(http::multipart_boundary(form_type), content)) return *parts;
     return unparsed_digest("", form_type, digest);

@@ -93,10 +93,11 @@ TEST_CASE("equivalent spellings of Content-Type have the same fingerprint", "[R4
 }
 
 TEST_CASE("the host name is part of the fingerprint, but the address of the proxy is not", "[R43]") {
-    const Groups hosts{
-        {"a.example", "A.Example.:8443"}, {"b.example"}, {"10.0.0.1:1", "10.0.0.2", "[::1]:2", "localhost"}};
+    const Groups hosts{{"a.example", "A.Example.:8443"},
+                       {"b.example"},
+                       {"10.0.0.1:1", "10.0.0.2", "[::1]:2", "localhost", "oncegate-2:8080"}};
     check_groups(hosts, [](const std::string& host) { return digest(post({{"Host", host}})); });
-    CHECK(digest(post({{"Host", "b"}}, "http://a/")) == digest(post({{"Host", "a"}})));
+    CHECK(digest(post({{"Host", "b.example"}}, "http://a.example/")) == digest(post({{"Host", "a.example"}})));
 }
 
 TEST_CASE("operation headers are compared regardless of their order and the spelling of their names", "[R44]") {
