@@ -62,6 +62,10 @@ class Stream {
     /// Half-closes the connection. The peer sees the end of input, and reads still work (RFC 9112, section 9.6).
     virtual void shutdown_send() = 0;
 
+    /// Sends the TLS close_notify alert if that is possible without blocking, and leaves the transport open. Does
+    /// nothing without TLS.
+    virtual void notify_close() {}
+
     /// Shuts down and closes the connection without blocking. The stream must not be used afterwards.
     virtual void close() = 0;
 

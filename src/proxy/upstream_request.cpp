@@ -73,8 +73,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
             break;
         }
         // During a long outage, fail immediately. Waiting requests would use up the limits that all routes share.
-        bool retry = on_refused == OnRefused::retry && acquired.error().kind == upstream::AcquireError::Kind::refused &&
-                     !pool.is_unreachable();
+        bool retry = on_refused == OnRefused::retry && acquired.error().may_be_restart() && !pool.is_unreachable();
         if (retry) retry = co_await back_off();
         if (!retry) co_return fail_unsent(acquired.error().text);
     }

@@ -9,6 +9,7 @@
 
 #include "async/coarse_clock.hpp"
 #include "async/semaphore.hpp"
+#include "net/tls/error.hpp"
 #include "upstream/connector.hpp"
 
 namespace oncegate::upstream {
@@ -46,15 +47,26 @@ AcquireError exhausted() {
 Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
     std::array<char, 1> unexpected{};
     stream->deadline(std::chrono::milliseconds(250));
-    const auto read = co_await stream->read_some(asio::buffer(unexpected));
+    auto read = co_await stream->read_some(asio::buffer(unexpected));
+    if (read.error == asio::error::eof && stream->encrypted()) {
+        // The end of a TLS stream precedes the server's FIN. Some servers send the FIN only after the proxy's alert.
+        stream->notify_close();
+        read = co_await stream->transport().read_some(asio::buffer(unexpected));
+    }
     if (read.error == asio::error::eof) {
-        stream->close();
+        stream->transport().close();
     } else {
         stream->reset();
     }
 }
 
 }  // namespace
+
+bool AcquireError::may_be_restart() const {
+    if (kind != Kind::tls_failed) return kind == Kind::refused;
+    return cause == asio::error::connection_reset || cause == asio::error::broken_pipe || cause == asio::error::eof ||
+           cause == net::tls_truncated();
+}
 
 struct Pool::State {
     struct Server {

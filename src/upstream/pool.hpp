@@ -42,6 +42,9 @@ struct AcquireError {
     Kind kind = Kind::exhausted;
     error_code cause;  ///< The underlying socket, DNS or TLS error. Empty for `exhausted`.
     std::string text;  ///< A message for the error log, with the last server tried and the cause.
+
+    /// Returns true if the server refused the connection or closed it during the TLS handshake.
+    bool may_be_restart() const;
 };
 
 /// Counts the requests of one thread that have waited for a server to read their first byte.

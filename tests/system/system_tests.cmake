@@ -17,6 +17,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
 endforeach()
 
 oncegate_python_test("system: handoff" system system/handoff_test.py)
+oncegate_python_test("system: handoff transports" system system/handoff_transports_test.py)
 oncegate_python_test("system: upstream restarts" system system/upstream_restart_test.py)
 if(NOT ONCEGATE_SANITIZE)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long FULL)

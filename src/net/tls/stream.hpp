@@ -45,6 +45,7 @@ class TlsStream final : public Stream {
     bool expired() const override { return expired_ || transport_.stream->expired(); }
     void cancel() override { transport_.stream->cancel(); }
     void shutdown_send() override;
+    void notify_close() override { send_close_notify(); }
     void close() override;
     void reset() override;
     bool is_idle() override;
