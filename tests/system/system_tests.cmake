@@ -3,7 +3,7 @@
 foreach(name real_clients exactly_once kill takeover examples byte_exact bad_input limits keys outcomes
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         delivery_recovery
-        late_response recording
+        late_response recording handoff handoff_transports upstream_restart
         request_variants route_identity
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
@@ -16,9 +16,6 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   oncegate_python_test("system: ${name}" system system/${name}_test.py)
 endforeach()
 
-oncegate_python_test("system: handoff" system system/handoff_test.py)
-oncegate_python_test("system: handoff transports" system system/handoff_transports_test.py)
-oncegate_python_test("system: upstream restarts" system system/upstream_restart_test.py)
 if(NOT ONCEGATE_SANITIZE)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long FULL)
   set_tests_properties("${build_prefix}system: 100 upstream restarts" PROPERTIES RUN_SERIAL ON)
