@@ -75,6 +75,27 @@ class Scopes(SystemCase):
         self.assert_problem(proxy.post("k"), "principal-missing")
         self.assertEqual(upstream.hits(), 2)
 
+    def test_user_name_in_the_scope_does_not_exempt_other_cookies(self):
+        _, proxy = self.setup_pair(policy={"scope": ["route", "cookie:user_id"]})
+        proxy.post("k", fields=[("Cookie", "user_id=7; xs=secret")])
+        self.assert_problem(proxy.post("k", fields=[("Cookie", "user_id=7")]), "credentials-mismatch")
+
+    def test_identity_headers_of_gateways_are_credentials(self):
+        _, proxy = self.setup_pair()
+        for name in ("X-Consumer-Username", "X-Consumer-ID", "X-MS-CLIENT-PRINCIPAL-ID", "X-SessionId", "X-UserId"):
+            proxy.post(name, fields=[(name, "alice")])
+            self.assert_problem(proxy.post(name, fields=[(name, "bob")]), "credentials-mismatch")
+
+    def test_verified_scope_compares_only_the_included_credentials(self):
+        service = self.upstream(response_bytes(200, b"", [("X-Tenant", "acme")]))
+        config = self.config(self.upstream(), {"scope": ["route", "auth:X-Tenant"],
+                                               "credentials": {"include": ["cookie:session"]}})
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{service.port}/"}
+        proxy = self.proxy(config)
+        first = proxy.post("k", fields=ALICE + bearer("old"))
+        self.assert_replay_of(first, proxy.post("k", fields=ALICE + bearer("new")))
+        self.assert_problem(proxy.post("k", fields=BOB + bearer("old")), "credentials-mismatch")
+
     def test_operator_finds_and_erases_records_by_caller_and_cookie(self):
         token = HmacSigner(self.directory).token(iss="https://id.example", sub="a")
         _, proxy = self.setup_pair(policy={"scope": ["route", "caller", "cookie:session"]})

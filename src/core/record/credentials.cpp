@@ -18,11 +18,15 @@ namespace {
 
 using CredentialKind = CredentialPart::Kind;
 
+/// The name of the credential that holds a query with too many parameters to read.
+constexpr const char* whole_query = "*";
+
 // The policy reference documents these lists. A change to them rejects the retries of earlier requests that carried an
 // affected value.
 constexpr auto credential_headers = std::to_array<std::string_view>(
     {"*Authorization", "*Authentication", "*Auth", "*Key", "*Token", "*Secret", "*Password", "*JWT", "*Session",
-     "*Session-Id", "*-User", "*User-Id", "*-Email", "*Client-Id"});
+     "*Session-Id", "*-User", "*User-Id", "*-Email", "*Client-Id", "*SessionId", "*UserId", "*Username", "*Consumer-Id",
+     "*Principal-Id"});
 /// Headers that match `credential_headers` but do not identify a caller and can change between retries.
 constexpr auto volatile_headers =
     std::to_array<std::string_view>({"*Idempotency-Key", "*CSRF-Token", "*CSRFToken", "*XSRF-Token", "*Captcha-Token"});
@@ -37,8 +41,9 @@ constexpr auto volatile_cookies = std::to_array<std::string_view>(
      "_gat",         "_gat_*",        "_gcl_*",     "__utm*",  "_fbp",         "_fbc",
      "_hj*",         "_clck",         "_clsk",      "_uetsid", "_uetvid",      "_pk_*",
      "_dd_s",        "XSRF-TOKEN"});
-constexpr auto session_cookie_words =
-    std::to_array<std::string_view>({"sess", "sid", "auth", "token", "jwt", "login", "user", "identity", "remember"});
+constexpr auto session_cookie_words = std::to_array<std::string_view>({"sess", "sid", "auth", "token", "jwt"});
+/// These cookies identify a caller but may hold only a name that others can guess.
+constexpr auto account_cookie_words = std::to_array<std::string_view>({"login", "user", "identity", "remember"});
 
 /// Compares a name with a pattern that may start or end with `*`. Except in cookie names, case is ignored and "_"
 /// equals "-", because many servers do not distinguish them.
@@ -76,9 +81,9 @@ bool is_key_location(const KeyRule& rule, KeyLocation::Kind kind, std::string_vi
     return false;
 }
 
-bool is_session_cookie(std::string_view name) {
+bool name_contains_any(std::string_view name, std::span<const std::string_view> words) {
     const auto lower_name = base::to_lower(name);
-    return std::ranges::any_of(session_cookie_words,
+    return std::ranges::any_of(words,
                                [&](std::string_view word) { return lower_name.find(word) != std::string::npos; });
 }
 
@@ -98,7 +103,7 @@ ScopeIdentity scope_identity(const std::vector<ScopePart>& parts, const std::vec
         identity.verified |= part.kind == ScopePart::Kind::jwt && part.name != "iss" && part.name != "aud";
         identity.verified |= part.kind == ScopePart::Kind::auth || part.kind == ScopePart::Kind::client_cert;
         identity.claimed |= part.kind == ScopePart::Kind::caller;
-        identity.session |= part.kind == ScopePart::Kind::cookie && is_session_cookie(part.name);
+        identity.session |= part.kind == ScopePart::Kind::cookie && name_contains_any(part.name, session_cookie_words);
     }
     return identity;
 }
@@ -124,8 +129,9 @@ void add_cookie_credentials(std::vector<Credential>& out, const Policy& policy, 
     for (const auto& [name, value] : http::read_cookies(fields)) {
         // Some servers also split cookies at commas or spaces, and find a session in "_ga=1, session=a".
         const bool may_contain_cookie = value.find('=', value.find_first_of(", \t")) != std::string_view::npos;
-        const bool exempt =
-            matches_any_name(kind, volatile_cookies, name) || (identity.session && !is_session_cookie(name));
+        const bool exempt = matches_any_name(kind, volatile_cookies, name) ||
+                            (identity.session && !name_contains_any(name, session_cookie_words) &&
+                             !name_contains_any(name, account_cookie_words));
         if (is_credential(policy.credentials, kind, name, may_contain_cookie || !exempt))
             out.push_back({kind, std::string(name), std::string(value)});
     }
@@ -143,7 +149,7 @@ void add_query_credentials(std::vector<Credential>& out, const Policy& policy, s
             out.push_back({kind, std::move(name), http::decode_urlencoded(pair.value, pair.value.size())});
     }
     // The parameters that were not read may include a credential.
-    if (pairs.too_many()) out.push_back({kind, "*", std::string(query)});
+    if (pairs.too_many()) out.push_back({kind, whole_query, std::string(query)});
 }
 
 }  // namespace
@@ -151,13 +157,19 @@ void add_query_credentials(std::vector<Credential>& out, const Policy& policy, s
 std::optional<std::vector<Credential>> read_credentials(const Policy& policy, const std::vector<ScopeValue>& scope,
                                                         const ScopeSource& source) {
     const auto identity = scope_identity(policy.scope, scope);
-    if (identity.verified && !identity.claimed) return std::nullopt;
+    const bool only_included = identity.verified && !identity.claimed;
+    if (only_included && policy.credentials.include.empty()) return std::nullopt;
     std::vector<Credential> credentials;
     add_header_credentials(credentials, policy, identity, source.head.fields);
     add_cookie_credentials(credentials, policy, identity, source.head.fields);
     add_query_credentials(credentials, policy, source.head.target);
     if (source.client_cert && is_credential(policy.credentials, CredentialKind::client_cert, "", true))
         credentials.push_back({CredentialKind::client_cert, "", std::string(*source.client_cert)});
+    if (only_included) {
+        std::erase_if(credentials, [&](const Credential& item) {
+            return item.name != whole_query && !is_credential(policy.credentials, item.kind, item.name, false);
+        });
+    }
     // Values with the same name keep their order, because the order decides which one the upstream uses.
     std::ranges::stable_sort(credentials, {}, [](const Credential& item) { return std::tie(item.kind, item.name); });
     return credentials;

@@ -19,8 +19,9 @@ struct Credential {
     std::string value;
 };
 
-/// Returns the credentials of a request, sorted by kind and name. Returns nullopt if the scope holds a verified
-/// identity, in which case the record is not bound. `scope` must be the result of read_scope() for `policy`.
+/// Returns the credentials of a request, sorted by kind and name. If the scope holds a verified identity, only
+/// `credentials.include` applies; if that list is empty, the result is nullopt and the record is not bound.
+/// `scope` must be the result of read_scope() for `policy`.
 std::optional<std::vector<Credential>> read_credentials(const Policy& policy, const std::vector<ScopeValue>& scope,
                                                         const ScopeSource& source);
 
