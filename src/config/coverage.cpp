@@ -80,10 +80,12 @@ class BypassCheck {
     bool skips_policy(const Route& route, std::string_view method, bool same_host) const {
         if (!route.deduplicates(method)) return false;
         const auto& key = route.policy->key;
-        // The body is not read yet, so it may contain a key. That alone must not block every path of another host.
+        // The body is not read yet, so it may contain a key, and a signed payload serves as a key itself. That alone
+        // must not block every path of another host.
+        const bool uses_body = core::reads_body(key) || route.signature.has_value();
         const bool names_path = route.match.path && route.match.path->text() != "/**";
         const bool applies = (same_host && key.required == core::KeyRule::Required::yes) ||
-                             (core::reads_body(key) && (same_host || names_path)) || has_key_in_head(key, head_);
+                             (uses_body && (same_host || names_path)) || has_key_in_head(key, head_);
         return applies && !finds_same_record(route);
     }
 
@@ -102,8 +104,9 @@ class BypassCheck {
         if (route.match.exact_path) return pattern->matches(http::normalise_path(path_));
         const auto resembles = [&](const http::PathSegments& segments) { return pattern->resembles(segments); };
         if (std::ranges::none_of(interpretations(), resembles)) return pattern->matches(path_);
-        // A route for `/files.upload` shows that this path is a separate endpoint and not a variant of `/files`.
         const auto& own = selected_.match.path;
+        if (own && own->text().ends_with("/**") && !pattern->text().ends_with("/**")) return true;
+        // A route for `/files.upload` shows that this path is a separate endpoint and not a variant of `/files`.
         return !own || !own->matches(path_) || pattern->matches(path_) ||
                !resembles(http::lenient_segments(own->text())) || pattern->matches(own->text());
     }

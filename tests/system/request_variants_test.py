@@ -1,5 +1,6 @@
 """Tests that no other spelling of a request bypasses its route's policy or authorization."""
 
+import hmac
 import itertools
 import pathlib
 import time
@@ -58,7 +59,8 @@ class ShippedFiles(SystemCase):
         for proxy in map(self.start, ("edge.yaml", "sidecar.yaml")):
             for variant in PAYMENT_VARIANTS:
                 self.assert_executed_once(proxy, "/v1/payments", variant)
-            for variant in ("7/refunds/", "7/Refunds", "7/refunds.json", "a%2Fb/Refunds", "../refunds"):
+            for variant in ("7/refunds/", "7/Refunds", "7/refunds.json", "a%2Fb/Refunds", "../refunds", ";a/Refunds",
+                            "%20/Refunds"):
                 self.assert_executed_once(proxy, "/v1/orders/7/refunds", "/v1/orders/" + variant)
             for path, host in itertools.product(("/v1/payments", "/v1/orders/7/refunds"), (
                     "gateway.internal", "API.example.com.:8080", "hooks.example.com", "127.0.0.1")):
@@ -98,6 +100,32 @@ class Variants(RoutesCase):
                          send(proxy, "/pay", host="b.example"), send(proxy, "/pay.check"), send(proxy, "/payroll"),
                          send(proxy, "/PAY", method="GET"), send(proxy, "/pay", key=None, host="other")):
             self.assertEqual((response.status, response.replayed), (201, False))
+
+    def test_prefix_route_does_not_take_variants_of_a_placeholder_with_a_trailing_slash(self):
+        proxy = self.start(protected(path="/orders/{id}/"), {"match": {"path": "/orders/**"}},
+                           protected(path="/{kind}/"))
+        self.assert_rejected(send(proxy, "/orders/7"), "/orders/{id}/")
+        self.assert_rejected(send(proxy, "/payments"), "/{kind}/")
+
+    def test_prefix_may_end_in_a_format_suffix(self):
+        proxy = self.start(protected(path="/api.json/**"), protected(path="/**", host=HOST))
+        self.assertEqual(send(proxy, "/api.json/pay").status, 201)
+        self.assert_rejected(send(proxy, "/API.json/pay"), "/api.json/**")
+
+    def test_signed_message_cannot_run_again_on_another_route(self):
+        secret = pathlib.Path(self.directory, "secret")
+        secret.write_text("s" * 32)
+        signed = {"signature": {"scheme": "hmac", "secret_file": str(secret)},
+                  "idempotency": {"preset": "webhook", "scope": ["path"]}}
+        proxy = self.start({"match": {"path": "/in/push"}, **signed}, {"match": {"path": "/in/**"}, **signed})
+        fields = [("X-Signature", hmac.digest(secret.read_bytes(), b"{}", "sha256").hex())]
+        self.assertEqual(send(proxy, "/in/push", None, fields=[("webhook-id", "m1"), *fields]).status, 201)
+        with self.subTest("variant without the optional key"):
+            self.assert_rejected(send(proxy, "/in/push/", None, fields=fields), "/in/push")
+        with self.subTest("renamed route"):
+            self.settings["routes"][0]["name"] = "new"
+            proxy.reload(self.settings, expect="failure")
+            self.assertIn("set id: r0", proxy.stderr_text())
 
     def test_other_host_is_rejected_in_any_route_order(self):
         proxy = self.start({"match": {"host": "internal"}}, protected(host=HOST, path="/pay"), protected(path="/pay"))

@@ -4,6 +4,7 @@ import json
 import unittest
 
 from harness.cases import SystemCase, merge_config, on_both_stores
+from harness.client import keyed
 from harness.http import response_bytes
 from harness.waiting import wait_until
 
@@ -47,6 +48,14 @@ class RouteIdentity(SystemCase):
             self.assert_replay_of(first, proxy.post("k"))
         self.assertEqual(len(json.loads(proxy.keys("list", "--route", "new", "--json").stdout)["records"]), 1)
         self.assertEqual(proxy.admin_request("POST", "/v1/records/lookup", {"route": "new", "key": "k"}).status, 200)
+
+    def test_status_url_survives_a_rename(self):
+        proxy, config = self.start({"status_endpoint": True})
+        proxy.post("k")
+        proxy.reload(with_routes(config, {"name": "new", "id": "pay"}))
+        for route in ("new", "pay"):
+            response = proxy.request("GET", f"/.well-known/idempotency/status?route={route}", keyed("k"))
+            self.assertEqual(response.json(), {"status": "finished"})
 
     def test_acknowledgement_applies_to_one_reload(self):
         proxy, config = self.start()

@@ -203,6 +203,8 @@ bool PathPattern::resembles(const PathSegments& segments) const {
     if (subtree_ ? segments.size() < lenient_.size() : segments.size() != lenient_.size()) return false;
     for (std::size_t i = 0; i < lenient_.size(); ++i) {
         std::string_view segment = segments[i];
+        // `lenient_` lacks the format suffix of a prefix such as `/api.json/**`, but a longer path keeps it.
+        if (i < segments_.size() && base::iequals(segments_[i], segment)) continue;
         if (i + 1 == segments.size()) segment = segment.substr(0, segment.find('.', lenient_[i].size()));
         if (lenient_[i] != any_segment && !base::iequals(lenient_[i], segment)) return false;
     }

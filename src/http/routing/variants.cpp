@@ -35,6 +35,15 @@ void remove_format_suffix(PathSegments& segments) {
     }
 }
 
+/// Splits a path only at slashes. Express and Fastify accept a segment such as `;a` or `%20` for a placeholder.
+PathSegments untrimmed_segments(std::string_view path) {
+    PathSegments segments;
+    while (!path.empty()) {
+        if (auto segment = take_decoded_segment(path, false); !segment.empty()) segments.push_back(std::move(segment));
+    }
+    return segments;
+}
+
 bool is_method_override(std::string_view name) {
     return base::cgi_name_equals(name, "X-HTTP-Method-Override") || base::cgi_name_equals(name, "X-HTTP-Method") ||
            base::cgi_name_equals(name, "X-Method-Override");
@@ -65,6 +74,7 @@ std::vector<PathSegments> path_interpretations(std::string_view path) {
         for (const auto options : {PathOptions{true, false}, PathOptions{false, true}, PathOptions{false, false}})
             all.push_back(lenient_segments(path, options));
     }
+    if (path.find_first_of("%;.") != std::string_view::npos) all.push_back(untrimmed_segments(path));
     // Fastify 4 treats everything after a semicolon as the query.
     if (const auto end = path.find(';'); end != std::string_view::npos)
         all.push_back(lenient_segments(path.substr(0, end), {false, false}));

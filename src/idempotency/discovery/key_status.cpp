@@ -41,13 +41,14 @@ bool is_key_status_request(const http::RequestHead& head) {
 
 std::optional<std::size_t> key_status_route(const config::Config& config, const http::RequestHead& head) {
     const auto name = route_parameter(http::split_target(head.target).query);
+    std::optional<std::size_t> by_id;  // Clients continue to use the old name of a renamed route.
     for (std::size_t index = 0; index < config.routes.size(); ++index) {
         const auto& route = config.routes[index];
-        if (route.name == name && route.policy && route.policy->status_endpoint &&
-            route.policy->mode != core::Mode::off)
-            return index;
+        if (!route.policy || !route.policy->status_endpoint || route.policy->mode == core::Mode::off) continue;
+        if (route.name == name) return index;
+        if (!by_id && route.id() == name) by_id = index;
     }
-    return std::nullopt;
+    return by_id;
 }
 
 Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
