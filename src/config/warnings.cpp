@@ -30,6 +30,13 @@ void warn_about_scope(const Route& route, std::vector<std::string>& messages) {
 
 std::vector<std::string> warnings(const Config& config) {
     std::vector<std::string> messages;
+    for (const auto& upstream : config.upstreams) {
+        if (upstream.handoff != http::Handoff::expect) continue;
+        messages.push_back(
+            fmt::format("upstream '{}': with handoff: expect, a handler that acts before it reads the request body can "
+                        "be executed twice; use auto unless every handler reads the body first",
+                        upstream.name));
+    }
     for (const auto& route : config.routes) {
         warn_about_senders(config.server, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;

@@ -71,6 +71,13 @@ class Check(ConfigFileCase):
         result = run_command("check", "-c", self.write(VALID_CONFIG))
         self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
 
+    def test_handoff_expect_causes_a_warning(self):
+        text = ("upstreams: { app: { servers: ['http://127.0.0.1:1'], handoff: expect } }\n"
+                "routes: [{ name: all, upstream: app }]\n")
+        result = run_command("check", "-c", self.write(text))
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertRegex(result.stderr, "warning: upstream 'app'.*executed twice")
+
     def test_errors_include_source_location(self):
         """Each error is reported as FILE:LINE:COL: message, and the exit code is 1."""
         for old, new, lines, words in CONFIG_ERRORS:
