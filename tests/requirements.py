@@ -118,8 +118,7 @@ def registered_system_tests() -> Iterator[str]:
     """Yields the paths of the system tests that are registered with ctest."""
     words = set(re.findall(r"\w+", read_text("tests/system/system_tests.cmake")))
     for path in files("tests/system", suffixes=("_test.py",)):
-        name = os.path.basename(path).removesuffix("_test.py")
-        if words & {name, f"{name}_test"}:
+        if os.path.basename(path).removesuffix("_test.py") in words:
             yield path
 
 

@@ -325,9 +325,9 @@ class Check(SignatureCase):
         return result.returncode, result.stderr
 
     def test_unsafe_settings_cause_warnings(self):
-        self.assertEqual(self.check(ASYNC), (0, ""))
+        self.assertEqual(self.check({**ASYNC, "key": {"from": "json:/id"}}), (0, ""))
         for policy, signature, text in ((ASYNC, None, "without authentication"), ({"ttl": "9m"}, {}, "twice"),
-                                        ({"after_ttl": "execute"}, {}, "never expires"),
+                                        ({"after_ttl": "execute"}, {}, "never expires"), ({}, {}, "no webhook-id"),
                                         ({}, {"tolerance": "5m"}, "has no effect")):
             code, messages = self.check(policy, signature)
             self.assertEqual(code, 0, messages)

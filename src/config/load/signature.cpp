@@ -7,6 +7,7 @@
 #include "base/text/ascii.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
+#include "core/policy/presets.hpp"
 
 namespace oncegate::config {
 
@@ -135,6 +136,10 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
             "the same ID; add a signature or authorize block");
     }
     if (!route.signature) return;
+    // Stripe signs each resend again, so only the key identifies an event.
+    if (route.signature->scheme == core::SignatureScheme::stripe &&
+        policy.key.from == core::preset("webhook")->key.from)
+        warn("Stripe sends no webhook-id header, so a resent event is not recognized; set key.from to json:/id");
     const bool rejects_expired = policy.after_ttl == core::AfterTtl::reject;
     if (!route.signature->signs_timestamp()) {
         if (!rejects_expired)
