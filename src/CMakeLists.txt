@@ -55,9 +55,8 @@ foreach(backend postgres sqlite)
   set_source_files_properties(${sources} PROPERTIES UNITY_GROUP ${backend})
 endforeach()
 
-# The chaos tests replace functions of these files with the linker's --wrap option (tests/chaos/faults.cpp), which only
+# The chaos tests replace functions of this file with the linker's --wrap option (tests/chaos/faults.cpp), which only
 # affects calls from other translation units.
-set_source_files_properties(store/postgres/sql/claims.cpp store/postgres/sql/updates.cpp PROPERTIES UNITY_GROUP sql)
 set_source_files_properties(idempotency/lease_renewer.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # A unity build compiles each of these layers once, so a precompiled header would only add time.
@@ -68,7 +67,8 @@ if(NOT CMAKE_UNITY_BUILD)
   target_precompile_headers(oncegate_config REUSE_FROM oncegate_core)
 endif()
 
-include(${CMAKE_CURRENT_SOURCE_DIR}/store/schema/embed.cmake OPTIONAL)
+include(${CMAKE_CURRENT_SOURCE_DIR}/store/schema/embed.cmake)
+include(${CMAKE_CURRENT_SOURCE_DIR}/store/postgres/sql/embed.cmake)
 include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
 add_executable(oncegate cli/main.cpp)

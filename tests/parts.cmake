@@ -11,11 +11,6 @@ target_compile_definitions(test_options INTERFACE
     "ONCEGATE_TEST_DATA=\"${CMAKE_CURRENT_SOURCE_DIR}/data\"" "ONCEGATE_SOURCE_DIR=\"${PROJECT_SOURCE_DIR}\"")
 target_include_directories(test_options INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(test_options INTERFACE Catch2::Catch2 oncegate_boost)
-if(ONCEGATE_SANITIZE MATCHES "thread")
-  target_compile_definitions(test_options INTERFACE ONCEGATE_ROTATION_MS=200)
-elseif(ONCEGATE_SANITIZE)
-  target_compile_definitions(test_options INTERFACE ONCEGATE_ROTATION_MS=20)
-endif()
 
 add_library(test_pch STATIC support/pch.cpp)
 target_link_libraries(test_pch PRIVATE test_options)
@@ -61,6 +56,14 @@ oncegate_test(async oncegate_async)
 oncegate_test(net net_support)
 oncegate_test(upstream net_support)
 oncegate_test(store store_support)
+# The label postgres selects the tests that can use the database in ONCEGATE_TEST_STORE_URL. catch_discover_tests cannot
+# set two labels, so CTest adds this one after it has read the list of tests.
+file(CONFIGURE OUTPUT store_labels.cmake @ONLY CONTENT [[
+if(store_tests_TESTS)
+  set_tests_properties(${store_tests_TESTS} PROPERTIES LABELS "store;postgres")
+endif()
+]])
+set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${CMAKE_CURRENT_BINARY_DIR}/store_labels.cmake)
 oncegate_test(telemetry proxy_support)
 oncegate_test(proxy proxy_support)
 oncegate_test(idempotency proxy_support)

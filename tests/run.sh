@@ -14,12 +14,13 @@ usage: tests/run.sh [--sanitize | --full] [-R REGEX] [-E REGEX] [-L LABEL]
 Without options, the script tests every feature on the release build.
 
   --sanitize  Also run the C++ tests under ASan and UBSan. CI uses this option.
-  --full      Also run the C++ and system tests under sanitizers, the fuzzers, the Debian package and
-              Kubernetes tests, and long chaos runs.
+  --full      Also run the C++ and system tests under sanitizers, the fuzzers, the Debian package,
+              Kubernetes, Patroni and PostgreSQL 18 tests, and long chaos runs.
   -R REGEX    Run only the tests whose names match.
   -E REGEX    Skip the tests whose names match.
   -L LABEL    Run only the tests with this label, such as core, store, net, proxy, system, deploy or tidy.
-              With --full, the label fuzz is also available.
+              With --full, the label fuzz is also available. The label postgres selects the tests that can
+              use the external database in ONCEGATE_TEST_STORE_URL.
 TEXT
 }
 
@@ -79,6 +80,7 @@ install_node_modules() {
 install_dependencies() {
     if [ "$tier" = full ]; then
         install_deploy_tools
+        install_postgresql_18
         install_missing systemd man-db adduser file
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
@@ -87,6 +89,8 @@ install_dependencies() {
     if [ "$tier" = full ]; then install_missing libhttp-parser-dev; fi
     install_postgresql
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm
+    install_unstarted redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
+    if [ "$tier" = full ]; then install_unstarted patroni python3-etcd; fi
     install_programs promtool:promtool  # a separate package since Debian 13
     # Ubuntu provides Chromium only as a snap.
     if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi

@@ -162,7 +162,7 @@ def find_violations(clients, port):
     confirmed = [json.loads(response)["id"] for response in clients.responses.values() if response]
     duplicates = [payment_id for payment_id, count in collections.Counter(confirmed).items() if count > 1]
     unconfirmed = [key for key, response in clients.responses.items() if not response]
-    recorded = int(query(port, "SELECT count(*) FROM oncegate.records WHERE state = 2")[0])
+    recorded = int(query(port, "SELECT count(*) FROM oncegate.records WHERE state = 'completed'")[0])
     if unconfirmed:
         yield f"{len(unconfirmed)} keys never got a successful response: {unconfirmed[:3]}"
     if duplicates:

@@ -72,10 +72,10 @@ Server::Server(std::string file, config::Config config)
     exporter_.send_to(active.tracing);
     if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
     store_.emplace(*reloader_.snapshot(), metrics_, log_, log_ids_);
-    if (const auto status = store_->status(); !status && active.store.required)
+    if (const auto& status = store_->startup_status(); !status && active.store.required)
         throw StartupError(fmt::format("store: {}", status.error().message));
     make_workers();
-    admin_store_ = store_->make_store(main_context_.get_executor(), 1);
+    admin_store_ = store_->make_admin_store(main_context_.get_executor());
     const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
@@ -86,12 +86,10 @@ void Server::make_workers() {
     const auto& config = snapshot->config();
     const auto threads = config::worker_threads(config, base::available_cpus());
     for (std::size_t i = 0; i < threads; ++i) {
-        const auto connections =
-            config.store.connections == 0 ? 0 : proxy::per_worker_limit(config.store.connections, i, threads);
+        const proxy::WorkerIndex index{i, threads};
         auto& thread = threads_.emplace_back(log_);
         thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
-                                                   store_->make_store(thread.executor(), connections),
-                                                   proxy::WorkerIndex{i, threads}));
+                                                   store_->make_worker_store(thread.executor(), index), index));
     }
 }
 

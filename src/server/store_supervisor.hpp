@@ -1,14 +1,16 @@
 #pragma once
 // Manages the parts of the store that all threads share: the database and its schema, the encryption keys and the
-// response cache. Also monitors the database's availability and removes expired records.
+// response cache. Also monitors the database's availability, counts records and removes expired ones.
 
+#include <atomic>
+#include <chrono>
 #include <memory>
 #include <mutex>
 #include <string>
 
 #include "async/blocking_thread.hpp"
 #include "server/worker_thread.hpp"
-#include "store/backend.hpp"
+#include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 
 namespace oncegate::server {
@@ -17,23 +19,29 @@ namespace oncegate::server {
 /// that it creates and the thread passed to start(). Use it only on the main thread.
 class StoreSupervisor {
  public:
-    /// Opens the database and migrates or checks its schema, which blocks. status() reports the result.
+    /// Opens the database and migrates or checks its schema, which blocks. startup_status() reports the result.
     StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics, telemetry::Logger& log,
                     core::LogIdCodec& log_ids);
 
-    /// Creates the store of one event loop. If `connections` is 0, the backend chooses the number.
-    std::unique_ptr<store::Store> make_store(const Executor& executor, std::size_t connections);
+    /// Creates the store of one worker thread, with that thread's share of the database connections.
+    std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
+    /// Creates a store with one connection.
+    std::unique_ptr<store::Store> make_admin_store(const Executor& executor) { return make_store(executor, {}); }
     /// Adds the background tasks to `thread` before it starts. Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
-    /// Applies the encryption keys and database credentials of a reloaded configuration.
+    /// Applies the encryption keys, database credentials and TTLs of a reloaded configuration.
     void apply_config(const proxy::ConfigSnapshot& snapshot);
-    /// Returns an error if the store was unavailable at the latest check.
+    /// Returns an error if the constructor could not prepare the schema.
+    const Result<void, Error>& startup_status() const { return startup_status_; }
+    /// Returns an error until the first probe has succeeded, and whenever the latest probe has failed.
     Result<void, Error> status() const;
 
  private:
+    std::unique_ptr<store::Store> make_store(const Executor& executor, store::BatcherLimits limits);
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& store, async::BlockingThread& blocking);
+    Task<void> count_records(store::Store& store);
     Task<void> reap_expired(store::Store& store);
 
     const config::Store config_;
@@ -43,6 +51,9 @@ class StoreSupervisor {
     base::CurrentKeys keys_;
     std::unique_ptr<store::Database> database_;
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
+    std::atomic<std::chrono::milliseconds> reap_grace_;
+    std::chrono::steady_clock::time_point counted_at_, next_count_at_;  ///< used only by monitor()
+    Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};
 };

@@ -19,12 +19,6 @@ namespace oncegate::store {
 /// A list of operations with at most one per record, as selected by take_batch().
 using Batch = std::vector<Operation>;
 
-/// Limits on what one Backend::reap() call deletes: the number of body chunks, and the total bytes of bodies that are
-/// not split into chunks. The last body may exceed the byte limit. Claims queue behind reap(), so it must finish well
-/// within store.timeout even on a slow database.
-inline constexpr std::size_t reap_chunks_max = 64;
-inline constexpr std::size_t reap_bytes_max = 16U << 20;
-
 /// Counters of the database work that a backend has performed since its creation.
 struct BackendWork {
     std::uint64_t statements = 0;
@@ -41,25 +35,15 @@ class Backend {
     /// such as a constraint violation or an oversized row, does not affect the others.
     virtual Task<std::vector<OperationResult>> apply(Batch batch) = 0;
 
-    virtual BackendWork work() const { return {}; }
-
-    /// Runs a command and commits it durably. The result holds the command's `Output` type.
+    /// Runs a command and commits it durably, connecting first if necessary. The result holds the command's `Output`
+    /// type.
     virtual Task<StoreResult<CommandResult>> run(Command command) = 0;
 
-    /// Checks that the database is usable, connecting first if necessary.
-    virtual Task<StoreResult<void>> probe() = 0;
+    virtual BackendWork work() const { return {}; }
 
-    /// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max. In-flight records, and
-    /// `unknown` records within their TTL, are never deleted.
-    ///
-    /// A record with a tombstone period is first reduced to a tombstone (a marker that its key was used), which counts
-    /// towards `limit`. Body chunks are deleted before their record, which can take several calls.
-    virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
-
-    /// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache
-    /// uses to drop outdated entries. The list covers deletions that were committed within invalidation_window before
-    /// this call. reap() deletes older invalidations.
-    virtual Task<StoreResult<Invalidations>> invalidations() = 0;
+    /// Returns whether the database spreads records over several servers, as Citus does. The value is the same for all
+    /// backends of a database. It is false until one of them has connected, and never changes back to false.
+    virtual bool is_distributed() const { return false; }
 };
 
 /// Creates backends for one database and manages its schema. Thread-safe.

@@ -24,8 +24,23 @@ struct SizeEstimator {
     std::size_t operator()(const Delete& operation) const { return overhead + operation.reason.size(); }
 };
 
+struct CommandSizeEstimator {
+    static constexpr std::size_t overhead = SizeEstimator::overhead;
+
+    std::size_t operator()(const Reschedule& command) const { return overhead + command.reason.size(); }
+    std::size_t operator()(const PutCheckpoint& command) const {
+        return overhead + command.checkpoint.name.size() + command.checkpoint.state.size();
+    }
+    template <class SmallCommand>
+    std::size_t operator()(const SmallCommand&) const {
+        return overhead;
+    }
+};
+
 }  // namespace
 
 std::size_t estimated_size(const Operation& operation) { return std::visit(SizeEstimator{}, operation); }
+
+std::size_t estimated_size(const Command& command) { return std::visit(CommandSizeEstimator{}, command); }
 
 }  // namespace oncegate::store

@@ -1,13 +1,12 @@
 #pragma once
-// Groups operations into batches. The next batch accumulates while the previous one commits, so an idle store adds no
-// delay and a busy store gets large batches. Each io_context has one batcher with one or more backends.
+// Queues all store calls of one io_context and groups operations into batches. The next batch accumulates while the
+// previous one commits, so an idle store adds no delay and a busy store gets large batches. Commands run one at a time
+// between batches. When both kinds are waiting, they share a connection's time about equally.
 
 #include <chrono>
 #include <cstddef>
-#include <functional>
 #include <memory>
 #include <string_view>
-#include <vector>
 
 #include "async/task.hpp"
 #include "store/backend.hpp"
@@ -19,8 +18,9 @@ namespace oncegate::store {
 class StoreObserver {
  public:
     virtual ~StoreObserver() = default;
+    /// Called when an operation or command has a result. `operation` is from operation_name() or command_name().
     virtual void operation_done(std::string_view operation, std::chrono::nanoseconds total_time) = 0;
-    /// Called when an operation moves from the queue into a batch.
+    /// Called when an operation or command leaves the queue to run.
     virtual void operation_waited(std::chrono::nanoseconds queue_time) = 0;
     /// Called after each batch. `work` also includes any backend calls made since the previous batch.
     virtual void batch_done(std::size_t operations, const BackendWork& work) = 0;
@@ -30,15 +30,23 @@ class StoreObserver {
 struct BatcherLimits {
     std::size_t batch_operations = 128;     ///< maximum operations per batch
     std::size_t batch_bytes = 4U << 20;     ///< maximum estimated bytes per batch
-    std::size_t queue_operations = 10'000;  ///< maximum queued operations; more fail as `overloaded`
+    std::size_t queue_operations = 10'000;  ///< maximum queued operations and commands; more fail as `overloaded`
     std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
     milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
+    std::size_t connections = 1;            ///< the number of backends; at least 1
+    /// The number of backends that the batcher may grow to once the database is known to be distributed.
+    std::size_t distributed_connections = 1;
 };
 
-/// Creates a store that batches operations over `backends`. An operation that times out in the queue is removed and
-/// fails with Certainty::not_applied. One that times out in a running batch fails with Certainty::uncertain. Its late
-/// result is discarded, but later operations on the same record still wait for that batch.
-std::unique_ptr<Store> make_batched_store(Executor executor, std::vector<std::unique_ptr<Backend>> backends,
-                                          BatcherLimits limits, StoreObserver& observer);
+/// Creates a store that runs its calls on backends of `database`, which must outlive the store and its io_context.
+///
+/// A call that times out in the queue is removed and fails with Certainty::not_applied. One that times out while it is
+/// running fails with Certainty::uncertain. Its late result is discarded, but later operations on the same record still
+/// wait for it.
+///
+/// On a distributed database each operation is a separate transaction, so batching would only add waiting. While
+/// Backend::is_distributed() is true, each batch therefore has one operation.
+std::unique_ptr<Store> make_batched_store(Executor executor, Database& database, BatcherLimits limits,
+                                          StoreObserver& observer);
 
 }  // namespace oncegate::store

@@ -1,6 +1,6 @@
 #pragma once
-// Store commands for asynchronous delivery, upstream transactions and the admin API. Unlike operations, commands are
-// not batched; each one runs between two batches. All times use the store's clock.
+// Store commands for asynchronous delivery, upstream transactions, the admin API and maintenance. Unlike operations,
+// commands are not batched; each one is a separate backend call. All times use the store's clock.
 
 #include <algorithm>
 #include <cstddef>
@@ -175,13 +175,70 @@ struct ListRecords {
     using Output = Page;
 };
 
+/// Limits on what one Reap deletes: the number of body chunks, and the total bytes of bodies that are not split into
+/// chunks. The last body may exceed the byte limit. Claims queue behind a Reap, so it must finish well within
+/// store.timeout even on a slow database.
+inline constexpr std::size_t reap_chunks_max = 64;
+inline constexpr std::size_t reap_bytes_max = 16U << 20;
+
+/// The result of one Reap. A step may delete only chunks and therefore report no records.
+struct Reaped {
+    std::size_t records = 0;  ///< records deleted or converted to tombstones
+    bool more = false;        ///< more work remains, so the caller should run the next step immediately
+};
+
+/// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max, and the invalidations that are
+/// older than invalidation_window. In-flight records, and `unknown` records within their TTL, are never deleted.
+///
+/// A record with a tombstone period is first reduced to a tombstone (a marker that its key was used), which counts
+/// towards `limit`. Body chunks are deleted before their record, which can take several steps.
+struct Reap {
+    std::size_t limit = 500;
+    /// A record is deleted or reduced to a tombstone only after it has been expired for this long. Until then, a claim
+    /// of its key reports Claimed::after_expiry.
+    milliseconds grace{0};
+    using Output = Reaped;
+};
+
+/// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
+/// In-flight and `unknown` records are counted exactly, because even one may need an operator's attention. The other
+/// numbers may be estimated from samples.
+struct RecordCounts {
+    std::uint64_t in_flight = 0;
+    std::uint64_t unknown = 0;
+    std::uint64_t completed = 0;
+    std::uint64_t not_replayable = 0;
+    std::uint64_t tombstones = 0;
+};
+
+/// Counts the records in each state. Returns nullopt if the backend does not support counting, as with SQLite.
+struct CountRecords {
+    using Output = std::optional<RecordCounts>;
+};
+
+/// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache uses
+/// to drop outdated entries. The list covers deletions that were committed within invalidation_window before the poll.
+struct PollInvalidations {
+    using Output = Invalidations;
+};
+
+/// Succeeds if the database could execute a claim. Connects first if necessary.
+struct Probe {
+    using Output = std::monostate;
+};
+
 using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
-                             LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords>;
+                             LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
+                             PollInvalidations, Probe>;
 
 /// Holds the `Output` type of the command that was run.
-using CommandResult = std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output,
-                                   std::optional<DeliveryStatus>, std::vector<DeliveryStatus>, LockEntity::Status,
-                                   std::optional<Checkpoint>, ListRecords::Page, std::string>;
+using CommandResult =
+    std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
+                 std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page,
+                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, std::monostate>;
+
+/// Returns the metric label for a command, such as "dequeue_due".
+const char* command_name(const Command& command);
 
 /// Returns the names with a newline before and after each, so that SQL can test membership with a substring search.
 /// Names must not contain newlines.

@@ -3,10 +3,10 @@
 // context's thread. An operation that fails with Certainty::uncertain may have been applied; after such a claim, the
 // caller must not forward the request. The conformance tests are in tests/store/conformance.
 
-#include <cstddef>
 #include <memory>
 #include <optional>
 #include <string>
+#include <type_traits>
 #include <utility>
 #include <variant>
 
@@ -17,71 +17,78 @@
 
 namespace oncegate::store {
 
-/// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
-/// In-flight and `unknown` records are counted by a full scan, because even one may need an operator's attention. The
-/// other numbers are estimated from samples.
-struct RecordCounts {
-    std::uint64_t in_flight = 0;
-    std::uint64_t unknown = 0;
-    std::uint64_t completed = 0;
-    std::uint64_t not_replayable = 0;
-    std::uint64_t tombstones = 0;
-};
+/// One unit of work for the store.
+using Call = std::variant<Operation, Command>;
 
-/// The result of one reap() step.
-struct Reaped {
-    std::size_t records = 0;             ///< records deleted or converted to tombstones
-    bool more = false;                   ///< more work remains for the next step
-    std::optional<RecordCounts> counts;  ///< the latest record counts, if available
-};
+/// Holds the error of a call, the result of an operation or the result of a command.
+using CallResult = std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>,
+                                std::optional<std::string>, CommandResult>;
+
+/// Returns the `T` that a Call or CallResult holds in its `Group` alternative, or null.
+template <class Group, class T, class Variant>
+T* get_nested(Variant& variant) {
+    return std::get_if<T>(std::get_if<Group>(&variant));
+}
+
+/// Returns the record that a claim or lookup found, or null.
+inline Record* existing_record(CallResult& result) {
+    if (auto* found = std::get_if<std::optional<Record>>(&result)) return existing_record(*found);
+    return get_nested<ClaimOutcome, Record>(result);
+}
 
 class Store {
  public:
     virtual ~Store() = default;
 
-    /// Claims a key. The claim is committed synchronously before the call returns, so it survives any later crash.
-    virtual Task<StoreResult<ClaimOutcome>> claim(Claim operation) = 0;
-    virtual Task<StoreResult<WriteResult>> complete(Complete operation) = 0;
-    virtual Task<StoreResult<WriteResult>> release(Release operation) = 0;
-    virtual Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown operation) = 0;
-    virtual Task<StoreResult<WriteResult>> renew(Renew operation) = 0;
-    virtual Task<StoreResult<WriteResult>> put_chunk(PutChunk operation) = 0;
-    virtual Task<StoreResult<std::optional<Record>>> lookup(Lookup operation) = 0;
-    virtual Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk operation) = 0;
-    virtual Task<StoreResult<WriteResult>> delete_record(Delete operation) = 0;
+    /// Runs an operation or a command when the returned task is awaited. Moves from `call` before it returns. All calls
+    /// share one queue limit and one deadline, store.timeout. Callers use the typed functions below.
+    virtual Task<CallResult> submit(Call&& call) = 0;
 
     /// Returns a finished record from the cache, or null if the caller must query the store. The record is the same one
     /// that a claim would return, but may be out of date by up to store.cache.max_age.
     virtual std::shared_ptr<const Record> peek(const RecordId&) { return nullptr; }
 
-    /// Runs a command between two batches. An error does not affect other operations or reachable(). Callers use
-    /// execute(), which returns the command's own result type.
-    virtual Task<StoreResult<CommandResult>> run(Command command) = 0;
+    /// Returns whether the last database call succeeded, or false before the first call. A failed command other than
+    /// Probe does not change the value. Do not use it to decide how to handle a request.
+    virtual bool reachable() const = 0;
+
+    /// Claims a key. The claim is committed synchronously before the call returns, so it survives any later crash.
+    Task<StoreResult<ClaimOutcome>> claim(Claim op) { return apply<ClaimOutcome>(std::move(op)); }
+    Task<StoreResult<WriteResult>> complete(Complete op) { return apply<WriteResult>(std::move(op)); }
+    Task<StoreResult<WriteResult>> release(Release op) { return apply<WriteResult>(op); }
+    Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown op) { return apply<WriteResult>(std::move(op)); }
+    Task<StoreResult<WriteResult>> renew(Renew op) { return apply<WriteResult>(op); }
+    Task<StoreResult<WriteResult>> put_chunk(PutChunk op) { return apply<WriteResult>(std::move(op)); }
+    Task<StoreResult<std::optional<Record>>> lookup(Lookup op) { return apply<std::optional<Record>>(op); }
+    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk op) {
+        return apply<std::optional<std::string>>(op);
+    }
+    Task<StoreResult<WriteResult>> delete_record(Delete op) { return apply<WriteResult>(std::move(op)); }
 
     /// Runs a command and returns its output: `co_await store.execute(DequeueDue{})`.
     template <class C>
     Task<StoreResult<typename C::Output>> execute(C command) {
-        auto result = co_await run(Command(std::move(command)));
-        if (!result) co_return result.error();
-        if (auto* output = std::get_if<typename C::Output>(&*result)) co_return std::move(*output);
-        co_return maybe_applied(StoreError::Kind::rejected, "the store returned an unexpected result type");
+        return unwrap<typename C::Output, Command>(submit(Call(std::in_place_type<Command>, std::move(command))));
     }
 
-    /// Returns the notices of recently deleted records, for the response cache (see Backend::invalidations). The query
-    /// runs between two batches. An error does not affect other operations or reachable().
-    virtual Task<StoreResult<Invalidations>> invalidations() = 0;
+ private:
+    template <class T, class Op>
+    Task<StoreResult<T>> apply(Op&& operation) {
+        return unwrap<T, Operation>(submit(Call(std::in_place_type<Operation>, std::forward<Op>(operation))));
+    }
 
-    /// Deletes a limited amount of expired data between two batches (see Backend::reap). Call it again immediately
-    /// while Reaped::more is set. A step may delete only chunks and therefore report no records. An error does not
-    /// affect other operations or reachable().
-    virtual Task<StoreResult<Reaped>> reap(std::size_t limit) = 0;
-
-    /// Checks that the database is usable, connecting first if necessary.
-    virtual Task<Result<void, Error>> probe() = 0;
-
-    /// Returns whether the last database call succeeded, or false before the first call. Use it only for readiness
-    /// checks, not to decide how to handle a request.
-    virtual bool reachable() const = 0;
+    /// Awaits a call and extracts its output. `Kind` is Operation or Command.
+    template <class T, class Kind>
+    static Task<StoreResult<T>> unwrap(Task<CallResult> call) {
+        auto result = co_await std::move(call);
+        if (auto* error = std::get_if<StoreError>(&result)) co_return std::move(*error);
+        if constexpr (std::is_same_v<Kind, Command>) {
+            if (auto* output = get_nested<CommandResult, T>(result)) co_return std::move(*output);
+        } else {
+            if (auto* output = std::get_if<T>(&result)) co_return std::move(*output);
+        }
+        co_return maybe_applied(StoreError::Kind::rejected, "the store returned an unexpected result type");
+    }
 };
 
 }  // namespace oncegate::store

@@ -106,9 +106,32 @@ class Metrics final : public store::StoreObserver {
     void collect_store(Scrape& scrape) const;
     void collect_routes_and_upstreams(Scrape& scrape) const;
 
-    static constexpr auto operation_names =
-        std::to_array<std::string_view>({"claim", "complete", "release", "mark_unknown", "renew", "lookup", "put_chunk",
-                                         "get_chunk", "reap", "delete"});
+    static constexpr auto operation_names = std::to_array<std::string_view>({"claim",
+                                                                             "complete",
+                                                                             "release",
+                                                                             "mark_unknown",
+                                                                             "renew",
+                                                                             "lookup",
+                                                                             "put_chunk",
+                                                                             "get_chunk",
+                                                                             "delete",
+                                                                             "dequeue_due",
+                                                                             "find_scan_bound",
+                                                                             "reschedule",
+                                                                             "drop_request",
+                                                                             "find_request",
+                                                                             "list_dead_letters",
+                                                                             "lock_entity",
+                                                                             "advance_sequence",
+                                                                             "put_checkpoint",
+                                                                             "get_checkpoint",
+                                                                             "list_records",
+                                                                             "reap",
+                                                                             "count_records",
+                                                                             "poll_invalidations",
+                                                                             "probe"});
+    static_assert(operation_names.size() ==
+                  std::variant_size_v<store::Operation> + std::variant_size_v<store::Command>);
 
     std::string version_;
     std::atomic<int> client_connections_, upstream_connections_;

@@ -27,9 +27,7 @@ struct FixedStatus final : admin::Status {
 /// Simulates one process, with a separate io_context and store.
 struct StoreClient {
     explicit StoreClient(MemoryDatabase& database) {
-        std::vector<std::unique_ptr<store::Backend>> backends;
-        backends.push_back(database.connect(io.get_executor()));
-        store = store::make_batched_store(io.get_executor(), std::move(backends), {}, observer);
+        store = store::make_batched_store(io.get_executor(), database, {}, observer);
     }
 
     /// Claims a key as the proxy does. The caller finalizes the attempt.

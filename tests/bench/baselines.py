@@ -20,7 +20,7 @@ class PgBench(Case):
             self._cluster.pgbench(self._script, self._clients, "-t", 1)  # Warms up the catalogue and file caches.
             self._overhead = self._cluster.pgbench(self._script, self._clients, "-t", 1)
         run = self._cluster.pgbench(self._script, self._clients, "-T", seconds)
-        cpu = (run["cpu"] - self._overhead["cpu"]) / (run["transactions"] - self._overhead["transactions"])
+        cpu = (run["cpu"] - self._overhead["cpu"]) / (run["requests"] - self._overhead["requests"])
         return {"store": cpu * 1e6, **{column: run[column] for column in ("rate", "mean", "p50", "p99")}}
 
 

@@ -48,7 +48,7 @@ class Load(Case):
     """Sends load from wrk through a proxy. A failed request aborts the benchmark.
 
     `script` holds the arguments for load.lua. Any {} in it is replaced by the round index, so each round uses new keys.
-    If `store` is given, the CPU time of that PostgreSQL cluster is also measured.
+    If `store` is given, the CPU time of that PostgreSQL or Redis server is also measured.
     """
 
     def __init__(self, name, proxy, script, connections, upstream, store=None):
@@ -65,11 +65,22 @@ class Load(Case):
         if result["failed"] or not result["requests"] or not self.allows_rejections(result["refused"]):
             raise SystemExit(f"{self.name}: of {result['requests']} requests, {result['failed']} failed and "
                              f"{result['refused']} were rejected")
-        return {"rate": result["requests"] / result["seconds"], "mean": result["mean_us"] / 1000, "p50": result["p50_us"] / 1000,
-                "p99": result["p99_us"] / 1000, **{column: seconds * 1e6 / result["requests"] for column, seconds in cpu_used.items()}}
+        return {"requests": result["requests"], "rate": result["requests"] / result["seconds"],
+                **{column: result[f"{column}_us"] / 1000 for column in ("mean", "p50", "p99")},
+                **{column: seconds * 1e6 / result["requests"] for column, seconds in cpu_used.items()}}
 
     def allows_rejections(self, count):
         return count == 0
+
+
+class Recorded(Load):
+    """Also aborts the benchmark on a store error. The client receives the response even if it cannot be recorded."""
+
+    def measure(self, seconds, round_index):
+        run = super().measure(seconds, round_index)
+        if errors := self.proxy.store_errors():
+            raise SystemExit(f"{self.name}: {errors:.0f} store operations failed")
+        return run
 
 
 class Storm(Load):

@@ -3,9 +3,9 @@
 import glob
 import os
 import re
-import shutil
 import statistics
 import subprocess
+import tempfile
 
 from cpu import cpu_seconds
 from harness.postgres import Postgres
@@ -34,6 +34,27 @@ SELECT head, body FROM responses WHERE id = sha256(int8send(:n));
 """
 
 
+def pgbench(url, directory, script, clients, *limit):
+    """Runs a script with prepared statements and returns `requests`, `rate` and the latencies in milliseconds.
+
+    One execution of the script counts as one request. `limit` is `-T SECONDS` or `-t TRANSACTIONS`.
+    """
+    with tempfile.TemporaryDirectory(dir=directory) as logs:
+        result = subprocess.run(["pgbench", "-n", "-M", "prepared", "-c", str(clients), "-j", str(min(2, clients)),
+                                 *map(str, limit), "-f", "-", "-l", url],
+                                input=script, cwd=logs, capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise SystemExit(f"pgbench failed: {result.stderr}")
+        latencies = []
+        for path in glob.glob(os.path.join(logs, "pgbench_log.*")):
+            with open(path, encoding="ascii") as log:
+                latencies += [int(line.split()[2]) / 1000 for line in log]  # The third column is in microseconds.
+    latencies.sort()
+    return {"requests": len(latencies), "rate": float(re.search(r"tps = ([0-9.]+)", result.stdout).group(1)),
+            "mean": statistics.mean(latencies), "p50": statistics.median(latencies),
+            "p99": latencies[len(latencies) * 99 // 100]}
+
+
 class Cluster:
     def __init__(self, directory, settings=()):
         self.server = Postgres(["max_connections=200", "shared_buffers=128MB", *settings])
@@ -54,47 +75,20 @@ class Cluster:
         return int(self.server.sql("postgres", "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::int8"))
 
     def naive_database(self):
-        """Returns the name of the baseline database, which is created on first use."""
+        """Returns the URL of the baseline database, which is created on first use."""
         if self._naive is None:
-            self._naive = self.new_database().rsplit("/", 1)[1]
+            self._naive = self.new_database()
             for statement in SCHEMA.split(";\n"):
                 if statement.strip():
-                    self.server.sql(self._naive, statement)
+                    self.server.sql(self._naive.rsplit("/", 1)[1], statement)
         return self._naive
 
     def pgbench(self, script, clients, *limit):
-        """Runs a script with prepared statements and returns its measurements.
-
-        `limit` is `-T SECONDS` or `-t TRANSACTIONS`. The server's CPU time includes connection setup.
-        """
-        database, path = self.naive_database(), os.path.join(self._directory, "script.sql")
-        with open(path, "w", encoding="ascii") as file:
-            file.write(script)
+        """Runs pgbench() on the baseline database and adds `cpu`: the server's CPU seconds, including connecting."""
+        url = self.naive_database()
         before = cpu_seconds(self.pid)
-        result = subprocess.run(["pgbench", "-n", "-M", "prepared", "-c", str(clients), "-j", str(min(2, clients)), *map(str, limit),
-                               "-f", path, "-h", "127.0.0.1", "-p", str(self.server.port), "-U", "postgres", "-l", database],
-                              cwd=self._logs(), capture_output=True, text=True, check=True)
-
-        def parse_number(pattern):
-            return float(re.search(pattern + r"\s*([0-9.]+)", result.stdout).group(1))
-
-        cpu, latencies = cpu_seconds(self.pid) - before, self._latencies()
-        return {"transactions": parse_number("actually processed:"), "rate": parse_number("tps ="), "cpu": cpu, "mean": statistics.mean(latencies),
-                "p50": statistics.median(latencies), "p99": latencies[len(latencies) * 99 // 100]}
-
-    def _logs(self):
-        logs = os.path.join(self._directory, "pgbench")
-        shutil.rmtree(logs, ignore_errors=True)
-        os.mkdir(logs)
-        return logs
-
-    def _latencies(self):
-        """Returns the sorted latencies of the last run in ms. The third log column is the latency in microseconds."""
-        latencies = []
-        for path in glob.glob(os.path.join(self._directory, "pgbench", "pgbench_log.*")):
-            with open(path, encoding="ascii") as log:
-                latencies += [int(line.split()[2]) / 1000 for line in log]
-        return sorted(latencies)
+        run = pgbench(url, self._directory, script, clients, *limit)
+        return {**run, "cpu": cpu_seconds(self.pid) - before}
 
     def remove(self):
         self.server.remove()

@@ -52,14 +52,14 @@ SAME_WORK = """log_format json escape=json '{{"time":"$time_iso8601","method":"$
       proxy_set_header traceparent "00-$request_id-0123456789abcdef-01"; }} }}"""
 
 
-class Nginx:
-    def __init__(self, directory, name, upstream=None, template=None):
-        self.port = free_port()
-        template = template or UPSTREAM
-        content = template.format(port=self.port, upstream=upstream, body="x" * 1024, directory=directory, name=name)
+class NginxProcess:
+    """Runs nginx with the complete configuration `config`, which must listen on `port`."""
+
+    def __init__(self, directory, name, port, config):
+        self.port = port
         path = os.path.join(directory, f"{name}.conf")
         with open(path, "w", encoding="ascii") as file:
-            file.write(CONFIG.format(user=getpass.getuser(), directory=directory, name=name, content=content))
+            file.write(config)
         self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
                                          stderr=subprocess.DEVNULL, preexec_fn=parent_death_signal(signal.SIGTERM))
         wait_until(self._listening, f"{name} is listening")
@@ -78,3 +78,13 @@ class Nginx:
     def stop(self):
         self._process.terminate()
         self._process.wait()
+
+
+class Nginx(NginxProcess):
+    """Runs nginx with one of the templates above. The default is the upstream."""
+
+    def __init__(self, directory, name, upstream=None, template=UPSTREAM):
+        port = free_port()
+        content = template.format(port=port, upstream=upstream, body="x" * 1024, directory=directory, name=name)
+        config = CONFIG.format(user=getpass.getuser(), directory=directory, name=name, content=content)
+        super().__init__(directory, name, port, config)

@@ -24,6 +24,11 @@ class Proxy:
     def pid(self):
         return self._proxy.process.pid
 
+    def store_errors(self):
+        """Returns the number of store operations that have failed since the proxy started."""
+        lines = self._proxy.admin("/metrics").body.decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("oncegate_store_errors_total"))
+
     def record_keys(self, prefix, keys):
         """Creates the records that the load.lua mode `replay PREFIX KEYS` requests."""
         seconds = INITIAL_SECONDS

@@ -13,26 +13,33 @@ class Target:
     """A bound on the median ratio of a case to its baseline.
 
     `bound` is a maximum, or a minimum if `at_least` is set. The values of the case `plus` are added to the baseline.
+    `default` is the same case with the default handoff. Its ratio is reported, but the bound does not apply to it.
     """
 
-    def __init__(self, name, case, column, baseline, bound, at_least=False, plus=None):
+    def __init__(self, name, case, column, baseline, bound, at_least=False, plus=None, default=None):
         self.name, self.bound, self.at_least = name, bound, at_least
         self._case, self._column, self._baseline, self._plus = case, column, baseline, plus
+        self._default = default
 
-    def ratio(self):
+    def _ratio(self, case):
         baseline = self._baseline.column(self._column)
         if self._plus:
             baseline = [value + extra for value, extra in zip(baseline, self._plus.column(self._column))]
-        return statistics.median(value / max(other, 0.01) for value, other in zip(self._case.column(self._column), baseline))
+        return statistics.median(value / max(other, 0.01) for value, other in zip(case.column(self._column), baseline))
 
     def row(self):
-        ratio = self.ratio()
+        ratio = self._ratio(self._case)
         is_met = ratio >= self.bound if self.at_least else ratio <= self.bound
         missed_by = self.bound / ratio if self.at_least else ratio / self.bound
         verdict = "met" if is_met else f"missed by {100 * (missed_by - 1):.0f}%"
         baseline = self._baseline.name + (f" + {self._plus.name}" if self._plus else "")
-        bound = f"{'>=' if self.at_least else '<='} {self.bound:.2g}"
-        return f"| {self.name} | {baseline} | {bound} | {ratio:.2f} | {verdict} |"
+        bound = f"{'>=' if self.at_least else '<='} {self.bound:g}"
+        default = f"{self._ratio(self._default):.2f}" if self._default else ""
+        return f"| {self.name} | {baseline} | {bound} | {ratio:.2f} | {verdict} | {default} |"
+
+
+def _cell(value, spec):
+    return "" if value is None else format(value, spec)
 
 
 def print_cases(cases):
@@ -40,11 +47,19 @@ def print_cases(cases):
     print("| case | " + " | ".join(title for title, _, _ in COLUMNS) + " |")
     print("|---|" + "---:|" * len(COLUMNS))
     for case in cases:
-        medians = ((case.median(column), spec) for _, column, spec in COLUMNS)
-        print(f"| {case.name} | " + " | ".join("" if value is None else format(value, spec) for value, spec in medians) + " |")
+        print(f"| {case.name} | " + " | ".join(_cell(case.median(column), spec) for _, column, spec in COLUMNS) + " |")
+
+
+def print_nodes(cases):
+    """Prints the work of each Citus node for the given PerNode cases."""
+    print("\n| case | node | statements per request | CPU us per request | records at the end |")
+    print("|---|---|---:|---:|---:|")
+    for case in cases:
+        for node, statements, cpu, records in case.node_rows():
+            print(f"| {case.name} | {node} | {statements:.2f} | {_cell(cpu, '.0f')} | {_cell(records, 'd')} |")
 
 
 def print_targets(targets):
-    print("\n| measurement | baseline | target | result | |\n|---|---|---:|---:|---|")
+    print("\n| measurement | baseline | target | result | | default handoff |\n|---|---|---:|---:|---|---:|")
     for target in targets:
         print(target.row())

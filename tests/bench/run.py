@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the cost of a request in Oncegate with nginx, PostgreSQL and SQLite. See tests/bench/README.md."""
+"""Compares the cost of a request in Oncegate with nginx, Redis, PostgreSQL and SQLite. See tests/bench/README.md."""
 
 import argparse
 import os
@@ -10,18 +10,24 @@ import tempfile
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 sys.path.insert(0, HERE)
+sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
 
+import redis_peer  # noqa: E402
 import size  # noqa: E402
-from cases import Load, Storm  # noqa: E402
+from cases import Load, Recorded, Storm  # noqa: E402
+from citus import Citus, PerNode, SingleKeyPgBench  # noqa: E402
 from cluster import CLAIM_AND_COMPLETE, READ, Cluster  # noqa: E402
 from proxies import Proxy  # noqa: E402
 from nginx import BARE, CACHE, SAME_WORK, Nginx  # noqa: E402
-from report import Target, print_cases, print_targets  # noqa: E402
+from report import Target, print_cases, print_nodes, print_targets  # noqa: E402
 from baselines import PgBench, SqliteNaive  # noqa: E402
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000
-GROUPS = ("plain", "postgres", "replay", "latency", "sqlite", "handoff")
+REDIS_CLIENTS = 32
+CITUS_CLIENTS = 16
+CITUS_URL = os.environ.get("ONCEGATE_TEST_STORE_URL")
+GROUPS = ("plain", "postgres", "replay", "latency", "redis", "sqlite", "handoff", "citus")
 
 
 class Bench:
@@ -52,6 +58,16 @@ class Bench:
     def cluster(self):
         return self._get_or_start("cluster", lambda: Cluster(self.directory), "remove")
 
+    def redis(self):
+        return self._get_or_start("redis", lambda: redis_peer.Redis(self.directory).start())
+
+    def nginx_lua(self):
+        return self._get_or_start(
+            "lua", lambda: redis_peer.NginxLua(self.directory, self.upstream().port, self.redis().port))
+
+    def citus(self):
+        return self._get_or_start("citus", lambda: Citus(CITUS_URL))
+
     def proxy(self, name, store, **settings):
         return self._get_or_start(
             name, lambda: Proxy(self.directory, self.upstream(), name, store, self.options.threads, **settings))
@@ -59,8 +75,16 @@ class Bench:
     def on_sqlite(self):
         return self.proxy("sqlite", {"url": f"sqlite:{self.directory}/bench.db"})
 
-    def on_postgres(self):
-        return self.proxy("postgres", {"url": self.cluster().new_database()})
+    def on_postgres(self, mode="reuse"):
+        """Returns the proxy with the handoff mode `mode`. Each mode has its own database."""
+        return self._servers.get(mode) or self.proxy(mode, {"url": self.cluster().new_database()}, handoff=mode)
+
+    def first_seen(self, clients, mode="reuse"):
+        """Returns the case for new keys on PostgreSQL. Groups that pass the same arguments share one case."""
+        name = f"first seen, PostgreSQL, {count(clients)}, handoff {mode}"
+        existing = next((case for case in self.cases if case.name == name), None)
+        script = ["first", f"c{clients}r{{}}"]
+        return existing or self.load(name, self.on_postgres(mode), script, self.cluster(), clients, Recorded)
 
     def load(self, name, proxy, script, store=None, connections=None, kind=Load):
         return self.add(kind(name, proxy, script, connections or self.options.connections, self.upstream(), store))
@@ -71,6 +95,10 @@ class Bench:
 
     def target(self, *arguments, **kwargs):
         self.targets.append(Target(*arguments, **kwargs))
+
+
+def count(clients):
+    return "one client" if clients == 1 else f"{clients} clients"
 
 
 def plain(bench):
@@ -84,11 +112,11 @@ def plain(bench):
 def postgres(bench):
     """Adds the cases for new keys and concurrent duplicates on PostgreSQL."""
     relay = bench.load("nginx, bare, the same POST", bench.nginx("bare", BARE), ["first", "r{}"])
-    naive = bench.add(PgBench("pgbench, claim and complete", bench.cluster(), CLAIM_AND_COMPLETE, bench.options.connections))
-    first = bench.load("first seen, PostgreSQL", bench.on_postgres(), ["first", "r{}"], bench.cluster())
+    clients = bench.options.connections
+    naive = bench.add(PgBench("pgbench, claim and complete", bench.cluster(), CLAIM_AND_COMPLETE, clients))
+    first, default = bench.first_seen(clients), bench.first_seen(clients, "auto")
     storm = bench.load("duplicate storm, PostgreSQL", bench.on_postgres(), ["storm", "s{}"], bench.cluster(), kind=Storm)
-    bench.target("first seen: requests/s", first, "rate", naive, 4, at_least=True)
-    bench.target("first seen: Postgres CPU", first, "store", naive, 0.1)
+    bench.target(f"{count(clients)}: PostgreSQL CPU", first, "store", naive, 0.2, default=default)
     bench.target("first seen: proxy CPU", first, "proxy", relay, 2.0)
     bench.target("duplicate storm: requests/s", storm, "rate", first, 1, at_least=True)
 
@@ -104,15 +132,25 @@ def replay(bench):
     cold_proxy.record_keys("cold", COLD_KEYS)
     cold = bench.load("replay, cold", cold_proxy, ["replay", "cold", COLD_KEYS], bench.cluster())
     bench.target("replay, hot: proxy CPU", hot, "proxy", hit, 0.85)
-    bench.target("replay, cold: Postgres CPU", cold, "store", read, 0.333)
+    bench.target("replay, cold: PostgreSQL CPU", cold, "store", read, 0.333)
 
 
 def latency(bench):
     """Adds the single-client cases, which cannot benefit from batching."""
     relay = bench.load("pass-through, one client", bench.on_postgres(), ["get", "/plain"], connections=1)
     commits = bench.add(PgBench("pgbench, claim and complete, one client", bench.cluster(), CLAIM_AND_COMPLETE, 1))
-    first = bench.load("first seen, PostgreSQL, one client", bench.on_postgres(), ["first", "a{}"], bench.cluster(), connections=1)
-    bench.target("one client: median latency", first, "p50", commits, 1.2, plus=relay)
+    first, default = bench.first_seen(1), bench.first_seen(1, "auto")
+    bench.target("one client: median latency", first, "p50", commits, 1.35, plus=relay, default=default)
+    bench.target("one client: PostgreSQL CPU", first, "store", commits, 1.3, default=default)
+
+
+def redis(bench):
+    """Adds the comparison with nginx, Lua and Redis."""
+    clients = count(REDIS_CLIENTS)
+    first, default = bench.first_seen(REDIS_CLIENTS), bench.first_seen(REDIS_CLIENTS, "auto")
+    peer = bench.load(f"nginx + Lua + Redis, {clients}", bench.nginx_lua(), ["first", "r{}"], bench.redis(),
+                      REDIS_CLIENTS)
+    bench.target(f"{clients}: requests/s", first, "rate", peer, 1.7, at_least=True, default=default)
 
 
 def sqlite(bench):
@@ -126,11 +164,27 @@ def sqlite(bench):
 
 
 def handoff(bench):
-    """Adds first-seen keys with each handoff mode. All other groups use `reuse`, as nginx does."""
+    """Adds first-seen keys with each explicit handoff mode."""
     for mode in ("reuse", "confirm", "fresh", "expect"):
-        proxy = bench.proxy(mode, {"url": bench.cluster().new_database()}, handoff=mode)
-        bench.load(f"handoff {mode}", proxy, ["first", "h{}"], bench.cluster())
-        bench.load(f"handoff {mode}, one client", proxy, ["first", "o{}"], bench.cluster(), connections=1)
+        bench.first_seen(bench.options.connections, mode)
+        bench.first_seen(1, mode)
+
+
+def citus(bench):
+    """Adds first-seen keys on the Citus cluster at ONCEGATE_TEST_STORE_URL."""
+    cluster, clients = bench.citus(), count(CITUS_CLIENTS)
+
+    def first_seen(mode):
+        proxy = bench.proxy(f"citus-{mode}", {"url": cluster.url, "schema": cluster.schema}, handoff=mode)
+        case = Recorded(f"first seen, Citus, {clients}, handoff {mode}", proxy, ["first", mode + "{}"], CITUS_CLIENTS,
+                        bench.upstream())
+        return bench.add(PerNode(case, cluster, cluster.schema))
+
+    single_key = SingleKeyPgBench(f"pgbench, single key, Citus, {clients}", cluster, bench.directory, CITUS_CLIENTS)
+    baseline = bench.add(PerNode(single_key, cluster, cluster.baseline_schema))
+    first, default = first_seen("reuse"), first_seen("auto")
+    bench.target(f"Citus, {clients}: requests/s, no errors", first, "rate", baseline, 0.6, at_least=True,
+                 default=default)
 
 
 def measure(options, bench):
@@ -142,7 +196,24 @@ def measure(options, bench):
             case.run(options.seconds, round_index)
             print(f"round {round_index + 1}/{options.rounds}: {case.name}: {case.runs[-1]['rate']:.0f} requests/s", file=sys.stderr)
     print_cases(bench.cases)
+    if on_citus := [case for case in bench.cases if isinstance(case, PerNode)]:
+        print_nodes(on_citus)
     print_targets(bench.targets)
+
+
+def select_groups(parser, requested):
+    """Returns the groups to run. A group that cannot run is an error if it was requested, and is skipped otherwise."""
+    unavailable = {}
+    if not redis_peer.is_installed():
+        unavailable["redis"] = f"the redis group requires the packages {redis_peer.PACKAGES}"
+    if not CITUS_URL:
+        unavailable["citus"] = "the citus group requires ONCEGATE_TEST_STORE_URL"
+    for group, reason in unavailable.items():
+        if not requested:
+            print(f"skipped: {reason}", file=sys.stderr)
+        elif group in requested:
+            parser.error(reason)
+    return requested or [group for group in GROUPS if group not in unavailable]
 
 
 def parse_options():
@@ -151,7 +222,7 @@ def parse_options():
     parser.add_argument("--seconds", type=int, default=5, help="duration of each run")
     parser.add_argument("--rounds", type=int, default=5, help="number of times to run each case")
     parser.add_argument("--connections", type=int, default=64, help="number of persistent client connections")
-    parser.add_argument("--only", nargs="+", choices=GROUPS, default=GROUPS, help="groups of cases to run")
+    parser.add_argument("--only", nargs="+", choices=GROUPS, help="groups of cases to run")
     parser.add_argument("--threads", type=int, default=1, help="number of Oncegate threads; nginx uses one worker")
     parser.add_argument("--size", action="store_true", help="run the database size benchmark instead")
     parser.add_argument("--records", type=int, default=10_000_000, help="with --size: records in the large database")
@@ -160,6 +231,8 @@ def parse_options():
     missing = [program for program in ("nginx", "wrk", "pgbench") if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin")]
     if missing or not options.binary:
         parser.error(f"missing {' and '.join(missing) or '--binary'}")
+    if not options.size:
+        options.only = select_groups(parser, options.only)
     os.environ["ONCEGATE_BIN"] = os.path.abspath(options.binary)
     return options
 

@@ -14,38 +14,84 @@ from proxies import Proxy
 BASELINE_RECORDS = 100_000
 ROUNDS = 2
 CHECKPOINTS = 5  # Minimum number of checkpoints during the load on each database.
-PARTITIONS = 5  # Typical number of partitions with live records when the ttl is one day.
-ROWS_PER_STATEMENT = 1_000_000
-RECORD = """
-INSERT INTO oncegate.records_{slot} (created_at, lease_until, expires_at, remembered_until, due_at, completed_at, body_bytes, attempt,
-    chunks, state, id, owner, fingerprint, route, reason)
-SELECT at, at + interval '60 s', at + interval '24 h', at + interval '24 h', at + interval '24 h', at, 256, 1, 0, 2,
-    sha256(int8send(n)), int8send((extract(epoch FROM at) * 1000000)::int8 + n) || int8send(n), sha256(int8send(-n)), 'pay', ''
-FROM (SELECT n, now() - make_interval(secs => {oldest} - {span} * (n - {first}) / {rows}.0) AS at
-      FROM generate_series({first}::int8, {last}::int8) n) AS series;
-INSERT INTO oncegate.responses_{slot} (owner, id, head, body)
-SELECT owner, id, repeat('h', 100)::bytea, repeat('x', 256)::bytea FROM oncegate.records_{slot} r
-WHERE NOT EXISTS (SELECT FROM oncegate.responses_{slot} p WHERE p.owner = r.owner);
+SPAN_MS = 22 * 3600 * 1000  # The age of the oldest record. With a ttl of one day, no record expires during the load.
+BODY_BYTES = 256
+PRIMARY_KEY_FILLFACTOR = 70  # Random inserts leave B-tree pages about 70% full.
+
+# The columns in which record number n differs from the template. An ID begins with 8 bytes that identify the scope.
+OVERRIDES = {
+    "id": "substr(id, 1, 8) || substr(sha256(int8send(n)), 1, 24)",
+    "owner": "overlay(owner PLACING int8send(n) FROM 1)",
+    "body": f"substr(body, 1, {BODY_BYTES})",
+    "body_bytes": str(BODY_BYTES),
+    **{column: f"{column} - age_ms" for column in ("created_ms", "lease_until_ms", "completed_ms", "expires_ms")},
+}
+COLUMNS = ("SELECT attname FROM pg_attribute WHERE attrelid = 'oncegate.records'::regclass AND attnum > 0 "
+           "AND NOT attisdropped ORDER BY attnum")
+INDEXES = ("SELECT indexrelid::regclass, pg_get_indexdef(indexrelid), indisprimary FROM pg_index "
+           "WHERE indrelid = 'oncegate.records'::regclass")
+# This is one transaction. With wal_level = minimal, it writes no WAL for the table that it has truncated.
+FILL = """
+SET maintenance_work_mem = '1GB';
+CREATE TEMPORARY TABLE template AS SELECT * FROM oncegate.records WHERE state = 'completed';
+ANALYZE template;
+TRUNCATE oncegate.records;
+{drop_indexes};
+INSERT INTO oncegate.records
+SELECT {values}
+FROM template, (SELECT n, {span_ms} - {span_ms} * n / {records} AS age_ms
+                FROM (SELECT generate_series(1::int8, {records}) AS n) AS numbers) AS series;
+{create_indexes};
 """
+SCOPES = """SELECT count(DISTINCT substr(id, 1, 8))
+FROM ((SELECT id FROM oncegate.records ORDER BY id LIMIT 1)
+      UNION ALL (SELECT id FROM oncegate.records ORDER BY id DESC LIMIT 1)) AS extremes"""
+
+
+@contextlib.contextmanager
+def minimal_wal(server):
+    """Runs the server with wal_level = minimal during the `with` block, and with the default afterwards."""
+    server.sql("postgres", "ALTER SYSTEM SET wal_level = minimal")
+    server.sql("postgres", "ALTER SYSTEM SET max_wal_senders = 0")
+    server.stop()
+    server.start()
+    yield
+    server.sql("postgres", "ALTER SYSTEM RESET ALL")
+    server.sql("postgres", "CHECKPOINT")  # The shutdown has a time limit, so it must have little to write.
+    server.stop()
+    server.start()
+
+
+def index_statements(server, database):
+    """Returns two SQL scripts: one drops the indexes of `records`, and the other creates them again."""
+    drop, create = [], []
+    for line in server.sql(database, INDEXES).splitlines():
+        name, definition, is_primary = line.split("|")
+        if is_primary == "t":
+            constraint = name.removeprefix("oncegate.")
+            drop.append(f"ALTER TABLE oncegate.records DROP CONSTRAINT {constraint}")
+            create += [f"{definition} WITH (fillfactor = {PRIMARY_KEY_FILLFACTOR})",
+                       f"ALTER INDEX {name} RESET (fillfactor)",
+                       f"ALTER TABLE oncegate.records ADD PRIMARY KEY USING INDEX {constraint}"]
+        else:
+            drop.append(f"DROP INDEX {name}")
+            create.append(definition)
+    return ";\n".join(drop), ";\n".join(create)
 
 
 def fill(server, database, records):
-    """Simulates a day of steady load: completed records in partitions of equal size, and an empty current partition."""
-    per_partition, day = records // PARTITIONS, 22 * 3600
-    span = day // PARTITIONS
-    for slot in range(PARTITIONS):
-        first = slot * per_partition
-        for begin in range(first, first + per_partition, ROWS_PER_STATEMENT):
-            last = min(begin + ROWS_PER_STATEMENT, first + per_partition) - 1
-            oldest = day - slot * span - span * (begin - first) // per_partition
-            server.sql(database, RECORD.format(slot=slot, first=begin, last=last, rows=last - begin + 1, oldest=oldest,
-                                               span=span * (last - begin + 1) // per_partition))
-            print(f"inserted {last + 1} of {records} records", file=sys.stderr)
-        server.sql(database, f"UPDATE oncegate.generations SET number = {slot + 1}, opened_at = now() - make_interval(secs => {day - slot * span}),"
-                             f" closed_at = now() - make_interval(secs => {day - (slot + 1) * span}) WHERE slot = {slot}")
-    server.sql(database, f"UPDATE oncegate.generations SET number = {PARTITIONS + 1}, opened_at = now(), closed_at = NULL WHERE slot = {PARTITIONS}")
-    server.sql(database, "VACUUM ANALYZE")
-    server.sql(database, "CHECKPOINT")
+    """Replaces the one completed record in the database with `records` copies that simulate a day of steady load."""
+    if server.sql(database, "SELECT count(*) FROM oncegate.records WHERE state = 'completed'") != "1":
+        raise SystemExit("the database must contain exactly one completed record before it is filled")
+    print(f"inserting {records} records", file=sys.stderr)
+    start = time.monotonic()
+    values = ", ".join(OVERRIDES.get(column, column) for column in server.sql(database, COLUMNS).split())
+    drop, create = index_statements(server, database)
+    with minimal_wal(server):
+        server.sql(database, FILL.format(drop_indexes=drop, create_indexes=create, values=values, records=records,
+                                         span_ms=SPAN_MS))
+        server.sql(database, "VACUUM ANALYZE")
+    print(f"inserted {records} records in {time.monotonic() - start:.0f} s", file=sys.stderr)
 
 
 class SizeCase:
@@ -55,15 +101,19 @@ class SizeCase:
         self.records, self._options = records, options
         self._upstream, self._directory = upstream, directory
         self.cluster = Cluster(directory, [f"checkpoint_timeout={max(30, int(options.minutes * 60 / CHECKPOINTS))}", "max_wal_size=16GB"])
-        self.proxy = None
+        self.proxy = self._database = None
         self.totals = collections.Counter()
         self.p99 = []
 
     def prepare(self):
         url = self.cluster.new_database()
-        store = {"url": url}
-        Proxy(self._directory, self._upstream, f"first-{self.records}", store, ttl="24h").stop()  # Creates the schema.
-        fill(self.cluster.server, url.rsplit("/", 1)[1], self.records)
+        store, self._database = {"url": url}, url.rsplit("/", 1)[1]
+        first = Proxy(self._directory, self._upstream, f"first-{self.records}", store, ttl="24h")
+        try:
+            first.record_keys("template", 1)
+        finally:
+            first.stop()
+        fill(self.cluster.server, self._database, self.records)
         self.proxy = Proxy(self._directory, self._upstream, f"size-{self.records}", store, self._options.threads, ttl="24h")
 
     def run_load(self):
@@ -78,6 +128,11 @@ class SizeCase:
         self.totals.update({name: value - before[name] for name, value in self._counters().items()})
         self.totals.update(requests=load["requests"], seconds=load["seconds"])
         self.p99.append(load["p99_us"] / 1000)
+        if self.cluster.server.sql(self._database, SCOPES) != "1":
+            raise SystemExit("the new records are not in the same part of the primary key index as the initial ones")
+
+    def checkpoint(self):
+        self.cluster.server.sql("postgres", "CHECKPOINT")
 
     def _counters(self):
         if int(self.cluster.server.sql("postgres", "SHOW server_version_num")) >= 170000:
@@ -112,6 +167,8 @@ def measure(options, upstream, directory):
             size.prepare()
         for _ in range(ROUNDS):  # Alternate between the databases so that background load affects both.
             for size in sizes:
+                small.checkpoint()
+                large.checkpoint()
                 size.run_load()
     print("| initial records | requests/s | database CPU us | WAL bytes per request | p99 ms | checkpoints |\n"
           "|---:|---:|---:|---:|---:|---:|")

@@ -10,6 +10,7 @@ import tempfile
 import plan as plans
 from harness.blocked import locked_sqlite
 from harness.cases import SANITIZER_MARKERS
+from harness.external_postgres import external_address, external_url_through, new_external_schema
 from harness.offset_clock import OffsetClock
 from harness.ports import free_port
 from harness.postgres import NO_FSYNC, Postgres, shared_postgres
@@ -34,6 +35,7 @@ class Cluster:
         try:
             self.upstream = PlannedUpstream(plan, history)
             self._cleanup.callback(self.upstream.stop)
+            self._external_schema = new_external_schema(self._cleanup.callback) if plan.store == "external" else None
             self._databases = self._make_databases(plan)
             self._clocks, self._upstream_links, self._store_links, self.proxies = [], [], [], []
             for number in range(plan.instances):
@@ -45,7 +47,7 @@ class Cluster:
             raise
 
     def _make_databases(self, plan):
-        if plan.store == "sqlite":
+        if plan.store in ("sqlite", "external"):
             return []
         if plan.store == "postgres" and "disk full" not in plan.kinds():
             primary = shared_postgres()
@@ -77,6 +79,9 @@ class Cluster:
         clock = OffsetClock(self._directory, f"proxy{number}")
         upstream = Relay(self.upstream.port)
         stores = [Relay(database.port) for database in self._databases]
+        if self._external_schema:
+            host, port = external_address()
+            stores = [Relay(port, host)]
         proxy = Oncegate(self._directory, self._config(mode, upstream, stores), f"proxy{number}",
                          {**environment, **clock.environment})
         proxy.port, proxy.admin_port = free_port(), free_port()  # The ports must not change across restarts.
@@ -86,11 +91,13 @@ class Cluster:
         self._store_links.append(stores)
         self.proxies.append(proxy.start("spawned"))
 
-    def _store_url(self, stores):
+    def _store_location(self, stores):
         if not stores:
-            return f"sqlite:{self._directory}/records.db"
+            return {"url": f"sqlite:{self._directory}/records.db"}
+        if self._external_schema:
+            return {"url": external_url_through(stores[0].port), "schema": self._external_schema}
         hosts = ",".join(f"127.0.0.1:{link.port}" for link in stores)
-        return f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"
+        return {"url": f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"}
 
     def _config(self, mode, upstream, stores):
         # The small pool makes claimed requests wait for a connection, so a paused proxy has unsent requests when it
@@ -111,7 +118,7 @@ class Cluster:
                                    **overrides.get(outcome, {"unknown_outcome": outcome})}}
                   for outcome in sorted(set(plans.MODES[mode].routes)) for variant in in_flight_rules]
         return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
-                "store": {"url": self._store_url(stores), "timeout": "1s"},
+                "store": {**self._store_location(stores), "timeout": "1s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
                                       "pool": {"max_connections": 4}}},
                 "routes": routes}

@@ -9,6 +9,7 @@
 #include <array>
 #include <cstdlib>
 #include <iostream>
+#include <map>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -18,7 +19,7 @@
 #include "core/record/decide.hpp"
 #include "core/record/scope.hpp"
 #include "idempotency/lease_renewer.hpp"
-#include "store/postgres/sql/fragments.hpp"
+#include "store/postgres/sql/statements.hpp"
 #include "store/record_codec.hpp"
 #include "upstream/handoff.hpp"
 
@@ -168,42 +169,33 @@ std::string faulty_encode_head(const core::StoredResponse& response) {
     return real_encode_head(modified);
 }
 
-std::string real_mark_unknown_sql(const PgSql& sql, PartitionId partition) __asm__(
-    "__real__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
-std::string faulty_mark_unknown_sql(const PgSql& sql, PartitionId partition) __asm__(
-    "__wrap__ZN8oncegate5store16mark_unknown_sqlB5cxx11ERKNS0_5PgSqlEi");
+const std::string& real_sql_text(Sql statement) __asm__("__real__ZN8oncegate5store8sql_textB5cxx11ENS0_3SqlE");
+const std::string& faulty_sql_text(Sql statement) __asm__("__wrap__ZN8oncegate5store8sql_textB5cxx11ENS0_3SqlE");
 
-std::string faulty_mark_unknown_sql(const PgSql& sql, PartitionId partition) {
-    auto text = real_mark_unknown_sql(sql, partition);
-    if (active_fault != "failure-stays-in-flight") return text;
-    return replace_all(std::move(text), "state = 1, reason = h.reason, lease_until = h.now",
-                       "state = 0, lease_until = h.now + interval '1 hour'");
-}
-
-std::string real_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
-    "__real__ZN8oncegate5store11reclaim_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-std::string faulty_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
-    "__wrap__ZN8oncegate5store11reclaim_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-
-std::string faulty_reclaim_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) {
-    auto text = real_reclaim_sql(sql, partition, with_request);
-    return active_fault == "attempt-not-counted" ? replace_all(std::move(text), ".attempt + 1", ".attempt") : text;
-}
-
-std::string real_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
-    "__real__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-std::string faulty_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) __asm__(
-    "__wrap__ZN8oncegate5store12complete_sqlB5cxx11ERKNS0_5PgSqlEiNS0_11WithRequestE");
-
-std::string faulty_complete_sql(const PgSql& sql, PartitionId partition, WithRequest with_request) {
-    auto text = real_complete_sql(sql, partition, with_request);
+/// Returns the text of a statement with the active bug, if that bug concerns the statement.
+std::string with_fault(Sql statement, std::string text) {
+    if (active_fault == "failure-stays-in-flight" && statement == Sql::mark_unknown) {
+        text = replace_all(std::move(text), "state = 'unknown'", "state = 'in_flight'");
+        return replace_all(std::move(text), "now_ms()", "now_ms() + 3600000");
+    }
+    if (active_fault == "attempt-not-counted" && statement == Sql::take_over)
+        return replace_all(std::move(text), "attempt + 1", "attempt");
     if (active_fault != "stale-response-overwrites") return text;
     // Remove the fencing conditions, so the last writer overwrites the record.
-    text = replace_all(std::move(text), "r.owner = n.owner AND (n.attempt = 0 OR r.attempt = n.attempt) AND ", "");
-    text = replace_all(std::move(text), "r.state IN (0, 1)", "r.state IN (0, 1, 2)");
-    text = replace_all(std::move(text), ", ($4::int2[])[n.ordinal] AS state",
-                       ", n.owner AS latest, ($4::int2[])[n.ordinal] AS state");
-    return replace_all(std::move(text), " r SET state = h.state,", " r SET owner = h.latest, state = h.state,");
+    if (statement == Sql::complete)
+        return replace_all(std::move(text), "matches_token(owner, attempt, $2, $3) AND is_open(state) IS TRUE", "true");
+    return replace_all(std::move(text),
+                       "matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE", "true");
+}
+
+const std::string& faulty_sql_text(Sql statement) {
+    static const auto texts = [] {
+        std::map<Sql, std::string> all;
+        for (const auto& file : sql_files())
+            all.emplace(file.statement, with_fault(file.statement, real_sql_text(file.statement)));
+        return all;
+    }();
+    return texts.at(statement);
 }
 
 }  // namespace store

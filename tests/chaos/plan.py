@@ -76,7 +76,7 @@ class Plan(NamedTuple):
     seed: int
     mode: str = "mixed"
     seconds: float = 20.0
-    store: str = "postgres"  # or sqlite, failover
+    store: str = "postgres"  # or sqlite, failover, external
     instances: int = 3
     clients: int = 8
 
@@ -92,7 +92,7 @@ class Plan(NamedTuple):
         proxy_faults = {**PROXY_FAULTS, "stop": MODES[self.mode].stop_seconds}
         links = {kind: duration for kind, duration in LINK_FAULTS.items()
                  if self.store != "sqlite" or not kind.startswith("store")}
-        if self.store == "failover":
+        if self.store in ("failover", "external"):
             store_faults = {}
         if self.store == "sqlite":
             proxy_faults.pop("clock")  # SQLite uses the proxy's clock, so an offset would shift every lease and TTL.

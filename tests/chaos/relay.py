@@ -9,10 +9,10 @@ from harness.ports import free_port
 
 
 class Relay:
-    """Forwards connections from `port` to the port `target`, using one thread for all connections."""
+    """Forwards connections from `port` to the port `target` of `host`, using one thread for all connections."""
 
-    def __init__(self, target):
-        self.port, self._target = free_port(), target
+    def __init__(self, target, host="127.0.0.1"):
+        self.port, self._target = free_port(), (host, target)
         self._peers = {}
         self._held, self._cut = False, False
         self._restarting = False
@@ -83,7 +83,7 @@ class Relay:
         if self._cut:
             return reset(client)
         try:
-            server = socket.create_connection(("127.0.0.1", self._target))
+            server = socket.create_connection(self._target)
         except OSError:
             return reset(client)
         for sock, peer in ((client, server), (server, client)):

@@ -145,6 +145,11 @@ class Plans(unittest.TestCase):
         self.assertEqual(first._replace(tenant="tenant-1"), third)
         self.assertNotEqual(first.key, unrelated.key)
 
+    def test_external_database_gets_only_link_faults(self):
+        kinds = {fault.kind for fault in Plan(7, "mixed", 100.0, "external").faults()}
+        self.assertLessEqual({"store link held", "store link cut"}, kinds)
+        self.assertNotIn("database", map(affected_component, kinds))
+
     def test_faults_on_one_component_do_not_overlap(self):
         for mode, store in itertools.product(MODES, ("postgres", "sqlite", "failover")):
             busy = {}

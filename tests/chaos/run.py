@@ -9,10 +9,12 @@ The same --seed and options produce the same plan of faults, requests and upstre
 
 import argparse
 import collections
+import concurrent.futures
 import heapq
 import itertools
 import os
 import random
+import subprocess
 import sys
 import tempfile
 import threading
@@ -26,6 +28,7 @@ import history as histories
 import plan as plans
 import rules
 from clients import Clients
+from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
 from cluster import Cluster
 
@@ -33,6 +36,7 @@ MEMORY_MAX = 200 << 20  # Sanitizer builds get a higher limit.
 DESCRIPTORS_MAX, DESCRIPTORS_PER_CLIENT = 100, 2  # Allows for connections that clients have abandoned.
 SAMPLE_SECONDS = 0.5
 MAX_RUN_SECONDS = 120
+EXTENSION_SECONDS = 5  # The length of each additional plan while a --store-fault command is unfinished.
 DELIVERY_SECONDS = 75  # A message dequeued by a killed proxy is hidden from the others for a minute.
 
 
@@ -59,6 +63,19 @@ def inject_faults(plan, cluster, history):
             history.record("fault", **{"from": started}, to=history.now(), kind=fault.kind, target=fault.target)
 
 
+def run_store_faults(plan, commands, history):
+    """Runs the shell commands in order and records each as a fault. Equal pauses before, between and after the commands
+    add up to plan.seconds. Raises CalledProcessError if a command fails."""
+    pause_seconds = plan.seconds / (len(commands) + 1)
+    for command in commands:
+        threading.Event().wait(pause_seconds)
+        started = history.now()
+        subprocess.run(command, shell=True, check=True, stdin=subprocess.DEVNULL)
+        history.record("fault", **{"from": started}, to=history.now(), kind="store command", target=0)
+    if commands:
+        threading.Event().wait(pause_seconds)
+
+
 def wait_for_deliveries(clients, cluster):
     """Waits for acknowledged messages to be delivered. After a timeout, the rules report the missing messages."""
     deadline = time.monotonic() + DELIVERY_SECONDS
@@ -71,22 +88,28 @@ def sample(cluster, history):
         history.record("sample", at=history.now(), **usage)
 
 
-def run_plan(plan, path, environment=None, until=None):
+def run_plan(plan, path, environment=None, until=None, store_faults=()):
     """Runs the plan and writes its history to `path`. Returns the proxies' logs and the faults that were unavailable.
 
-    If `until` is given, the run continues until `until(events)` is true, for at most MAX_RUN_SECONDS."""
+    If `until` is given, the run continues until `until(events)` is true, for at most MAX_RUN_SECONDS. The run also
+    continues until the shell commands in `store_faults` have finished."""
     history = histories.History(path)
     # `grace` is how many seconds beyond its lease a key may stay in flight before rules.py reports a violation. It
     # covers the longest backoff between store retries plus the store timeout.
-    grace = 5.0 if plan.faults() else 1.0
+    grace = 5.0 if plan.faults() or store_faults else 1.0
     cluster = Cluster(plan, history, environment)
     try:
         history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace,
                        memory_max=MEMORY_MAX * (5 if is_sanitized_build() else 1),
                        descriptors_max=DESCRIPTORS_MAX + DESCRIPTORS_PER_CLIENT * plan.clients)
         clients = Clients(plan, history, cluster.proxies)
-        inject_faults(plan, cluster, history)
         seeds = itertools.count(plan.seed + 1)
+        with concurrent.futures.ThreadPoolExecutor(1) as executor:
+            commands = executor.submit(run_store_faults, plan, store_faults, history)
+            inject_faults(plan, cluster, history)
+            while not commands.done():
+                inject_faults(plan._replace(seed=next(seeds), seconds=EXTENSION_SECONDS), cluster, history)
+            commands.result()
         while until and not until(history.events()) and history.now() < MAX_RUN_SECONDS:
             inject_faults(plan._replace(seed=next(seeds)), cluster, history)
         clients.stop()
@@ -121,17 +144,24 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
     parser.add_argument("--mode", choices=plans.MODES, default="mixed", help="workload profile")
     parser.add_argument("--seconds", type=float, default=60)
-    parser.add_argument("--store", choices=["postgres", "sqlite", "failover"], default="postgres")
+    parser.add_argument("--store", choices=["postgres", "sqlite", "failover"], default="postgres",
+                        help="postgres uses the database in ONCEGATE_TEST_STORE_URL if that variable is set")
+    parser.add_argument("--store-fault", action="append", default=[], metavar="COMMAND",
+                        help="a shell command that disrupts the external database and returns after it has recovered; "
+                             "may be repeated")
     parser.add_argument("--instances", type=int, default=3, help="number of proxies (always 1 with SQLite)")
     parser.add_argument("--clients", type=int, default=8)
     parser.add_argument("--history", help="save the history to this file (by default, only failed runs are saved)")
     options = parser.parse_args()
 
-    instances = 1 if options.store == "sqlite" else options.instances
-    plan = plans.Plan(options.seed, options.mode, options.seconds, options.store, instances, options.clients)
+    store = "external" if EXTERNAL_URL and options.store == "postgres" else options.store
+    if options.store_fault and store != "external":
+        parser.error("--store-fault requires ONCEGATE_TEST_STORE_URL and --store postgres")
+    instances = 1 if store == "sqlite" else options.instances
+    plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients)
     path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-chaos-{os.getpid()}.jsonl")
     print(f"seed {plan.seed}", flush=True)
-    logs, skipped = run_plan(plan, path)
+    logs, skipped = run_plan(plan, path, store_faults=options.store_fault)
     events = histories.read(path)
     violations = rules.find_violations(events)
     print("\n".join([summary(events), *skipped]))

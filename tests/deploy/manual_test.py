@@ -98,6 +98,7 @@ class EmbeddedStore(BackupCase):
 class Postgres(OnPostgres, BackupCase):
     def test_restore_recovers_only_records_in_the_backup(self):
         """A key first used after the backup executes again, as the manual warns."""
+        self.require_own_server()  # The documented commands use the default schema.
         _, proxy, first = self.start_with_record()
         dump = section_commands("Back up and restore")[0]
         save, restore = dump.splitlines()

@@ -1,4 +1,4 @@
-# Provides the programs that kubernetes_test.py and workflow_test.py run.
+# Provides the programs that only the full test suite runs.
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
@@ -35,4 +35,17 @@ install_deploy_tools() {
         echo "${deploy_tool_packages[*]}" >"$root/installed"
     fi
     export PATH=$root/bin:$PATH
+}
+
+# Installs PostgreSQL 18 into build/tools. It stays off PATH, so the other tests use the distribution's version.
+install_postgresql_18() {
+    local prefix=$PWD/build/tools/postgresql-18
+    if [ -e "$prefix/installed" ]; then return 0; fi
+    command -v micromamba >/dev/null ||
+        fail "the full test suite needs micromamba to download PostgreSQL 18 from conda-forge."
+    say "Installing PostgreSQL 18 into build/tools"
+    rm -rf "$prefix"
+    micromamba create -y -q -p "$prefix" --override-channels -c conda-forge postgresql=18 </dev/null ||
+        fail "micromamba could not install postgresql=18."
+    touch "$prefix/installed"
 }

@@ -30,6 +30,23 @@ void start_claims(Client& client, std::uint32_t first, std::uint32_t count,
                               });
 }
 
+using CommandResults = std::vector<store::StoreResult<store::FindRequest::Output>>;
+
+/// Starts `count` commands. Each result is appended to `results` when it arrives.
+void start_commands(Client& client, std::uint32_t count, CommandResults& results) {
+    for (std::uint32_t number = 0; number < count; ++number)
+        boost::asio::co_spawn(client.io, client.store->execute(store::FindRequest{make_id(number)}),
+                              [&](const std::exception_ptr& error, CommandResults::value_type outcome) {
+                                  if (!error) results.push_back(std::move(outcome));
+                              });
+}
+
+/// Runs the handlers that are ready, without waiting.
+void poll(Client& client) {
+    client.io.restart();
+    client.io.poll();
+}
+
 void run_until(Client& client, const std::function<bool()>& done) {
     client.io.restart();
     while (!done() && client.io.run_one() > 0) {
@@ -138,10 +155,10 @@ TEST_CASE("reachable() is initially false and then reports whether the last call
     MemoryDatabase database;
     Client client(database);
     CHECK_FALSE(client.store->reachable());
-    CHECK(run(client.io, client.store->probe()).has_value());
+    CHECK(client.probe().has_value());
     CHECK(client.store->reachable());
     database.fail_always(make_error(StoreError::Kind::unreachable, StoreError::Certainty::not_applied));
-    CHECK(test::error_message(run(client.io, client.store->probe())) == "injected error");
+    CHECK(client.probe().error().detail == "injected error");
     CHECK_FALSE(client.store->reachable());
     CHECK(client.reap(1).has_error());
     database.recover();
@@ -149,13 +166,177 @@ TEST_CASE("reachable() is initially false and then reports whether the last call
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("a failed cleanup of expired records does not mark the store as unreachable", "[R70]") {
+TEST_CASE("a failed background command does not mark the store as unreachable", "[R70]") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.operation_timeout = 300ms;
+    Client client(database, limits);
+    require_claimed(client.claim(make_claim(make_id(1))));
+    SECTION("error") { database.fail_always(make_error(StoreError::Kind::timeout, StoreError::Certainty::uncertain)); }
+    SECTION("no response") { database.pause(); }
+    CHECK(client.reap(1).has_error());
+    CHECK(run(client.io, client.store->execute(store::CountRecords{})).has_error());
+    CHECK(run(client.io, client.store->execute(store::ListRecords{})).has_error());
+    CHECK(client.store->reachable());
+    CHECK(client.probe().has_error());
+    CHECK_FALSE(client.store->reachable());
+    database.resume();
+    poll(client);
+}
+
+TEST_CASE("commands and operations share one queue limit") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.queue_operations = 5;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> claims;
+    CommandResults commands;
+    database.pause();
+    start_claims(client, 0, 1, claims);
+    poll(client);
+    start_claims(client, 1, 2, claims);
+    start_commands(client, 10, commands);
+    start_claims(client, 3, 1, claims);
+    poll(client);
+
+    REQUIRE(commands.size() == 7);
+    for (const auto& result : commands) {
+        REQUIRE(result.has_error());
+        CHECK(result.error().kind == StoreError::Kind::overloaded);
+        CHECK(result.error().certainty == StoreError::Certainty::not_applied);
+    }
+    REQUIRE(claims.size() == 1);
+    CHECK(claims.front().error().kind == StoreError::Kind::overloaded);
+    database.resume();
+    run_until(client, [&] { return claims.size() == 4 && commands.size() == 10; });
+    CHECK(database.call_count("find_request") == 3);
+}
+
+TEST_CASE("the size of a command counts towards the queue limit") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.queue_bytes = 1000;
+    Client client(database, limits);
+    store::PutCheckpoint command;
+    command.checkpoint.state.assign(600, 'x');
+    for (int round = 0; round < 2; ++round) CHECK(client.execute(command) == WriteResult::stale);
+    command.checkpoint.state.assign(1001, 'x');
+    const auto result = run(client.io, client.store->execute(command));
+    REQUIRE(result.has_error());
+    CHECK(result.error().kind == StoreError::Kind::overloaded);
+}
+
+TEST_CASE("the timeout applies to both queued and running commands", "[R70]") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.operation_timeout = 500ms;
+    Client client(database, limits);
+    CommandResults running;
+    CommandResults queued;
+    database.pause();
+    const auto start = std::chrono::steady_clock::now();
+    start_commands(client, 1, running);
+    poll(client);
+    start_commands(client, 1, queued);
+    run_until(client, [&] { return running.size() == 1 && queued.size() == 1; });
+
+    CHECK(std::chrono::steady_clock::now() - start >= 500ms);
+    CHECK(running.front().error().kind == StoreError::Kind::timeout);
+    CHECK(running.front().error().certainty == StoreError::Certainty::uncertain);
+    CHECK(queued.front().error().kind == StoreError::Kind::timeout);
+    CHECK(queued.front().error().certainty == StoreError::Certainty::not_applied);
+    database.resume();
+    CHECK(client.probe().has_value());
+    CHECK(database.call_count("find_request") == 1);
+    CHECK(client.observer.errors == 2);
+}
+
+TEST_CASE("commands are reported to the observer like operations") {
     MemoryDatabase database;
     Client client(database);
     require_claimed(client.claim(make_claim(make_id(1))));
-    database.fail_always(make_error(StoreError::Kind::timeout, StoreError::Certainty::uncertain));
+    client.execute(store::GetCheckpoint{});
+    database.fail_next(make_error(StoreError::Kind::rejected, StoreError::Certainty::not_applied),
+                       When::before_applying);
     CHECK(client.reap(1).has_error());
-    CHECK(client.store->reachable());
+    using Counts = std::map<std::string_view, std::size_t>;
+    CHECK(client.observer.done == Counts{{"claim", 1}, {"get_checkpoint", 1}, {"reap", 1}});
+    CHECK(client.observer.started == 3);
+    CHECK(client.observer.errors == 1);
+}
+
+TEST_CASE("a backlog of operations does not limit commands to one per batch") {
+    MemoryDatabase database;
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.batch_operations = 1;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> claims;
+    CommandResults commands;
+    database.pause();
+    start_claims(client, 0, 100, claims);
+    start_commands(client, 100, commands);
+    poll(client);
+    database.resume();
+    run_until(client, [&] { return commands.size() == 100; });
+    CHECK(claims.size() < 50);
+    run_until(client, [&] { return claims.size() == 100; });
+}
+
+TEST_CASE("an operation does not wait for a backlog of slow commands") {
+    MemoryDatabase database;
+    Client client(database);
+    std::vector<store::StoreResult<store::ClaimOutcome>> claims;
+    CommandResults commands;
+    database.pause();
+    start_commands(client, 100, commands);
+    poll(client);
+    start_claims(client, 0, 1, claims);
+    client.io.run_for(50ms);  // the duration of the first command
+    database.resume();
+    run_until(client, [&] { return claims.size() == 1; });
+    CHECK(commands.size() == 1);
+    run_until(client, [&] { return commands.size() == 100; });
+}
+
+TEST_CASE("a database that turns out to be distributed gets one operation per call on more connections") {
+    MemoryDatabase database;
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.distributed_connections = 4;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    database.pause();
+    for (std::uint32_t number = 0; number < 10; ++number) {
+        start_claims(client, number, 1, results);
+        poll(client);
+    }
+    CHECK(database.blocked_calls() == 1);
+
+    // The first call connects and detects the kind of database while the other operations are queued.
+    database.set_distributed();
+    database.resume();
+    database.pause();
+    poll(client);
+    CHECK(results.size() == 1);
+    CHECK(database.blocked_calls() == 4);
+    database.resume();
+    run_until(client, [&] { return results.size() == 10; });
+    CHECK(client.observer.largest_batch == 1);
+    CHECK(database.records() == 10);
+}
+
+TEST_CASE("operations on the same record do not run concurrently on a distributed database") {
+    MemoryDatabase database;
+    database.set_distributed();
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.distributed_connections = 4;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    database.pause();
+    for (int copy = 0; copy < 3; ++copy) start_claims(client, 0, 2, results);
+    poll(client);
+    CHECK(database.blocked_calls() == 2);
+    database.resume();
+    run_until(client, [&] { return results.size() == 6; });
 }
 
 TEST_CASE("the timeout applies to both queued and running operations", "[R70]") {

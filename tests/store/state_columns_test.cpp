@@ -1,9 +1,10 @@
-// Schema version 5: state is stored in columns, and version 4 rows and instances remain compatible.
+// Since schema version 5, state is stored in columns. On SQLite, version 4 rows and instances remain compatible.
+// postgres/upgrade_pgtest.cpp covers version 4 rows on PostgreSQL, where the upgrade requires downtime.
 #include <fmt/format.h>
 
 #include "store/sqlite/connection.hpp"
 #include "support/catch.hpp"
-#include "support/store/postgres_server.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::state_columns_test {
@@ -22,20 +23,13 @@ struct Fixture {
             auto connection = store::SqliteConnection::open(sut->url().substr(std::string("sqlite:").size()), 2s);
             REQUIRE(connection->run(text.c_str()) == SQLITE_OK);
         } else {
-            PostgresServer::shared().query(fmt::format("SET search_path TO {}; {}", sut->schema(), text));
+            store_query(fmt::format("SET search_path TO {}; {}", sut->schema(), text));
         }
-    }
-
-    void update_records(std::string_view assignments) const {
-        sql(fmt::format("UPDATE {} SET {}", is_sqlite ? "records" : "records_0", assignments));
     }
 
     void downgrade_to_version_4() const {
         sql("DELETE FROM schema_migrations WHERE version = 5; ALTER TABLE requests DROP COLUMN maybe_executed;"
-            "ALTER TABLE requests DROP COLUMN missing_route_count");
-        if (is_sqlite) return sql("ALTER TABLE records DROP COLUMN committed_owner");
-        for (int partition = 0; partition < 8; ++partition)
-            sql(fmt::format("ALTER TABLE records_{} DROP COLUMN committed_owner CASCADE", partition));
+            "ALTER TABLE requests DROP COLUMN missing_route_count; ALTER TABLE records DROP COLUMN committed_owner");
     }
 
     void add_dead_letter(std::uint32_t number, std::string reason) {
@@ -80,13 +74,13 @@ TEST_CASE("rescheduling a stored request overwrites its previous delivery state"
 }
 
 TEST_CASE("stored state does not depend on the wording of the 'reason' column") {
-    Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
+    Fixture db(GENERATE(Kind::sqlite, Kind::postgres));
     const auto token = db.add_committed(1);
     db.add_dead_letter(2, "404");
     Reschedule command{make_id(2), 0, std::nullopt, "502"};
     command.maybe_executed = true;
     db.client.execute(command);
-    db.update_records("reason = 'reworded'");
+    db.sql("UPDATE records SET reason = 'reworded'");
     db.sql("UPDATE requests SET reason = 'reworded'");
     CHECK(require_record(db.client.lookup(make_id(1))).upstream_committed);
     CHECK(write_status(db.client.release(token)) == WriteResult::committed);
@@ -94,7 +88,7 @@ TEST_CASE("stored state does not depend on the wording of the 'reason' column") 
 }
 
 TEST_CASE("an upgrade from version 4 migrates the state that was encoded in reason strings") {
-    Fixture db(GENERATE(Kind::sqlite, Kind::postgres));
+    Fixture db(Kind::sqlite);
     // These are the reason texts that version 4 wrote.
     db.add_dead_letter(1, "perhaps executed: it was being sent");
     db.add_dead_letter(2, "no route 'it's 7' keeps requests any more; times looked: 10");
@@ -115,7 +109,7 @@ TEST_CASE("an upgrade from version 4 migrates the state that was encoded in reas
 }
 
 TEST_CASE("rows written by an instance on schema version 4 are read correctly after the schema upgrade") {
-    Fixture db(GENERATE(Kind::sqlite, Kind::postgres, Kind::distributed));
+    Fixture db(Kind::sqlite);
     SECTION("the instance dead-letters a request that may have been executed") {
         db.add_dead_letter(1, "404");
         db.sql("UPDATE requests SET reason = 'perhaps executed: it was being sent'");
@@ -123,7 +117,7 @@ TEST_CASE("rows written by an instance on schema version 4 are read correctly af
     }
     SECTION("the instance reuses the row of a committed record for another claim") {
         auto token = db.add_committed(1);
-        db.update_records("reason = '', owner = substr(id, 1, 16)");
+        db.sql("UPDATE records SET reason = '', owner = substr(id, 1, 16)");
         std::copy_n(token.id.begin(), token.owner.size(), token.owner.begin());
         CHECK(write_status(db.client.complete(make_completion(token, "paid"))) == WriteResult::applied);
     }

@@ -148,18 +148,16 @@ class Explain(ConfigFileCase):
 class Migrate(OnPostgres, ConfigFileCase):
     def test_migrate_creates_schema_unless_print_is_set(self):
         """Migration is idempotent, and a proxy with `migrate: never` can use the resulting schema."""
-        url = self.store_url()
-        database = url.rpartition("/")[2]
-        path = self.write(VALID_CONFIG.replace("sqlite:test.db", url))
-        tables = "SELECT count(*) FROM information_schema.tables WHERE table_schema = 'oncegate'"
+        path = self.write(VALID_CONFIG.replace("sqlite:test.db", f"{self.store_url()}\n  schema: {self.schema}"))
+        tables = f"SELECT count(*) FROM information_schema.tables WHERE table_schema = '{self.schema}'"
         result = run_command("migrate", "-c", path, "--print")
         self.assertEqual(result.returncode, 0, result)
         self.assertIn("CREATE TABLE", result.stdout.upper())
-        self.assertEqual(self.postgres.sql(database, tables), "0")
+        self.assertEqual(self.sql(tables), "0")
         for _ in range(2):
             result = run_command("migrate", "-c", path)
             self.assertEqual(result.returncode, 0, result)
-        self.assertNotEqual(self.postgres.sql(database, tables), "0")
+        self.assertNotEqual(self.sql(tables), "0")
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, store={"migrate": "never"}))
         self.assertTrue([proxy.post('"k"') for _ in range(2)][1].replayed)

@@ -173,11 +173,8 @@ class EncryptedStoreOnSqlite(EncryptedStore):
 class EncryptedStoreOnPostgres(OnPostgres, EncryptedStore):
     def dump_store(self):
         """Returns all rows of all tables as text, with hex-encoded occurrences of SECRET decoded."""
-        database = self.store_url().rpartition("/")[2]
-        tables = self.postgres.sql(
-            database, "SELECT quote_ident(schemaname) || '.' || quote_ident(tablename) FROM pg_tables "
-            "WHERE schemaname NOT IN ('pg_catalog', 'information_schema')").split()
-        rows = "".join(self.postgres.sql(database, f"SELECT t::text FROM {table} t") for table in tables)
+        tables = self.sql(f"SELECT quote_ident(tablename) FROM pg_tables WHERE schemaname = '{self.schema}'").split()
+        rows = self.sql(*(f"SELECT t::text FROM {table} t" for table in tables))
         self.assertTrue(rows)
         return rows.replace(SECRET.hex(), SECRET.decode()).encode()
 

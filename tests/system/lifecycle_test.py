@@ -8,6 +8,7 @@ import unittest
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import Connection, keyed
+from harness.external_postgres import EXTERNAL_URL, new_external_schema
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
 from harness.proxy import run_command
@@ -194,7 +195,8 @@ class StartupOnPostgres(OnPostgres, SystemCase):
 
     def test_schemas_isolate_instances_in_one_database(self):
         upstream = self.upstream()
-        proxies = [self.proxy(self.config(upstream, store={"schema": name}), name) for name in ("red", "blue")]
+        schemas = [new_external_schema(self.addCleanup) if EXTERNAL_URL else name for name in ("red", "blue")]
+        proxies = [self.proxy(self.config(upstream, store={"schema": name}), name) for name in schemas]
         for proxy in proxies:
             self.assertFalse(proxy.post('"k"', BODY).replayed)
         self.assertEqual(upstream.hits(), 2)

@@ -12,14 +12,14 @@ from harness.waiting import wait_until
 BODY = b'{"amount":100}'
 # A lease is renewed after a third of its duration, so this one tolerates a delay of one second.
 LEASE, LEASE_SECONDS = "1500ms", 1.5
+MIN_GRACE_SECONDS = 10
 
 
 @on_both_stores
 class Lifetime(SystemCase):
     def test_key_is_reusable_after_ttl(self):
         """[R104][R105][R106] An expired key is treated as new, whatever the payload, and its reuse is counted."""
-        # Without a tombstone, the reaper could delete the expired record before its reuse is counted.
-        upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "2s", "tombstone": "1h"})
+        upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "2s"})
         start = time.monotonic()
         proxy.post('"k"', BODY)
         # Retry continuously to check that replays do not extend the TTL.
@@ -30,6 +30,22 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.requests[1].all("Idempotency-Attempt"), [])
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
         wait_until(lambda: proxy.post('"k"', b"other").status == 201, "a different payload is accepted")
+
+    def test_retry_shortly_after_ttl_is_counted_without_tombstone(self):
+        """[R106] The expired record is kept for a grace period, so the reuse of its key is detected by default."""
+        upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
+        proxy.post('"k"', BODY)
+        expired_at = time.monotonic() + 1
+        wait_until(lambda: time.monotonic() > expired_at, "the key expires")
+
+        def cleanups():
+            return proxy.metric("oncegate_store_duration_seconds_count", operation="reap")
+
+        before = cleanups()
+        wait_until(lambda: cleanups() >= before + 2, "a cleanup that started after the expiry finishes")
+        self.assertFalse(proxy.post('"k"', BODY).replayed)
+        self.assertEqual(upstream.hits(), 2)
+        self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
 
     def test_after_ttl_reject_returns_412(self):
         """[R102][R106] With `after_ttl: reject`, a request with an expired key is rejected regardless of its body."""
@@ -93,10 +109,13 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_expired_records_are_removed_in_the_background(self):
-        """[R107] The proxy deletes expired records without any further requests for their keys."""
+        """[R107] The proxy deletes expired records after the grace period, without any further requests."""
         _, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
+        start = time.monotonic()
         for number in range(50):
             proxy.post(f'"{number}"', BODY)
+        wait_until(lambda: proxy.metric("oncegate_reaped_total") > 0, "the first record is removed", 90)
+        self.assertGreater(time.monotonic() - start, MIN_GRACE_SECONDS)
         wait_until(lambda: proxy.metric("oncegate_reaped_total") >= 50, "expired records are removed", 90)
 
 

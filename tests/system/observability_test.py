@@ -8,7 +8,6 @@ import unittest
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
-from harness.proxy import run_command
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -30,11 +29,11 @@ SECRET = "secret-key-3141592653"
 
 # 50,000 completed records and two with an unknown outcome: one is marked unknown, and one has an expired lease.
 MANY_RECORDS = """
-INSERT INTO oncegate.records_0 SELECT now() - interval '1 hour', now() - interval '59 minutes',
-    now() + interval '1 day', now() + interval '1 day', now() + interval '1 day', now(), 200, 1, 0,
-    CASE n WHEN 20000 THEN 0 WHEN 30000 THEN 1 ELSE 2 END,
-    sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16), sha256('request'), 'pay', ''
-FROM generate_series(1, 50002) n
+INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, state, id, owner, fingerprint, route)
+SELECT hour_ago, hour_ago + 60000, hour_ago + 86400000, 86400000, 0,
+    CASE n WHEN 20000 THEN 'in_flight' WHEN 30000 THEN 'unknown' ELSE 'completed' END::record_state,
+    sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16), sha256('request'), 'pay'
+FROM generate_series(1, 50002) n, (SELECT now_ms() - 3600000 AS hour_ago) clock
 """
 
 
@@ -305,23 +304,24 @@ class AdminAndPolicyPage(SystemCase):
 
 
 class RecordsByState(OnPostgres, SystemCase):
-    def test_unknown_records_are_counted_exactly_in_large_table(self):
-        """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert. Of the
-        instances that share a database, only one exports this metric."""
+    def test_every_instance_exports_records_from_startup(self):
+        """The first scrape after /readyz succeeds contains `oncegate_records`, even if the store is empty."""
         config = self.config(self.upstream())
-        path = os.path.join(self.directory, "migrate.yaml")
-        with open(path, "w", encoding="utf-8") as file:
-            json.dump({**config, "server": {"listeners": [{"bind": "127.0.0.1:1"}]}}, file)
-        result = run_command("migrate", "-c", path)
-        self.assertEqual(result.returncode, 0, result)
-        self.postgres.sql(self.store_url().rpartition("/")[2], MANY_RECORDS)
-        proxies = [self.proxy(config) for _ in range(2)]
-        reporters = wait_until(
-            lambda: [proxy for proxy in proxies if b"\noncegate_records{" in proxy.admin("/metrics").body],
-            "an instance exports oncegate_records")
-        self.assertEqual([proxy.metric("oncegate_records", state="unknown") for proxy in reporters], [2])
-        self.assertEqual(reporters[0].metric("oncegate_records", state="in_flight"), 0)
-        self.assertGreater(reporters[0].metric("oncegate_records", state="completed"), 10_000)
+        for _ in range(2):
+            scrape = self.proxy(config).admin("/metrics").body.decode()
+            for state in ("in_flight", "unknown", "completed"):
+                self.assertIn(f'\noncegate_records{{state="{state}"}} 0\n', scrape)
+
+    def test_unknown_records_are_counted_exactly_in_large_table(self):
+        """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert."""
+        self.migrate()
+        self.sql(MANY_RECORDS)
+        config = self.config(self.upstream())
+        for _ in range(2):
+            proxy = self.proxy(config)
+            self.assertEqual(proxy.metric("oncegate_records", state="unknown"), 2)
+            self.assertEqual(proxy.metric("oncegate_records", state="in_flight"), 0)
+            self.assertGreater(proxy.metric("oncegate_records", state="completed"), 10_000)
 
 
 if __name__ == "__main__":

@@ -31,6 +31,7 @@ END $$;
 class BatchIsolation(OnPostgres, SystemCase):
     def setUp(self):
         super().setUp()
+        self.require_own_server()  # Citus does not allow these triggers, and the proxy does not batch there.
         self.gate = Gate()
         self.server = self.upstream(self.gate, response_bytes(201, b"fine"))
         config = self.config(self.server, server={"threads": 1}, store={"timeout": "4s"})
@@ -38,7 +39,7 @@ class BatchIsolation(OnPostgres, SystemCase):
         poisoned = {**pay, "name": "poison", "match": {"methods": ["POST"], "path": "/rejected/**"}}
         config["routes"].insert(0, poisoned)
         self.oncegate = self.proxy(config)
-        self.postgres.sql(self.store_url().rpartition("/")[2], POISON)
+        self.sql(POISON)
 
     def start_request(self, target, key):
         connection = Connection(self.oncegate.port)

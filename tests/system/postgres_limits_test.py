@@ -2,7 +2,6 @@
 requests promptly, use bounded memory and recover automatically."""
 
 import os
-import subprocess
 import threading
 import time
 import unittest
@@ -145,7 +144,7 @@ class DiskFull(PostgresCase):
         """Writes padding to the WAL. Returns True if the server has panicked."""
         try:
             self.postgres.sql("postgres", "SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 900000)))")
-        except subprocess.CalledProcessError:
+        except AssertionError:
             return "PANIC" in self.postgres.log_text()
         return False
 

@@ -40,7 +40,7 @@ class ShippedFiles(SystemCase):
         config = yaml.safe_load((pathlib.Path(__file__).resolve().parents[2] / "config" / name).read_text())
         config["server"].update(listeners=[], threads=1)
         self.use_new_store()
-        config["store"] = {"url": self.store_url(), "timeout": "10s"}
+        config["store"] = self.store_config()
         for upstream in config["upstreams"].values():
             upstream["servers"] = [f"http://127.0.0.1:{self.application.port}"]
         return self.proxy(config)

@@ -12,11 +12,32 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         jwks scope_limit body_rate threads
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         equivalent_requests
-        postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch)
-  oncegate_python_test("system: ${name}" system system/${name}_test.py)
+        postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
+        citus)
+  # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
+  set(labels system)
+  file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/${name}_test.py uses_postgres REGEX "OnPostgres|on_both_stores")
+  if(uses_postgres)
+    list(APPEND labels postgres)
+  endif()
+  oncegate_python_test("system: ${name}" "${labels}" system/${name}_test.py)
 endforeach()
+set_tests_properties("${build_prefix}system: citus" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
+
+# Registers a FULL test that uses the PostgreSQL 18 programs, which tests/deploy/tools.sh installs.
+function(oncegate_postgresql_18_test name)
+  oncegate_python_test("PostgreSQL 18: ${name}" system ${ARGN} FULL)
+  set_property(TEST "PostgreSQL 18: ${name}" APPEND PROPERTY ENVIRONMENT
+      "ONCEGATE_TEST_POSTGRES_BIN=${PROJECT_SOURCE_DIR}/build/tools/postgresql-18/bin" "ONCEGATE_TEST_STORE_URL=")
+endfunction()
 
 if(NOT ONCEGATE_SANITIZE)
+  foreach(name exactly_once byte_exact async_delivery webhooks records attempts lifetime postgres_pgbouncer
+          postgres_settings)
+    oncegate_postgresql_18_test(${name} system/${name}_test.py)
+  endforeach()
+  oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
+  oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long FULL)
   set_tests_properties("${build_prefix}system: 100 upstream restarts" PROPERTIES RUN_SERIAL ON)
 endif()

@@ -14,9 +14,9 @@ BANNED = [
     (r"\b(enable_)?shared_from_this\b", EVERYWHERE, "a single owner with a scoped lifetime"),
     (r"\bstd :: regex\b", EVERYWHERE, "RE2, which matches in linear time"),
     # Sleeping is allowed when polling for PostgreSQL startup or for a file lock, because neither has an event to wait
-    # for. The test thread that rotates partitions also sleeps between rotations.
+    # for.
     (r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<!\w )\bsleep \(",
-     r"src/(?!store/sqlite/file_lock\.cpp)|tests/(?!support/store/(postgres_server|rotation_thread)\.cpp)", "an event or a condition variable"),
+     r"src/(?!store/sqlite/file_lock\.cpp)|tests/(?!support/store/postgres_server\.cpp)", "an event or a condition variable"),
     (r"\bs?rand \(", EVERYWHERE, "RAND_bytes, or a seeded std::mt19937 in a test"),
     (r"\b(strcpy|strcat|sprintf|vsprintf|gets|strtok) \(", EVERYWHERE, "std::string and string_view"),
     (r"\b(atoi|atol|atoll|atof|stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which reports errors"),

@@ -3,53 +3,56 @@
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 
-#include "store/forwarding_store.hpp"
-
 namespace oncegate::store {
 namespace {
 
 using Clock = ResponseCache::Clock;
 
-bool may_be_applied(const StoreResult<WriteResult>& result) {
-    if (result.has_value()) return *result == WriteResult::applied;
-    return result.error().certainty == StoreError::Certainty::uncertain;
+bool may_be_applied(const CallResult& result) {
+    if (const auto* error = std::get_if<StoreError>(&result))
+        return error->certainty == StoreError::Certainty::uncertain;
+    const auto* written = std::get_if<WriteResult>(&result);
+    return written != nullptr && *written == WriteResult::applied;
 }
 
 /// Awaits a claim or lookup and caches the record that it finds, if that record is completed or not replayable.
-template <class T>
-Task<StoreResult<T>> cache_result(ResponseCache& cache, Task<StoreResult<T>> read) {
+Task<CallResult> cache_result(ResponseCache& cache, Task<CallResult> read) {
     const auto started = Clock::now();
     auto result = co_await std::move(read);
-    const Record* record = result ? existing_record(*result) : nullptr;
+    const Record* record = existing_record(result);
     if (record != nullptr && (record->state == core::State::completed || record->state == core::State::not_replayable))
         cache.insert(std::make_shared<const Record>(*record), started, Clock::now());
     co_return result;
 }
 
+/// Awaits the deletion of the record `id` and removes that record from the cache.
+Task<CallResult> invalidate_after(ResponseCache& cache, RecordId id, Task<CallResult> deletion) {
+    auto result = co_await std::move(deletion);
+    if (may_be_applied(result)) cache.invalidate(id, Clock::now());
+    co_return result;
+}
+
 /// Caches the finished records that are read from the inner store. Delete is the only operation that changes a finished
 /// record; any new operation that does so must also invalidate the cache.
-class CachedStore final : public ForwardingStore {
+class CachedStore final : public Store {
  public:
-    CachedStore(std::unique_ptr<Store> store, ResponseCache& cache)
-        : ForwardingStore(std::move(store)), cache_(cache) {}
+    CachedStore(std::unique_ptr<Store> store, ResponseCache& cache) : inner_(std::move(store)), cache_(cache) {}
+
+    Task<CallResult> submit(Call&& call) override {
+        if (get_nested<Operation, Claim>(call) != nullptr || get_nested<Operation, Lookup>(call) != nullptr)
+            return cache_result(cache_, inner_->submit(std::move(call)));
+        if (const auto* deletion = get_nested<Operation, Delete>(call)) {
+            const auto id = deletion->id;
+            return invalidate_after(cache_, id, inner_->submit(std::move(call)));
+        }
+        return inner_->submit(std::move(call));
+    }
 
     std::shared_ptr<const Record> peek(const RecordId& id) override { return cache_.find(id, Clock::now()); }
-
-    Task<StoreResult<ClaimOutcome>> claim(Claim operation) override {
-        return cache_result(cache_, inner().claim(std::move(operation)));
-    }
-    Task<StoreResult<std::optional<Record>>> lookup(Lookup operation) override {
-        return cache_result(cache_, inner().lookup(operation));
-    }
-    Task<StoreResult<WriteResult>> delete_record(Delete operation) override {
-        auto& cache = cache_;  // This object may be destroyed before the result arrives.
-        const auto id = operation.id;
-        auto result = co_await inner().delete_record(std::move(operation));
-        if (may_be_applied(result)) cache.invalidate(id, Clock::now());
-        co_return result;
-    }
+    bool reachable() const override { return inner_->reachable(); }
 
  private:
+    std::unique_ptr<Store> inner_;
     ResponseCache& cache_;
 };
 
@@ -63,7 +66,8 @@ Task<void> poll_invalidations(Store& store, ResponseCache& cache) {
     Timer timer(co_await asio::this_coro::executor);
     for (;;) {
         const auto started = Clock::now();
-        const auto result = co_await store.invalidations();
+        auto poll = store.execute(PollInvalidations{});
+        const auto result = co_await std::move(poll);
         if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
         timer.expires_at(started + cache.poll_interval());
         const auto [error] = co_await timer.async_wait(as_result);

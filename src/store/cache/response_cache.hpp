@@ -50,7 +50,7 @@ class ResponseCache {
     /// or larger than a quarter of a shard.
     void insert(std::shared_ptr<const Record> record, Instant started, Instant now);
 
-    /// Applies the result of a Store::invalidations() call that ran from `started` to `finished`. Calls to this
+    /// Applies the result of a PollInvalidations command that ran from `started` to `finished`. Calls to this
     /// function must not overlap.
     void apply_invalidations(const Invalidations& poll, Instant started, Instant finished);
 

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "store/encryption/envelope.hpp"
-#include "store/forwarding_store.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -56,62 +55,48 @@ AssociatedData head_part(AssociatedData part, const StoredResponse& response) {
     return part;
 }
 
-class EncryptedStore final : public ForwardingStore {
+/// Does not forward peek(), because a cached record would bypass decryption. The cache must be the outermost store.
+class EncryptedStore final : public Store {
  public:
     EncryptedStore(std::unique_ptr<Store> store, const base::CurrentKeys& keys, StoreObserver& observer)
-        : ForwardingStore(std::move(store)),
+        : inner_(std::move(store)),
           keys_(keys),
           key_version_(keys.version()),
           cipher_(keys.get()),
           observer_(observer) {}
 
-    Task<StoreResult<ClaimOutcome>> claim(Claim operation) override {
-        if (const auto result = seal(operation); !result) return failed<ClaimOutcome>(result.error());
-        return decrypt_result(inner().claim(std::move(operation)));
+    Task<CallResult> submit(Call&& call) override {
+        if (const auto result = seal(call); !result) return failed(result.error());
+        if (const auto* get_chunk = get_nested<Operation, GetChunk>(call)) return read_chunk(*get_chunk);
+        const bool may_return_ciphertext = get_nested<Operation, Claim>(call) != nullptr ||
+                                           get_nested<Operation, Lookup>(call) != nullptr ||
+                                           std::holds_alternative<Command>(call);
+        if (may_return_ciphertext) return decrypt_result(inner_->submit(std::move(call)));
+        return inner_->submit(std::move(call));
     }
 
-    Task<StoreResult<WriteResult>> complete(Complete operation) override {
-        if (const auto result = seal(operation); !result) return failed<WriteResult>(result.error());
-        return inner().complete(std::move(operation));
-    }
-
-    Task<StoreResult<WriteResult>> put_chunk(PutChunk operation) override {
-        if (const auto result = seal(operation); !result) return failed<WriteResult>(result.error());
-        return inner().put_chunk(std::move(operation));
-    }
-
-    Task<StoreResult<std::optional<Record>>> lookup(Lookup operation) override {
-        return decrypt_result(inner().lookup(operation));
-    }
-
-    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk operation) override {
-        auto outcome = co_await inner().get_chunk(operation);
-        if (outcome.has_error() || !*outcome) co_return outcome;
-        if (const auto result = open(operation, **outcome); !result) co_return report(result.error());
-        co_return outcome;
-    }
-
-    Task<StoreResult<CommandResult>> run(Command command) override {
-        auto outcome = co_await inner().run(std::move(command));
-        if (outcome.has_error()) co_return outcome;
-        if (auto* requests = std::get_if<std::vector<DueRequest>>(&*outcome)) open(*requests);
-        if (auto* page = std::get_if<ListRecords::Page>(&*outcome)) open(*page);
-        co_return outcome;
-    }
+    bool reachable() const override { return inner_->reachable(); }
 
  private:
-    template <class T>
-    static Task<StoreResult<T>> failed(StoreError error) {
-        co_return error;
+    static Task<CallResult> failed(StoreError error) { co_return error; }
+
+    /// Awaits a call and decrypts the records or stored requests that it returns.
+    Task<CallResult> decrypt_result(Task<CallResult> read) {
+        auto outcome = co_await std::move(read);
+        if (Record* record = existing_record(outcome)) {
+            if (const auto result = open(*record); !result) co_return report(result.error());
+        }
+        if (auto* requests = get_nested<CommandResult, std::vector<DueRequest>>(outcome)) open(*requests);
+        if (auto* page = get_nested<CommandResult, ListRecords::Page>(outcome)) open(*page);
+        co_return outcome;
     }
 
-    /// Awaits a claim or lookup and decrypts the record that it finds.
-    template <class T>
-    Task<StoreResult<T>> decrypt_result(Task<StoreResult<T>> read) {
+    Task<CallResult> read_chunk(GetChunk operation) {
+        auto read = inner_->submit(Operation(operation));
         auto outcome = co_await std::move(read);
-        Record* record = outcome ? existing_record(*outcome) : nullptr;
-        if (record == nullptr) co_return outcome;
-        if (const auto result = open(*record); !result) co_return report(result.error());
+        auto* chunk = std::get_if<std::optional<std::string>>(&outcome);
+        if (chunk == nullptr || !*chunk) co_return outcome;
+        if (const auto result = open(operation, **chunk); !result) co_return report(result.error());
         co_return outcome;
     }
 
@@ -129,6 +114,7 @@ class EncryptedStore final : public ForwardingStore {
         return cipher_;
     }
 
+    StoreResult<void> seal(Call& call);
     StoreResult<void> seal(Claim& operation);
     StoreResult<void> seal(Complete& operation);
     StoreResult<void> seal(PutChunk& operation);
@@ -140,6 +126,7 @@ class EncryptedStore final : public ForwardingStore {
     /// Decrypts the response head and returns a response without a body.
     StoreResult<StoredResponse> open_head(const Record& record);
 
+    std::unique_ptr<Store> inner_;
     const base::CurrentKeys& keys_;
     std::uint64_t key_version_;
     RecordCipher cipher_;
@@ -151,6 +138,13 @@ class EncryptedStore final : public ForwardingStore {
 StoreResult<void> check_token(const FencingToken& token) {
     if (token.created_ms > 0) return {};
     return encryption_error("a response", "the fencing token has no creation time");
+}
+
+StoreResult<void> EncryptedStore::seal(Call& call) {
+    if (auto* operation = get_nested<Operation, Claim>(call)) return seal(*operation);
+    if (auto* operation = get_nested<Operation, Complete>(call)) return seal(*operation);
+    if (auto* operation = get_nested<Operation, PutChunk>(call)) return seal(*operation);
+    return {};
 }
 
 StoreResult<void> EncryptedStore::seal(Claim& operation) {

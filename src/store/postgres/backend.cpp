@@ -2,14 +2,14 @@
 
 #include <algorithm>
 #include <optional>
+#include <random>
 #include <utility>
 
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/client/stalled_connections.hpp"
 #include "store/postgres/commands.hpp"
-#include "store/postgres/sql/parameters.hpp"
-#include "store/postgres/sql/rows.hpp"
+#include "store/postgres/parameters.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -23,124 +23,101 @@ constexpr milliseconds reconnect_delay{200};
 /// doubles after each failure, up to store.timeout, so that a slow connection eventually succeeds.
 constexpr milliseconds first_reconnect_timeout{250};
 
+/// The number of random keys that a probe tries on a Citus cluster. The instance stays ready while any worker can claim
+/// keys, because removing all instances from service would turn a partial outage into a total one.
+constexpr int distributed_probe_tries = 8;
+
+RecordId random_id() {
+    std::random_device random;
+    RecordId id{};
+    std::ranges::generate(id, [&] { return static_cast<std::uint8_t>(random()); });
+    return id;
+}
+
 class PgBackend final : public Backend, private QueryRunner {
  public:
     explicit PgBackend(std::shared_ptr<PgSetup> setup) : setup_(std::move(setup)) {}
 
     Task<std::vector<OperationResult>> apply(Batch batch) override {
         const auto deadline = steady_clock::now() + setup_->timeout;
-        auto snapshot = co_await cached_snapshot(deadline);
-        if (!snapshot)
-            co_return std::vector<OperationResult>(batch.size(),
-                                                   not_applied(snapshot.error().kind, snapshot.error().detail));
-        PgBatch execution(batch, std::move(*snapshot), strategy_);
         const auto connected = co_await ensure_connected(deadline);
-        if (!connected) execution.fail_remaining(connected.error());
+        if (!connected) co_return std::vector<OperationResult>(batch.size(), connected.error());
+        PgBatch execution(batch, strategy_, connection_->is_distributed() ? Grouping::per_key : Grouping::combined);
         while (execution.has_work()) {
-            if (execution.needs_snapshot()) {
-                auto fresh = co_await read_snapshot(deadline);
-                if (!fresh) {
-                    execution.fail_remaining(fresh.error());
-                    break;
-                }
-                execution.set_snapshot(std::move(*fresh));
-            }
-            const auto queries = execution.next_round();
-            const auto replies = co_await exchange(queries, deadline, OnTimeout::fail_over);
+            const auto transactions = execution.next_round();
+            const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
             execution.handle_replies(replies);
-            if (replies.connection_error) execution.fail_remaining(*replies.connection_error);
+            if (!connection_) execution.fail_remaining(*first_error(replies));
         }
-        if (execution.needs_reconnect()) connection_.reset();
         auto results = execution.results();
         strategy_ = next_strategy(results, strategy_);
         co_return results;
     }
 
+    Task<StoreResult<CommandResult>> run(Command command) override {
+        if (std::holds_alternative<Probe>(command)) return probe();
+        return run_command(*this, setup_->maintenance, std::move(command));
+    }
+
     BackendWork work() const override { return work_; }
 
-    Task<StoreResult<void>> probe() override {
-        const auto snapshot = co_await refresh_snapshot();
-        if (!snapshot) co_return snapshot.error();
-        co_return StoreResult<void>();
-    }
-
-    Task<StoreResult<CommandResult>> run(Command command) override {
-        auto snapshot = co_await cached_snapshot(steady_clock::now() + setup_->timeout);
-        if (!snapshot) co_return snapshot.error();
-        co_return co_await run_command(*this, std::move(*snapshot), std::move(command));
-    }
-
-    Task<StoreResult<Invalidations>> invalidations() override {
-        const auto reply = co_await execute(make_query(setup_->statement_cache.invalidations_text()));
-        if (!reply) co_return reply.error();
-        co_return read_invalidations(reply->rows);
-    }
-
-    Task<StoreResult<Reaped>> reap(std::size_t limit) override {
-        auto snapshot = co_await cached_snapshot(steady_clock::now() + setup_->timeout);
-        if (!snapshot) co_return snapshot.error();
-        if ((*snapshot)->partitions.rotates()) co_return co_await setup_->maintenance.step(*this, std::move(*snapshot));
-        auto query = make_query((*snapshot)->statements->reap, {static_cast<std::int64_t>(limit)});
-        const auto reply = co_await execute(std::move(query));
-        if (!reply) co_return reply.error();
-        Reaped reaped;
-        reaped.records = static_cast<std::size_t>(read_pg_number(reply->rows, 0, reap_column::records));
-        reaped.more = read_pg_bool(reply->rows, 0, reap_column::more);
-        co_return reaped;
-    }
+    bool is_distributed() const override { return setup_->is_distributed; }
 
  private:
     /// Whether a statement timeout counts as a failure of the server.
     enum class OnTimeout : std::uint8_t { fail_over, keep_server };
 
-    /// Runs a command or maintenance statement. It gets only half of store.timeout, because claims wait behind it. A
-    /// timeout does not cause a failover; if the server is unresponsive, the next batch detects that.
-    Task<StoreResult<PgReply>> execute(PgQuery query) override {
+    /// Runs the real claim statement and rolls it back.
+    Task<StoreResult<CommandResult>> probe() {
+        const auto deadline = steady_clock::now() + setup_->timeout;
+        for (int tries = 1;; ++tries) {
+            Claim claim;
+            claim.id = probe_id_;
+            auto transaction = make_transaction(claim_query({&claim}));
+            transaction.rolls_back = true;
+            const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
+            if (result) co_return CommandResult(std::monostate());
+            probe_id_ = random_id();
+            if (!connection_ || !is_distributed() || tries == distributed_probe_tries) co_return result.error();
+        }
+    }
+
+    /// Runs a transaction of a command. It gets only half of store.timeout, because claims wait behind it. A timeout
+    /// does not cause a failover; if the server is unresponsive, the next batch or probe detects that.
+    Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) override {
         const auto connected = co_await ensure_connected(steady_clock::now() + setup_->timeout);
         if (!connected) co_return connected.error();
-        co_return co_await execute_until(std::move(query), steady_clock::now() + setup_->timeout / 2,
+        co_return co_await execute_until(std::move(transaction), steady_clock::now() + setup_->timeout / 2,
                                          OnTimeout::keep_server);
     }
 
-    Task<StoreResult<std::shared_ptr<const PartitionSnapshot>>> refresh_snapshot() override {
-        return read_snapshot(steady_clock::now() + setup_->timeout);
+    Task<StoreResult<std::vector<PgResult>>> execute_until(PgTransaction transaction, PgDeadline deadline,
+                                                           OnTimeout on_timeout) {
+        std::vector<PgTransaction> transactions;
+        transactions.push_back(std::move(transaction));
+        for (unsigned tries = 0;; ++tries) {
+            const auto connected = co_await ensure_connected(deadline);
+            if (!connected) co_return connected.error();
+            auto replies = co_await exchange(transactions, deadline, on_timeout);
+            if (replies.connection_error) co_return *replies.connection_error;
+            auto& reply = replies.received.front();
+            if (!reply.error) co_return std::move(reply.rows);
+            if (recovery_action(*reply.error) != RecoveryAction::retry || tries == transaction_retries_max)
+                co_return to_store_error(*reply.error);
+        }
     }
 
-    /// Returns the latest known partition snapshot. Queries the database only if the process has none yet.
-    Task<StoreResult<std::shared_ptr<const PartitionSnapshot>>> cached_snapshot(PgDeadline deadline) {
-        auto latest = setup_->statement_cache.latest();
-        if (latest) co_return std::move(latest);
-        co_return co_await read_snapshot(deadline);
-    }
-
-    Task<StoreResult<std::shared_ptr<const PartitionSnapshot>>> read_snapshot(PgDeadline deadline) {
-        const auto connected = co_await ensure_connected(deadline);
-        if (!connected) co_return connected.error();
-        const auto reply = co_await execute_until(make_query(setup_->statement_cache.partitions_text()), deadline,
-                                                  OnTimeout::fail_over);
-        if (!reply) co_return reply.error();
-        const auto partitions = read_partitions(reply->rows);
-        if (!partitions) co_return partitions.error();
-        co_return setup_->statement_cache.update(*partitions);
-    }
-
-    /// Runs one statement outside a batch.
-    Task<StoreResult<PgReply>> execute_until(PgQuery query, PgDeadline deadline, OnTimeout on_timeout) {
-        std::vector<PgQuery> queries;
-        queries.push_back(std::move(query));
-        auto replies = co_await exchange(queries, deadline, on_timeout);
-        if (replies.connection_error) co_return *replies.connection_error;
-        auto& reply = replies.received.front();
-        if (!reply.error) co_return std::move(reply);
-        if (recovery_action(reply.error->sqlstate) == RecoveryAction::reconnect) connection_.reset();
-        co_return to_store_error(*reply.error);
-    }
-
-    Task<PgReplies> exchange(const std::vector<PgQuery>& queries, PgDeadline deadline, OnTimeout on_timeout) {
-        work_.statements += queries.size();
+    /// Runs a pipeline, and closes the connection if it is no longer usable.
+    Task<PgReplies> exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline,
+                             OnTimeout on_timeout) {
+        for (const auto& transaction : transactions) work_.statements += transaction.queries.size();
         ++work_.round_trips;
         auto server = connection_->server();
-        auto replies = co_await connection_->exchange(queries, deadline);
+        auto replies = co_await connection_->exchange(transactions, deadline);
+        const auto needs_reconnect = [](const PgReply& reply) {
+            return reply.error && recovery_action(*reply.error) == RecoveryAction::reconnect;
+        };
+        if (!replies.connection_error && std::ranges::any_of(replies.received, needs_reconnect)) connection_.reset();
         if (!replies.connection_error) co_return replies;
         const bool timed_out = replies.connection_error->kind == StoreError::Kind::timeout;
         if (timed_out) stalled_.add(std::move(*connection_));
@@ -171,7 +148,7 @@ class PgBackend final : public Backend, private QueryRunner {
         if (failures_ > 0)
             limit = std::min(deadline, now + first_reconnect_timeout * (1 << std::min(failures_ - 1, 8U)));
         const auto servers = setup_->address.servers();
-        auto connected = co_await PgConnection::connect(*servers, setup_->server, limit);
+        auto connected = co_await PgConnection::connect(*servers, setup_->server, setup_->schema, limit);
         if (!connected) {
             record_failure(connected.error());
             co_return last_error_;
@@ -179,6 +156,7 @@ class PgBackend final : public Backend, private QueryRunner {
         failures_ = 0;
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
+        if (connection_->is_distributed()) setup_->is_distributed = true;
         co_return StoreResult<void>();
     }
 
@@ -192,6 +170,7 @@ class PgBackend final : public Backend, private QueryRunner {
     std::optional<PgConnection> connection_;
     StalledConnections stalled_;
     BackendWork work_;
+    RecordId probe_id_ = random_id();                       ///< replaced after a failed probe, to try another shard
     ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< for the next batch
     unsigned failures_ = 0;                                 ///< consecutive failures
     steady_clock::time_point retry_at_;

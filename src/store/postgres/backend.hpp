@@ -11,19 +11,19 @@
 #include "store/backend.hpp"
 #include "store/postgres/client/conninfo.hpp"
 #include "store/postgres/maintenance.hpp"
-#include "store/postgres/sql/statement_cache.hpp"
 
 namespace oncegate::store {
 
 /// The state that all backends of one database share across threads.
 struct PgSetup {
-    PgSetup(const std::string& url, SchemaOptions schema_options, milliseconds limit)
-        : address(url), timeout(limit), statement_cache(std::move(schema_options)) {}
+    PgSetup(const std::string& url, std::string schema_name, milliseconds limit)
+        : address(url), schema(std::move(schema_name)), timeout(limit) {}
 
     ConnectionInfo address;
+    const std::string schema;
     const milliseconds timeout;
-    StatementCache statement_cache;
     Maintenance maintenance;
+    std::atomic<bool> is_distributed = false;  ///< set by the first connection to a Citus cluster
     /// The index in address.servers() that all backends try first. It is shared so that a backend that was idle during
     /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;

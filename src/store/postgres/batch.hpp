@@ -1,35 +1,34 @@
 #pragma once
-// The state machine that executes a batch on PostgreSQL. It performs no I/O: it produces the statements for each round
-// trip and consumes their replies until every operation has a result. Most batches need one round. Claims for existing
-// keys, writes that affect no rows and failed statements need more.
+// The state machine that executes a batch on PostgreSQL. It performs no I/O: it produces the transactions for each
+// round trip and consumes their replies until every operation has a result. Most batches need one round. Claims for
+// existing keys, writes that affect no rows and failed transactions need more.
 
-#include <memory>
-#include <optional>
+#include <span>
 #include <vector>
 
 #include "store/backend.hpp"
 #include "store/postgres/claim_strategy.hpp"
 #include "store/postgres/client/connection.hpp"
-#include "store/postgres/sql/parameters.hpp"
-#include "store/postgres/sql/statement_cache.hpp"
+#include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
 
+enum class Grouping : std::uint8_t {
+    combined,  ///< operations share statements and commits
+    per_key,   ///< each operation has its own transaction, which Citus runs on one shard
+};
+
 class PgBatch {
  public:
-    /// Plans the first round of statements for `batch`, which must outlive this object.
-    PgBatch(const Batch& batch, std::shared_ptr<const PartitionSnapshot> snapshot,
-            ClaimStrategy strategy = ClaimStrategy::insert_first);
+    /// `batch` must outlive this object.
+    explicit PgBatch(const Batch& batch, ClaimStrategy strategy = ClaimStrategy::insert_first,
+                     Grouping grouping = Grouping::combined);
 
     /// Returns whether another round is needed.
     bool has_work() const { return !pending_.empty(); }
 
-    /// Returns whether the partitions have rotated. If so, call set_snapshot() before the next round.
-    bool needs_snapshot() const { return needs_snapshot_; }
-    void set_snapshot(std::shared_ptr<const PartitionSnapshot> snapshot);
-
-    /// Returns the statements for the next round. Pass their replies to handle_replies() before calling this again.
-    std::vector<PgQuery> next_round();
+    /// Returns the transactions of the next round. Pass their replies to handle_replies() before calling this again.
+    std::vector<PgTransaction> next_round();
 
     /// Processes the replies of the last round. Operations without a reply fail with `replies.connection_error`.
     void handle_replies(const PgReplies& replies);
@@ -38,75 +37,56 @@ class PgBatch {
     /// applied.
     void fail_remaining(const StoreError& error);
 
-    /// Returns whether a reply showed that the server is no longer usable.
-    bool needs_reconnect() const { return needs_reconnect_; }
-
     std::vector<OperationResult> results() { return std::move(results_); }
 
  private:
-    enum class Task : std::uint8_t {
-        claim,
-        find_existing,  ///< reads the record for a claim that inserted nothing, or for lookup_first
-        reclaim,        ///< claims an expired record or takes over an unknown one
-        complete,
-        release,
-        mark_unknown,
-        renew,
-        put_chunk,
-        verify,  ///< determines why a write affected no rows
-        lookup,
-        get_chunk,
-        delete_record,
-        verify_deleted,   ///< checks that a deleted record is absent from all partitions
-        drop_old_chunks,  ///< deletes the chunks of previous owners after a reclaim
+    /// The next step of an operation.
+    enum class Step : std::uint8_t {
+        run,              ///< the operation's own statement
+        inspect,          ///< reads the record after the statement affected no row, or first in a retry storm
+        take_over,        ///< starts the next attempt of the record that `inspect` found
+        replace_expired,  ///< deletes the record that `inspect` found, and claims its key
     };
 
-    /// One statement to send. `indexes` selects its operations from the batch. `partition` applies only to tasks that
-    /// have per-partition statements.
+    /// The position of a step in a round. Steps of the first three stages share one statement per stage.
+    enum class Stage : std::uint8_t { claims, completions, lookups, other_reads, other_claims, other_writes };
+
+    struct Progress {
+        Step step = Step::run;
+        OwnerToken found_owner{};  ///< of the record that `inspect` found
+        std::int64_t found_expires_ms = 0;
+        unsigned restarts = 0;
+        unsigned retries = 0;
+        bool isolated = false;  ///< set after a shared transaction failed; the operation then has its own
+    };
+
+    /// Operations that share their statements.
     struct Job {
-        Task task;
-        PartitionId partition = 0;
-        WithRequest with_request = WithRequest::no;
-        std::vector<std::size_t> indexes;
-        unsigned tries = 0;
-        bool isolated = false;  ///< set after a shared statement or transaction failed; the job then runs separately
+        std::vector<std::size_t> indexes;  ///< sorted by record ID
+        std::size_t result_query = 0;      ///< the position in the transaction of the query that returns their rows
     };
 
-    static Task initial_task(const Operation& operation);
-    static bool shares_commit(const Job& job);
-    void plan(Task task, PartitionId partition, std::size_t index);
-    void replan(Task task, PartitionId partition, std::size_t index);
-    void restart(std::size_t index);
-    PgQuery make_query(const Job& job) const;
+    Stage stage(std::size_t index) const;
+    const RecordId& id(std::size_t index) const { return operation_id((*batch_)[index]); }
     template <class Op>
-    std::vector<const Op*> job_operations(const Job& job) const;
-    std::vector<RecordId> job_ids(const Job& job) const;
+    std::vector<const Op*> operations(const Job& job) const;
+    void add_queries(Job& job, std::vector<PgQuery>& queries) const;
+    std::size_t add_claim_queries(std::size_t index, std::vector<PgQuery>& queries) const;
 
-    void handle_reply(Job& job, const PgReply& reply);
-    void handle_error(Job& job, const PgError& error);
     void handle_rows(const Job& job, const PgResult& rows);
-    void handle_claims(const Job& job, const PgResult& rows);
-    void handle_existing(const Job& job, const PgResult& rows);
-    void handle_writes(const Job& job, const PgResult& rows);
-    void handle_verified(const Job& job, const PgResult& rows);
-    void handle_lookups(const Job& job, const PgResult& rows);
-    void handle_chunks(const Job& job, const PgResult& rows);
-    void handle_deleted(const Job& job, const PgResult& rows);
-    void handle_verified_deleted(const Job& job, const PgResult& rows);
-
-    void resolve_claim(std::size_t index, const PgResult& rows, int row);
-    bool snapshot_is_stale(const Job& job, const PgResult& rows);
-    void fail(const Job& job, StoreError error);
+    void handle_row(std::size_t index, PgRow* row);
+    void inspect(std::size_t index, const PgRecord* record);
+    void resolve_claim(std::size_t index, const PgRecord& record);
+    void handle_error(std::span<const Job> jobs, const PgError& error);
+    void restart(std::size_t index, Step step);
+    void fail(std::size_t index, StoreError error, bool was_sent);
 
     const Batch* batch_;
-    std::shared_ptr<const PartitionSnapshot> snapshot_;
-    std::vector<Job> pending_;
-    std::vector<Job> sent_;
+    Grouping grouping_;
+    std::vector<Progress> progress_;
+    std::vector<std::size_t> pending_;
+    std::vector<std::vector<Job>> sent_;  ///< the jobs of each transaction in the current round
     std::vector<OperationResult> results_;
-    std::vector<unsigned> rounds_;          ///< the number of restarts of each operation
-    std::vector<std::int64_t> deleted_at_;  ///< the invalidation time of each Delete, or 0 if none was written
-    bool needs_snapshot_ = false;
-    bool needs_reconnect_ = false;
 };
 
 }  // namespace oncegate::store

@@ -1,189 +1,243 @@
 #include "store/postgres/commands.hpp"
 
+#include <algorithm>
+#include <functional>
+#include <limits>
+#include <numeric>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "store/legacy_reasons.hpp"
 #include "store/postgres/listing.hpp"
-#include "store/postgres/sql/parameters.hpp"
-#include "store/postgres/sql/rows.hpp"
+#include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
 namespace {
 
-/// A time in the year 9999, which is later than any stored time but within the database's range.
-constexpr std::int64_t far_future_ms = 253'370'764'800'000;
+/// The number of times that DequeueDue searches again after other instances dequeued all the requests that it found.
+constexpr int dequeue_searches_max = 4;
 
-WriteResult applied_if_any_row(const PgReply& reply) {
-    return PQntuples(reply.rows.get()) > 0 ? WriteResult::applied : WriteResult::stale;
+WriteResult applied_if_any_row(const PgResult& rows) {
+    return row_count(rows) > 0 ? WriteResult::applied : WriteResult::stale;
 }
 
-std::string blob(const PgReply& reply, int row, int column) { return std::string(pg_bytes(reply.rows, row, column)); }
-
-DueRequest read_due(const PgReply& reply, int row) {
-    DueRequest due;
-    due.id = read_pg_id(reply.rows, row, due_column::id);
-    due.created_ms = read_pg_ms(reply.rows, row, due_column::created_at);
-    due.route = blob(reply, row, due_column::route);
-    due.tries = static_cast<std::uint32_t>(read_pg_number(reply.rows, row, due_column::tries));
-    due.request.entity = blob(reply, row, due_column::entity);
-    due.request.sequence = blob(reply, row, due_column::sequence);
-    due.request.head = blob(reply, row, due_column::head);
-    due.request.body = blob(reply, row, due_column::body);
-    return due;
-}
-
-DeliveryStatus read_status(const PgReply& reply, int row) {
+DeliveryStatus read_status(PgRow row) {
     DeliveryStatus status;
-    status.id = read_pg_id(reply.rows, row, request_column::id);
-    status.created_ms = read_pg_ms(reply.rows, row, request_column::created_at);
-    status.route = blob(reply, row, request_column::route);
-    status.tries = static_cast<std::uint32_t>(read_pg_number(reply.rows, row, request_column::tries));
-    status.dead_lettered = read_pg_bool(reply.rows, row, request_column::dead_lettered);
-    status.due_ms = read_pg_ms(reply.rows, row, request_column::due_at);
-    status.reason = blob(reply, row, request_column::reason);
-    status.maybe_executed = read_pg_bool(reply.rows, row, request_column::maybe_executed) ||
-                            status.reason.starts_with(legacy_maybe_executed_prefix);
-    status.missing_route_count =
-        static_cast<std::uint32_t>(read_pg_number(reply.rows, row, request_column::missing_route_count));
+    status.id = row.id();
+    status.created_ms = row.integer();
+    status.route = row.bytes();
+    status.tries = row.count();
+    status.dead_lettered = row.boolean();
+    status.due_ms = row.integer();
+    status.reason = row.bytes();
+    status.maybe_executed = row.boolean();
+    status.missing_route_count = row.count();
     return status;
 }
 
-std::int64_t read_time(const PgReply& reply, int row) { return read_pg_ms(reply.rows, row, 0); }
+std::int64_t read_time(PgRow row) { return row.integer(); }
 
-Checkpoint read_checkpoint(const PgReply& reply, int row) { return {blob(reply, row, 0), blob(reply, row, 1)}; }
+Checkpoint read_checkpoint(PgRow row) { return {std::string(row.bytes()), std::string(row.bytes())}; }
 
-template <class Item, Item (*read)(const PgReply&, int)>
-std::vector<Item> all_rows(const PgReply& reply) {
+template <class Item, Item (*read)(PgRow)>
+std::vector<Item> all_rows(const PgResult& rows) {
     std::vector<Item> items;
-    for (int row = 0; row < PQntuples(reply.rows.get()); ++row) items.push_back(read(reply, row));
+    for (const auto& row : pg_rows(rows)) items.push_back(read(row));
     return items;
 }
 
-template <class Item, Item (*read)(const PgReply&, int)>
-std::optional<Item> first_row(const PgReply& reply) {
-    return PQntuples(reply.rows.get()) > 0 ? std::optional(read(reply, 0)) : std::nullopt;
+template <class Item, Item (*read)(PgRow)>
+std::optional<Item> first_row(const PgResult& rows) {
+    return row_count(rows) > 0 ? std::optional(read(PgRow(rows))) : std::nullopt;
 }
 
-/// Executes one command. The object must outlive the task that run() returns.
+/// A row of find_due_requests.sql.
+struct DueCandidate {
+    RecordId id{};
+    std::int64_t due_ms = 0;
+    std::uint32_t tries = 0;
+    std::string route;
+};
+
+DueCandidate read_candidate(PgRow row) { return {row.id(), row.integer(), row.count(), std::string(row.bytes())}; }
+
+DueRequest read_due(const DueCandidate& candidate, PgRow row) {
+    DueRequest due;
+    due.id = candidate.id;
+    due.route = candidate.route;
+    due.created_ms = row.integer();
+    due.tries = row.count();
+    due.request.entity = row.bytes();
+    due.request.sequence = row.bytes();
+    due.request.head = row.bytes();
+    due.request.body = row.bytes();
+    return due;
+}
+
+/// Executes one command. The object and the command must outlive the task that run() returns.
 class PgCommand {
  public:
-    PgCommand(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot)
-        : database_(database), snapshot_(std::move(snapshot)) {}
+    using Reply = Task<StoreResult<CommandResult>>;
 
-    Task<StoreResult<CommandResult>> run(const DequeueDue& command) {
-        const auto excluded_routes = join_with_newlines(command.excluded_routes);
-        const auto until_ms = command.until_ms.value_or(far_future_ms);
-        auto query =
-            make_query(sql().dequeue_due, {static_cast<std::int64_t>(command.limit), command.visibility_timeout,
-                                           PgValue::text(excluded_routes), command.from_ms, until_ms});
-        return fetch(std::move(query), all_rows<DueRequest, read_due>);
+    PgCommand(QueryRunner& database, Maintenance& maintenance) : database_(database), maintenance_(maintenance) {}
+
+    Reply run(const DequeueDue& command) {
+        const std::vector<PgText> excluded_routes(command.excluded_routes.begin(), command.excluded_routes.end());
+        const auto until_ms = command.until_ms.value_or(std::numeric_limits<std::int64_t>::max());
+        std::vector<DueRequest> due;
+        for (int searches = 0; searches < dequeue_searches_max && due.empty(); ++searches) {
+            const auto found = co_await database_.query(Sql::find_due_requests, command.from_ms, until_ms,
+                                                        excluded_routes, command.limit);
+            if (!found) co_return found.error();
+            if (row_count(*found) == 0) break;
+            const auto candidates = all_rows<DueCandidate, read_candidate>(*found);
+            const auto dequeued = co_await dequeue(candidates, command.visibility_timeout, due);
+            if (!dequeued && due.empty()) co_return dequeued.error();
+        }
+        co_return CommandResult(std::move(due));
     }
 
-    Task<StoreResult<CommandResult>> run(const FindScanBound& command) {
-        auto query = make_query(sql().find_scan_bound, {command.from_ms, static_cast<std::int64_t>(command.offset)});
-        return fetch(std::move(query), first_row<std::int64_t, read_time>);
+    Reply run(const FindScanBound& command) {
+        return convert(database_.query(Sql::find_scan_bound, command.from_ms, command.offset),
+                       first_row<std::int64_t, read_time>);
     }
 
-    Task<StoreResult<CommandResult>> run(const Reschedule& command) {
-        const std::int64_t after_ms = command.after ? command.after->count() : -1;
-        const std::int64_t reset_tries = command.tries == Reschedule::RetryCount::reset ? 1 : 0;
-        const std::int64_t unless_dead_lettered = command.unless_dead_lettered ? 1 : 0;
-        auto query = make_query(sql().reschedule,
-                                {command.id, command.created_ms, after_ms, PgValue::text(stored_reason(command)),
-                                 reset_tries, std::int64_t{command.attempt}, unless_dead_lettered,
-                                 std::int64_t{command.maybe_executed}, std::int64_t{command.missing_route_count}});
-        return fetch(std::move(query), applied_if_any_row);
+    Reply run(const Reschedule& command) {
+        return convert(
+            database_.query(Sql::reschedule, command.id, command.created_ms, command.attempt,
+                            command.unless_dead_lettered, command.after.value_or(milliseconds(0)), !command.after,
+                            PgText(stored_reason(command)), command.tries == Reschedule::RetryCount::reset,
+                            command.maybe_executed, command.missing_route_count),
+            applied_if_any_row);
     }
 
-    Task<StoreResult<CommandResult>> run(const DropRequest& command) {
-        auto query = make_query(sql().drop_request, {command.id, command.created_ms});
-        return fetch(std::move(query), [](const PgReply&) { return WriteResult::applied; });
+    Reply run(const DropRequest& command) {
+        return convert(database_.query(Sql::drop_request, command.id, command.created_ms),
+                       [](const PgResult&) { return WriteResult::applied; });
     }
 
-    Task<StoreResult<CommandResult>> run(const FindRequest& command) {
-        auto query = make_query(sql().find_request, {command.id});
-        return fetch(std::move(query), first_row<DeliveryStatus, read_status>);
+    Reply run(const FindRequest& command) {
+        return convert(database_.query(Sql::find_request, command.id), first_row<DeliveryStatus, read_status>);
     }
 
-    Task<StoreResult<CommandResult>> run(const ListDeadLetters& command) {
+    Reply run(const ListDeadLetters& command) {
         const auto after = command.after ? std::string(command.after->begin(), command.after->end()) : std::string();
-        auto query =
-            make_query(sql().list_dead_letters, {PgValue::blob(after), static_cast<std::int64_t>(command.limit)});
-        return fetch(std::move(query), all_rows<DeliveryStatus, read_status>);
+        return convert(database_.query(Sql::list_dead_letters, after, command.limit),
+                       all_rows<DeliveryStatus, read_status>);
     }
 
     /// Reads the current holder, checks that it is no longer in flight, and replaces it. The last step is a
     /// compare-and-swap, so no database lock is needed between the statements.
-    Task<StoreResult<CommandResult>> run(LockEntity command) {
-        auto lock_query = make_query(sql().get_entity_lock, {command.entity});
-        const auto lock = co_await database_.execute(std::move(lock_query));
+    Reply run(const LockEntity& command) {
+        const auto lock = co_await database_.query(Sql::get_entity_lock, command.entity);
         if (!lock) co_return lock.error();
-        const bool exists = PQntuples(lock->rows.get()) > 0;
-        const auto holder = exists ? blob(*lock, 0, 1) : std::string();
-        const std::int64_t expires_ms = exists ? read_pg_ms(lock->rows, 0, 2) : 0;
-        const std::string own_id(command.id.begin(), command.id.end());
-        if (!holder.empty() && holder != own_id) {
-            auto query = make_query(sql().is_running, {PgValue::blob(holder)});
-            const auto running = co_await database_.execute(std::move(query));
-            if (!running) co_return running.error();
-            if (read_pg_bool(running->rows, 0, 0)) co_return CommandResult(LockEntity::Status::busy);
+        std::int64_t expires_ms = 0;
+        if (row_count(*lock) > 0) {
+            PgRow row(*lock);
+            const auto sequence = row.bytes();
+            const auto holder = row.id();
+            expires_ms = row.integer();
+            if (holder != command.id) {
+                const auto running = co_await database_.query(Sql::is_holder_running, holder);
+                if (!running) co_return running.error();
+                if (row_count(*running) > 0) co_return CommandResult(LockEntity::Status::busy);
+            }
+            if (sequence > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
         }
-        if (exists && blob(*lock, 0, 0) > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
-        auto query = make_query(sql().lock_entity, {command.entity, PgValue::blob(command.sequence), command.id,
-                                                    PgValue::blob(holder), command.retention, expires_ms});
-        const auto reply = co_await database_.execute(std::move(query));
-        if (!reply) co_return reply.error();
-        const bool is_acquired = PQntuples(reply->rows.get()) > 0;
-        co_return CommandResult(is_acquired ? LockEntity::Status::acquired : LockEntity::Status::busy);
+        const auto acquired = co_await database_.query(Sql::lock_entity, command.entity, command.sequence, command.id,
+                                                       command.retention, expires_ms);
+        if (!acquired) co_return acquired.error();
+        co_return CommandResult(row_count(*acquired) > 0 ? LockEntity::Status::acquired : LockEntity::Status::busy);
     }
 
-    Task<StoreResult<CommandResult>> run(const AdvanceSequence& command) {
-        auto query = make_query(sql().advance_sequence, {command.entity, PgValue::blob(command.sequence),
-                                                         command.retention, PgValue::blob(command.replaces)});
-        return fetch(std::move(query), [](const PgReply& reply) { return blob(reply, 0, 0); });
+    Reply run(const AdvanceSequence& command) {
+        auto transaction = make_transaction(
+            make_query(Sql::get_entity_lock, command.entity),
+            make_query(Sql::advance_sequence, command.entity, command.sequence, command.retention, command.replaces));
+        const auto results = co_await database_.execute(std::move(transaction));
+        if (!results) co_return results.error();
+        const auto& previous = results->front();
+        co_return CommandResult(std::string(row_count(previous) > 0 ? PgRow(previous).bytes() : ""));
     }
 
-    Task<StoreResult<CommandResult>> run(const PutCheckpoint& command) {
-        auto query = make_query(sql().put_checkpoint,
-                                {command.token.id, command.token.owner, std::int64_t{command.token.attempt},
-                                 PgValue::text(command.checkpoint.name), PgValue::text(command.checkpoint.state)});
-        return fetch(std::move(query), applied_if_any_row);
+    Reply run(const PutCheckpoint& command) {
+        const auto& [token, checkpoint] = command;
+        return convert(database_.query(Sql::put_checkpoint, token.id, token.owner, token.attempt,
+                                       PgText(checkpoint.name), PgText(checkpoint.state)),
+                       applied_if_any_row);
     }
 
-    Task<StoreResult<CommandResult>> run(const GetCheckpoint& command) {
-        auto query = make_query(sql().get_checkpoint, {command.id, command.created_ms});
-        return fetch(std::move(query), first_row<Checkpoint, read_checkpoint>);
+    Reply run(const GetCheckpoint& command) {
+        return convert(database_.query(Sql::get_checkpoint, command.id, command.created_ms),
+                       first_row<Checkpoint, read_checkpoint>);
     }
 
-    Task<StoreResult<CommandResult>> run(ListRecords command) {
-        auto page = co_await list_records(database_, *snapshot_, std::move(command));
-        if (!page) co_return page.error();
-        co_return CommandResult(std::move(*page));
+    Reply run(const PollInvalidations&) {
+        auto transaction =
+            make_transaction(make_query(Sql::read_clock),
+                             make_query(Sql::poll_invalidations, invalidation_window, invalidations_listed_max + 1));
+        const auto results = co_await database_.execute(std::move(transaction));
+        if (!results) co_return results.error();
+        Invalidations invalidations;
+        PgRow clock(results->front());
+        invalidations.now_ms = clock.integer();
+        invalidations.schema_version = clock.integer();
+        invalidations.too_many = row_count(results->back()) > invalidations_listed_max;
+        if (!invalidations.too_many)
+            for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.id(), row.integer()});
+        co_return CommandResult(std::move(invalidations));
     }
+
+    Reply run(const ListRecords& command) { return convert(list_records(database_, command)); }
+    Reply run(const Reap& command) { return convert(maintenance_.reap(database_, command)); }
+    Reply run(const CountRecords&) { return convert(maintenance_.count_records(database_)); }
+    static Reply run(const Probe&) { co_return not_applied(StoreError::Kind::rejected, "the backend runs probes"); }
 
  private:
-    /// Runs one statement and converts its reply with `read`.
-    template <class Read>
-    Task<StoreResult<CommandResult>> fetch(PgQuery query, Read read) {
-        const auto reply = co_await database_.execute(std::move(query));
-        if (!reply) co_return reply.error();
-        co_return CommandResult(read(*reply));
+    /// Dequeues the candidates that no other instance has dequeued, and appends them to `due`, most overdue first.
+    Task<StoreResult<void>> dequeue(std::vector<DueCandidate> candidates, milliseconds visibility_timeout,
+                                    std::vector<DueRequest>& due) {
+        // One transaction saves commits on a single server, and must lock its rows in ID order.
+        const std::size_t group_size = database_.is_distributed() ? 1 : candidates.size();
+        for (std::size_t start = 0; start < candidates.size(); start += group_size) {
+            std::vector<std::size_t> order(group_size);
+            std::iota(order.begin(), order.end(), start);
+            std::ranges::sort(order, {}, [&](std::size_t index) { return candidates[index].id; });
+            PgTransaction transaction;
+            for (const auto index : order) {
+                const auto& candidate = candidates[index];
+                transaction.queries.push_back(make_query(Sql::dequeue_request, candidate.id, candidate.due_ms,
+                                                         candidate.tries, visibility_timeout));
+            }
+            const auto results = co_await database_.execute(std::move(transaction));
+            if (!results) co_return results.error();
+            for (std::size_t index = start; index < start + group_size; ++index) {
+                const auto& rows =
+                    (*results)[static_cast<std::size_t>(std::ranges::find(order, index) - order.begin())];
+                if (row_count(rows) > 0) due.push_back(read_due(candidates[index], PgRow(rows)));
+            }
+        }
+        co_return StoreResult<void>();
     }
 
-    const PgCommandStatements& sql() const { return snapshot_->statements->commands; }
+    /// Awaits `task` and converts its value to the command's output with `read`.
+    template <class T, class Read = std::identity>
+    static Reply convert(Task<StoreResult<T>> task, Read read = {}) {
+        auto result = co_await std::move(task);
+        if (!result) co_return result.error();
+        co_return CommandResult(read(std::move(*result)));
+    }
 
     QueryRunner& database_;
-    std::shared_ptr<const PartitionSnapshot> snapshot_;
+    Maintenance& maintenance_;
 };
 
 }  // namespace
 
-Task<StoreResult<CommandResult>> run_command(QueryRunner& database, std::shared_ptr<const PartitionSnapshot> snapshot,
-                                             Command command) {
-    PgCommand runner(database, std::move(snapshot));
-    auto work = std::visit([&runner](auto& alternative) { return runner.run(std::move(alternative)); }, command);
+Task<StoreResult<CommandResult>> run_command(QueryRunner& database, Maintenance& maintenance, Command command) {
+    PgCommand runner(database, maintenance);
+    auto work = std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, command);
     co_return co_await std::move(work);
 }
 

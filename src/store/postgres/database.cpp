@@ -14,12 +14,16 @@
 #include "store/postgres/backend.hpp"
 #include "store/postgres/client/binary.hpp"
 #include "store/postgres/client/handles.hpp"
+#include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::store {
 namespace {
 
 /// Serializes migrations across processes. The lock key is arbitrary. Request processing never uses advisory locks.
 constexpr const char* migration_lock_sql = "SELECT pg_advisory_xact_lock(7236832098130573)";
+
+/// The migration that creates the whole schema. Earlier ones run only on databases that already exist.
+constexpr int baseline_version = 6;
 
 constexpr const char* versions_sql =
     "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
@@ -169,22 +173,31 @@ int read_version(BlockingPg& database, const std::string& schema) {
     return std::max(0, database.query_int(sql, "0"));
 }
 
-/// Rejects a default isolation level above read committed. A statement that waits for a partition rotation must see the
-/// result of that rotation (see PgSql::rotation_guard_clock).
-Result<void, Error> check_isolation(BlockingPg& database, const std::string& schema) {
-    const auto partition_count_sql = "SELECT count(*) FROM " + pg_identifier(schema) + ".generations WHERE $1 <> ''";
-    if (database.query_int(partition_count_sql, "any") < 2) return {};  // A single partition never rotates.
+/// Rejects a Citus cluster with a worker that acknowledges commits before they are durable.
+Result<void, Error> check_workers(BlockingPg& database) {
+    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_extension WHERE extname = $1", "citus") < 1)
+        return database.status();
+    const auto workers = database.query_text(sql_text(Sql::find_unsafe_workers));
+    if (workers.empty()) return database.status();
+    return Error{fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers)};
+}
 
-    constexpr const char* unsupported_isolation_sql =
-        "SELECT count(*) FROM pg_catalog.pg_settings WHERE name = 'default_transaction_isolation' AND setting NOT IN"
-        " ('read committed', 'read uncommitted') AND $1 <> ''";
-    if (database.query_int(unsupported_isolation_sql, "any") < 1) return {};
-    return Error{"default_transaction_isolation must be 'read committed' for the database role in store.url"};
+/// Returns the SQL of a migration. `found` is the schema version before the first migration of this run.
+std::string migration_script(const Migration& migration, int found) {
+    auto sql = std::string(migration.sql) + record_migration_sql(migration);
+    if (migration.version != baseline_version || found == 0) return sql;
+    return sql_text(Sql::retire_version_5) + "\n" + sql + sql_text(Sql::import_version_5);
+}
+
+/// Returns the migrations that a database with the schema version `found` needs.
+std::span<const Migration> missing_migrations(int found) {
+    const auto all = postgres_migrations();
+    return all.subspan(std::min(all.size(), static_cast<std::size_t>(found == 0 ? baseline_version - 1 : found)));
 }
 
 /// Applies the missing migrations in one transaction, under the migration lock.
 Result<void, Error> run_migrations(BlockingPg& database, const std::string& schema) {
-    database.run("BEGIN");
+    database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
     // Check for the schema first, because CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even when the
@@ -196,20 +209,19 @@ Result<void, Error> run_migrations(BlockingPg& database, const std::string& sche
     const auto known = static_cast<int>(postgres_migrations().size());
     if (found < known) database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
     if (!database.status()) return database.status();
-    for (const auto& migration : postgres_migrations()) {
-        if (migration.version <= found) continue;
-        database.run(std::string(migration.sql) + record_migration_sql(migration), migration_timeout);
+    for (const auto& migration : missing_migrations(found)) {
+        database.run(migration_script(migration, found), migration_timeout);
         if (!database.status()) return Error{fmt::format("{}: {}", migration.name, database.status().error().message)};
     }
-    database.run("COMMIT");
+    database.run(sql_text(Sql::distribute), migration_timeout);
+    database.run("COMMIT", migration_timeout);
     return found > known ? check_schema_version(found, known) : database.status();
 }
 
 class PgDatabase final : public Database {
  public:
     explicit PgDatabase(PostgresOptions options) : options_(std::move(options)) {
-        setup_ = std::make_shared<PgSetup>(options_.url, SchemaOptions{options_.schema, options_.clock_sql},
-                                           options_.timeout);
+        setup_ = std::make_shared<PgSetup>(options_.url, options_.schema, options_.timeout);
     }
 
     void set_url(const std::string& url) override { setup_->address.replace(url); }
@@ -225,7 +237,7 @@ class PgDatabase final : public Database {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, options_.schema);
-            if (result) return check_isolation(database, options_.schema);
+            if (result) return check_workers(database);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
                 return Error{result.error().message +
@@ -239,9 +251,8 @@ class PgDatabase final : public Database {
     std::string migration_sql() const override {
         std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
                           search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
-        for (const auto& migration : postgres_migrations())
-            sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
-        return sql + "COMMIT;\n";
+        for (const auto& migration : missing_migrations(0)) sql.append(migration_script(migration, 0)).append("\n");
+        return sql + sql_text(Sql::distribute) + "\nCOMMIT;\n";
     }
 
     Result<void, Error> check() override {
@@ -250,7 +261,7 @@ class PgDatabase final : public Database {
         if (!database.status()) return database.status();
         if (auto result = check_schema_version(found, static_cast<int>(postgres_migrations().size())); !result)
             return result;
-        return check_isolation(database, options_.schema);
+        return check_workers(database);
     }
 
     std::string log_secret() override {

@@ -12,8 +12,6 @@ struct PostgresOptions {
     std::string url;  ///< any libpq connection string, which may list several hosts
     std::string schema = "oncegate";
     milliseconds timeout{2000};
-    /// The SQL expression for the current time. Tests override it to advance the store's clock.
-    std::string clock_sql = "clock_timestamp()";
 };
 
 /// Creates the database object without connecting. Throws std::invalid_argument if the URL is invalid.

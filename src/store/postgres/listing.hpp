@@ -1,16 +1,14 @@
 #pragma once
-// The PostgreSQL implementation of ListRecords. It scans the partitions from newest to oldest, reading each one
-// backwards in ranges of heap pages. It uses the ID index instead if the command has an ID prefix, or if the schema has
-// a single partition, because distributed databases may not have heap pages.
+// The PostgreSQL implementation of ListRecords. It scans records from newest to oldest, or in ID order if the command
+// has an ID prefix.
 
 #include "async/task.hpp"
 #include "store/command.hpp"
-#include "store/postgres/maintenance.hpp"
-#include "store/store.hpp"
+#include "store/postgres/query_runner.hpp"
 
 namespace oncegate::store {
 
-Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const PartitionSnapshot& snapshot,
-                                                  ListRecords command);
+/// `command` must outlive the task.
+Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const ListRecords& command);
 
 }  // namespace oncegate::store

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <vector>
 
 #include "store/legacy_reasons.hpp"
@@ -153,8 +154,17 @@ StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection
     return SqliteCommands(connection, std::move(*statements), std::move(*listing));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const Command& command, std::int64_t now_ms) {
-    return std::visit([&](const auto& alternative) { return run(alternative, now_ms); }, command);
+StoreResult<CommandResult> SqliteCommands::run(const Command& command, SqliteRecords& records, std::int64_t now_ms) {
+    const auto dispatch = [&]<class C>(const C& alternative) {
+        if constexpr (std::is_same_v<C, Reap>) {
+            return reap(alternative, records, now_ms);
+        } else if constexpr (std::is_same_v<C, PollInvalidations>) {
+            return command_result(records.invalidations(now_ms));
+        } else {
+            return run(alternative, now_ms);
+        }
+    };
+    return std::visit(dispatch, command);
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const DequeueDue& command, std::int64_t now_ms) {
@@ -255,8 +265,21 @@ StoreResult<CommandResult> SqliteCommands::run(const ListRecords& command, std::
     return command_result(listing_.page(command, now_ms));
 }
 
-StoreResult<std::size_t> SqliteCommands::purge_entity_locks(std::size_t limit, std::int64_t now_ms) {
-    return db_->execute(sql_.purge_entity_locks, now_ms, static_cast<std::int64_t>(limit));
+StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t) {
+    return CommandResult(CountRecords::Output());
+}
+
+/// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the file
+/// was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
+StoreResult<CommandResult> SqliteCommands::run(const Probe&, std::int64_t) { return CommandResult(Probe::Output()); }
+
+StoreResult<CommandResult> SqliteCommands::reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms) {
+    auto reaped = records.reap(command, now_ms);
+    if (!reaped) return reaped.error();
+    const auto locks = db_->execute(sql_.purge_entity_locks, now_ms, static_cast<std::int64_t>(command.limit));
+    if (!locks) return locks.error();
+    reaped->more = reaped->more || *locks == command.limit;
+    return CommandResult(*reaped);
 }
 
 StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConnection& connection) {

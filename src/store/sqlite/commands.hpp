@@ -9,6 +9,7 @@
 #include "store/command.hpp"
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/listing.hpp"
+#include "store/sqlite/records.hpp"
 
 namespace oncegate::store {
 
@@ -38,11 +39,8 @@ class SqliteCommands {
     static StoreResult<SqliteCommands> prepare(SqliteConnection& connection);
 
     /// Runs a command. A `rejected` error affects only this command and changes nothing. After any other error, the
-    /// caller must roll back the transaction.
-    StoreResult<CommandResult> run(const Command& command, std::int64_t now_ms);
-
-    /// Deletes up to `limit` expired entity locks that are not held. Returns the number deleted.
-    StoreResult<std::size_t> purge_entity_locks(std::size_t limit, std::int64_t now_ms);
+    /// caller must roll back the transaction. `records` must use the same connection.
+    StoreResult<CommandResult> run(const Command& command, SqliteRecords& records, std::int64_t now_ms);
 
  private:
     SqliteCommands(SqliteConnection& connection, SqliteCommandStatements statements, SqliteListing listing)
@@ -59,6 +57,9 @@ class SqliteCommands {
     StoreResult<CommandResult> run(const PutCheckpoint& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const GetCheckpoint& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const ListRecords& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const CountRecords& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const Probe& command, std::int64_t now_ms);
+    StoreResult<CommandResult> reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms);
 
     SqliteConnection* db_;
     SqliteCommandStatements sql_;

@@ -65,47 +65,22 @@ class SqliteBackend final : public Backend {
           event_reader_(executor, event_->duplicate()) {}
 
     Task<std::vector<OperationResult>> apply(Batch batch) override {
-        auto job = new_job(WriterJob::Kind::batch);
+        auto job = std::make_shared<WriterJob>();
         job->batch = std::move(batch);
-        co_await run(job);
+        co_await submit(job);
         co_return std::move(job->results);
     }
 
-    Task<StoreResult<void>> probe() override {
-        auto job = new_job(WriterJob::Kind::probe);
-        co_await run(job);
-        co_return std::move(job->status);
-    }
-
-    Task<StoreResult<Reaped>> reap(std::size_t limit) override {
-        auto job = new_job(WriterJob::Kind::reap);
-        job->limit = limit;
-        co_await run(job);
-        co_return std::move(job->reaped);
-    }
-
     Task<StoreResult<CommandResult>> run(Command command) override {
-        auto job = new_job(WriterJob::Kind::command);
+        auto job = std::make_shared<WriterJob>();
         job->command = std::move(command);
-        co_await run(job);
+        co_await submit(job);
         co_return std::move(job->command_result);
     }
 
-    Task<StoreResult<Invalidations>> invalidations() override {
-        auto job = new_job(WriterJob::Kind::invalidations);
-        co_await run(job);
-        co_return std::move(job->invalidations);
-    }
-
  private:
-    std::shared_ptr<WriterJob> new_job(WriterJob::Kind kind) const {
-        auto job = std::make_shared<WriterJob>();
-        job->kind = kind;
+    Task<void> submit(std::shared_ptr<WriterJob> job) {
         job->finished = event_;
-        return job;
-    }
-
-    Task<void> run(std::shared_ptr<WriterJob> job) {
         writer_->submit(job);
         while (!job->done.load(std::memory_order_acquire)) {
             co_await event_reader_.async_wait(asio::posix::stream_descriptor::wait_read, as_result);

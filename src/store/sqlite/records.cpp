@@ -169,7 +169,7 @@ StoreResult<Invalidations> SqliteRecords::invalidations(std::int64_t now_ms) {
     return result;
 }
 
-StoreResult<Reaped> SqliteRecords::reap(std::size_t limit, std::int64_t now_ms) {
+StoreResult<Reaped> SqliteRecords::reap(const Reap& command, std::int64_t now_ms) {
     if (const auto result = db_->execute(sql_.purge_invalidations, now_ms - invalidation_window.count()); !result)
         return result.error();
     struct Due {
@@ -181,14 +181,15 @@ StoreResult<Reaped> SqliteRecords::reap(std::size_t limit, std::int64_t now_ms) 
         if (next.row.chunks == 0) next.bytes += next.row.body_bytes;
         return next;
     };
-    const auto due = db_->query_all(sql_.due, read, now_ms, static_cast<std::int64_t>(limit));
+    const auto cutoff_ms = now_ms - command.grace.count();
+    const auto due = db_->query_all(sql_.due, read, cutoff_ms, static_cast<std::int64_t>(command.limit));
     if (!due) return due.error();
     Reaped reaped;
-    reaped.more = due->size() == limit;
+    reaped.more = due->size() == command.limit;
     std::size_t chunks_left = reap_chunks_max;
     std::uint64_t bytes = 0;
     for (const auto& candidate : *due) {
-        const auto removal = decide_removal(candidate.row.record, now_ms);
+        const auto removal = decide_removal(candidate.row.record, cutoff_ms);
         if (removal == Removal::keep) continue;
         if (bytes >= reap_bytes_max || chunks_left == 0) {
             reaped.more = true;

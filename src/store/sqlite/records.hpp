@@ -24,8 +24,8 @@ class SqliteRecords {
     /// any other error, the caller must roll back the transaction.
     OperationResult apply(const Operation& operation, std::int64_t now_ms);
 
-    /// Deletes up to `limit` expired records (see Backend::reap).
-    StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
+    /// Deletes expired records and invalidations.
+    StoreResult<Reaped> reap(const Reap& command, std::int64_t now_ms);
 
     /// Returns the invalidations within invalidation_window.
     StoreResult<Invalidations> invalidations(std::int64_t now_ms);

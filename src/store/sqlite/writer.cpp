@@ -17,6 +17,9 @@ struct IsReadOnly {
     bool operator()(const ListDeadLetters&) const { return true; }
     bool operator()(const GetCheckpoint&) const { return true; }
     bool operator()(const ListRecords&) const { return true; }
+    bool operator()(const CountRecords&) const { return true; }
+    bool operator()(const PollInvalidations&) const { return true; }
+    bool operator()(const Probe&) const { return true; }
     template <class Write>
     bool operator()(const Write&) const {
         return false;
@@ -24,7 +27,6 @@ struct IsReadOnly {
 };
 
 bool is_read_only(const WriterJob& job) {
-    if (job.kind == WriterJob::Kind::reap) return false;
     if (job.command && !std::visit(IsReadOnly{}, *job.command)) return false;
     return std::all_of(job.batch.begin(), job.batch.end(),
                        [](const Operation& operation) { return std::visit(IsReadOnly{}, operation); });
@@ -33,9 +35,6 @@ bool is_read_only(const WriterJob& job) {
 void fail(WriterJob& job, const StoreError& error) {
     job.results.assign(job.batch.size(), OperationResult(error));
     job.command_result = error;
-    job.reaped = error;
-    job.invalidations = error;
-    job.status = error;
 }
 
 void finish(WriterJob& job) {
@@ -105,7 +104,7 @@ Writer::Group Writer::take_group() {
     std::size_t operations = 0;
     auto last = waiting_.begin();
     while (last != waiting_.end() && operations < group_operations_max) {
-        const bool runs_alone = (*last)->kind == WriterJob::Kind::reap;
+        const bool runs_alone = (*last)->command && std::holds_alternative<Reap>(*(*last)->command);
         if (runs_alone && last != waiting_.begin()) break;
         operations += (*last++)->batch.size() + 1;
         if (runs_alone) break;
@@ -230,7 +229,6 @@ Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
     std::size_t failed = 0;
     for (const auto& job : group) {
         fail(*job, error);
-        if (job->kind != WriterJob::Kind::batch && job->kind != WriterJob::Kind::command) ++failed;
         for (std::size_t index = 0; started && index < job->batch.size(); ++index) {
             auto result = records_->apply(job->batch[index], now_ms);
             const bool is_error = std::holds_alternative<StoreError>(result);
@@ -238,7 +236,7 @@ Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
             if (!is_error) job->results[index] = std::move(result);
         }
         if (!started || !job->command) continue;
-        auto command_result = commands_->run(*job->command, now_ms);
+        auto command_result = commands_->run(*job->command, *records_, now_ms);
         ++(command_result ? served : failed);
         if (command_result) job->command_result = std::move(command_result);
     }
@@ -255,24 +253,9 @@ StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
 }
 
 StoreResult<void> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
-    job.status = StoreResult<void>();
-    switch (job.kind) {
-        case WriterJob::Kind::batch: return run_batch(job, now_ms);
-        case WriterJob::Kind::command:
-            job.command_result = commands_->run(*job.command, now_ms);
-            if (!job.command_result && aborts_transaction(job.command_result.error()))
-                return job.command_result.error();
-            return {};
-        case WriterJob::Kind::invalidations:
-            job.invalidations = records_->invalidations(now_ms);
-            if (!job.invalidations) return job.invalidations.error();
-            return {};
-        case WriterJob::Kind::reap:
-            job.reaped = reap(job.limit, now_ms);
-            if (!job.reaped) return job.reaped.error();
-            return {};
-        case WriterJob::Kind::probe: return {};
-    }
+    if (!job.command) return run_batch(job, now_ms);
+    job.command_result = commands_->run(*job.command, *records_, now_ms);
+    if (!job.command_result && aborts_transaction(job.command_result.error())) return job.command_result.error();
     return {};
 }
 
@@ -292,15 +275,6 @@ bool Writer::aborts_transaction(const StoreError& error) const {
     const bool is_operation_error =
         error.kind == StoreError::Kind::rejected || error.kind == StoreError::Kind::unreadable;
     return !is_operation_error || !connection_->in_transaction();
-}
-
-StoreResult<Reaped> Writer::reap(std::size_t limit, std::int64_t now_ms) {
-    auto reaped = records_->reap(limit, now_ms);
-    if (!reaped) return reaped;
-    const auto purged = commands_->purge_entity_locks(limit, now_ms);
-    if (!purged) return purged.error();
-    reaped->more = reaped->more || *purged == limit;
-    return reaped;
 }
 
 StoreResult<void> Writer::commit() {

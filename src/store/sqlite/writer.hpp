@@ -24,17 +24,10 @@ namespace oncegate::store {
 
 /// A unit of work for the writer thread. After submitting a job, the backend must not access it until `done` is set.
 struct WriterJob {
-    enum class Kind : std::uint8_t { batch, command, reap, probe, invalidations };
-
-    Kind kind = Kind::batch;
-    Batch batch;
+    Batch batch;  ///< empty if the job is a command
     std::optional<Command> command;
-    std::size_t limit = 0;
     std::vector<OperationResult> results;  ///< one result per operation in `batch`
     StoreResult<CommandResult> command_result = CommandResult();
-    StoreResult<Reaped> reaped = Reaped();
-    StoreResult<Invalidations> invalidations = Invalidations();
-    StoreResult<void> status;  ///< the result of a probe
     std::shared_ptr<EventFd> finished;
     std::chrono::steady_clock::time_point submitted_at;
     std::atomic<bool> done = false;  ///< the writer does not access the job after setting this
@@ -69,7 +62,6 @@ class Writer {
     StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
     StoreResult<void> run_job(WriterJob& job, std::int64_t now_ms);
     StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
-    StoreResult<Reaped> reap(std::size_t limit, std::int64_t now_ms);
     bool aborts_transaction(const StoreError& error) const;
     StoreResult<void> commit();
     enum class Served : std::uint8_t { all, some, none };

@@ -166,8 +166,8 @@ TEST_CASE("the cache stops serving records when the store is unreachable for max
     const auto outage_start = Clock::now();
     run_until(io, [&] { return replica.client.store->peek(make_id(1)) == nullptr; });
     CHECK(Clock::now() < outage_start + max_age + 5s);  // run_until() checks its condition only at each poll
-    const auto rounds = database.call_count("invalidations");
-    run_until(io, [&] { return database.call_count("invalidations") > rounds + 2; });
+    const auto rounds = database.call_count("poll_invalidations");
+    run_until(io, [&] { return database.call_count("poll_invalidations") > rounds + 2; });
     CHECK(replica.client.store->peek(make_id(1)) == nullptr);
 
     database.recover();

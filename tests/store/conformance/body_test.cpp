@@ -90,8 +90,7 @@ TEST_CASE("a response with no headers and no body is still recorded", "[R74]") {
 }
 
 TEST_CASE("a 10 MiB body can be stored inline", "[R74]") {
-    // Kind::rotating is excluded: on a busy machine, such a large statement cannot finish between two rotations.
-    const auto sut = make_store(GENERATE(Kind::memory, Kind::sqlite, Kind::postgres, Kind::distributed));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
     require_claimed(client.claim(claim));
@@ -190,7 +189,6 @@ TEST_CASE("reusing an expired key deletes its old body chunks", "[R106]") {
     require_claimed(client.claim(first));
     REQUIRE(write_status(client.put_chunk(make_token(first), 0, "old")) == WriteResult::applied);
     REQUIRE(write_status(client.complete(make_completion(make_token(first), ""))) == WriteResult::applied);
-    const auto paused = sut->pause_rotation();
     sut->advance(1h);
     const auto second = make_claim(make_id(1));
     require_claimed(client.claim(second));
@@ -219,7 +217,6 @@ TEST_CASE("a reader of an expired record does not receive body chunks of the key
     };
     const auto first = record_body("first");
     CHECK(chunk_data(client.get_chunk(first, 0)) == std::optional<std::string>("first begins"));
-    const auto paused = sut->pause_rotation();
     sut->advance(1h);
     const auto second = record_body("second");
 

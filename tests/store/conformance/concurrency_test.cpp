@@ -24,8 +24,6 @@ using core::State;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-const auto multi_process_stores = {Kind::postgres, Kind::rotating, Kind::distributed};
-
 /// Claims `count` IDs concurrently in a shuffled order and returns the numbers of those that it won. Adds the number of
 /// store errors to `errors`.
 std::vector<std::uint32_t> claim_all(Client& client, std::uint32_t first, std::uint32_t count, std::size_t& errors) {
@@ -153,7 +151,7 @@ TEST_CASE("child process claims every id", "[.child]") {
     std::size_t errors = 0;
     const auto ids = static_cast<std::uint32_t>(std::stoul(read_env("ONCEGATE_CHILD_IDS")));
     // Connect first and wait for the parent's signal, so that both children start claiming at the same time.
-    REQUIRE(run(client.io, client.store->probe()).has_value());
+    REQUIRE(client.probe().has_value());
     std::ofstream(read_env("ONCEGATE_CHILD_OUTPUT") + ".ready") << "ready\n";
     char start_byte = 0;
     REQUIRE(::read(0, &start_byte, 1) == 1);
@@ -222,7 +220,7 @@ class Child {
 };
 
 TEST_CASE("exactly one of two processes wins each concurrently claimed key", "[R56][R57]") {
-    const auto sut = make_store(GENERATE(values(multi_process_stores)));
+    const auto sut = make_store(Kind::postgres);
     std::string folder = (std::filesystem::temp_directory_path() / "oncegate-children-XXXXXX").string();
     REQUIRE(::mkdtemp(folder.data()) != nullptr);
     constexpr std::uint32_t ids = 1009;

@@ -77,9 +77,7 @@ TEST_CASE("a record can be deleted in any state unless its lease is still valid"
     SECTION("tombstone") {
         REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
         sut->advance(1h + 1s);
-        // The result is ignored because cleanup can fail during a partition rotation. A lookup reports the expired
-        // record as a tombstone either way.
-        client.reap(100);
+        REQUIRE(reap_all(client) == 1);
         REQUIRE(require_record(client.lookup(make_id(1))).state == State::tombstone);
     }
     CHECK(write_status(client.delete_record(make_id(1))) == WriteResult::applied);

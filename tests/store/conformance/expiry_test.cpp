@@ -36,7 +36,6 @@ TEST_CASE("claiming an expired key creates a new record", "[R106]") {
     Client client(sut->database());
     const auto old = claim_and_complete(client, make_id(1), 1h, 0ms);
     const auto old_record = require_record(client.lookup(make_id(1)));
-    const auto paused = sut->pause_rotation();
     sut->advance(1h);
 
     auto next = make_claim(make_id(1), "another request");
@@ -68,7 +67,7 @@ TEST_CASE("lookups and unsuccessful claims do not extend the TTL", "[R104][R52]"
 }
 
 TEST_CASE("an expired key's tombstone prevents reuse of the key only if reject_tombstone is set", "[R106]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 24h);
     sut->advance(2h);
@@ -123,7 +122,6 @@ TEST_CASE("a late response is retained for a full TTL from completion", "[R104][
     const bool is_unknown = GENERATE(true, false);
     const auto delay = GENERATE(30min, 59min, 100min);
     if (is_unknown) {
-        const auto paused = sut->pause_rotation();
         sut->advance(delay - 10min);
         REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
         sut->advance(10min);
@@ -189,7 +187,7 @@ TEST_CASE("a response recorded in the first half of the TTL does not extend it",
 }
 
 TEST_CASE("a record with an unknown outcome blocks its key for the full TTL", "[R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
@@ -208,7 +206,7 @@ TEST_CASE("a record with an unknown outcome blocks its key for the full TTL", "[
 }
 
 TEST_CASE("a record whose outcome becomes unknown after its TTL is retained for another full TTL", "[R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
@@ -254,7 +252,7 @@ TEST_CASE("a record whose outcome becomes unknown after its TTL can be taken ove
 }
 
 TEST_CASE("an expiry cleanup step respects its limit and deletes only expired records", "[R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 7; ++number) claim_and_complete(client, make_id(number), 1h, 0ms);
     claim_and_complete(client, make_id(100), 3h, 0ms);
@@ -278,7 +276,7 @@ TEST_CASE("an expiry cleanup step respects its limit and deletes only expired re
 }
 
 TEST_CASE("the reaper converts a record to a tombstone without a body and later deletes it", "[R106][R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
@@ -300,7 +298,7 @@ TEST_CASE("the reaper converts a record to a tombstone without a body and later 
 
 TEST_CASE("an expired record with many body chunks is deleted in several steps so that claims can run in between",
           "[R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
     claim.ttl = 1h;
@@ -333,7 +331,7 @@ TEST_CASE("an expired record with many body chunks is deleted in several steps s
 }
 
 TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response bodies", "[R107]") {
-    const auto sut = make_store(GENERATE(values(row_deleting_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const std::string body(store::reap_bytes_max / 2, 'x');
     for (std::uint32_t number = 0; number < 3; ++number) {
@@ -349,6 +347,40 @@ TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response b
     const auto second = client.reap(100);
     CHECK(reaped_count(second) == 1);
     CHECK_FALSE(second->more);
+}
+
+TEST_CASE("the reaper keeps an expired record during the grace period, so that a retry is recognized", "[R105][R107]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    for (const auto number : {1U, 2U}) claim_and_complete(client, make_id(number), 1h, 0ms);
+    sut->advance(69min);
+    const auto early = client.reap(100, 10min);
+    CHECK(reaped_count(early) == 0);
+    CHECK_FALSE(early->more);
+    CHECK(is_absent(client.lookup(make_id(1))));
+    CHECK(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
+
+    sut->advance(1min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 1);
+    CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(2)))).after_expiry);
+}
+
+TEST_CASE("the reaper's grace period does not extend the tombstone period", "[R106]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    claim_and_complete(client, make_id(1), 1h, 1h);
+    sut->advance(69min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 0);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::tombstone);
+    sut->advance(1min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 1);
+    sut->advance(49min);
+    CHECK(require_record(client.lookup(make_id(1))).state == State::tombstone);
+    sut->advance(1min);
+    CHECK(is_absent(client.lookup(make_id(1))));
+    CHECK(reaped_count(client.reap(100, 10min)) == 0);
+    sut->advance(10min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 1);
 }
 
 TEST_CASE("the maximum TTL can be stored", "[R108]") {

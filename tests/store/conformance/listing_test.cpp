@@ -13,9 +13,6 @@ using store::ListRecords;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-/// The stores to test. Kind::rotating is excluded because a listing can miss or repeat records that rotation moves.
-const auto non_rotating_stores = {Kind::memory, Kind::sqlite, Kind::postgres, Kind::distributed};
-
 /// Returns the records of all pages in order. Calls `on_page` for each page.
 std::vector<store::Record> list_all(Client& client, ListRecords query,
                                     const std::function<void(const ListRecords::Page&)>& on_page = {}) {
@@ -83,7 +80,7 @@ struct RecordsInEveryState {
 };
 
 TEST_CASE("a complete listing returns each record exactly once", "[R104]") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::vector<store::RecordId> expected;
     for (std::uint32_t number = 0; number < 41; ++number) {
@@ -100,7 +97,7 @@ TEST_CASE("a complete listing returns each record exactly once", "[R104]") {
 }
 
 TEST_CASE("listing an empty store returns no records") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     CHECK(list_all(client, {}).empty());
     ListRecords by_scope;
@@ -109,7 +106,7 @@ TEST_CASE("listing an empty store returns no records") {
 }
 
 TEST_CASE("a record listing filters by current state, taking expiry into account", "[R66][R105]") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const RecordsInEveryState records(*sut, client);
     const std::pair<std::optional<State>, std::vector<std::uint32_t>> cases[] = {
@@ -129,7 +126,7 @@ TEST_CASE("a record listing filters by current state, taking expiry into account
 }
 
 TEST_CASE("a listed record equals the lookup result except for the response body") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const RecordsInEveryState records(*sut, client);
     for (const auto& listed : list_all(client, {})) {
@@ -155,7 +152,7 @@ TEST_CASE("a listed record equals the lookup result except for the response body
 }
 
 TEST_CASE("a listing filters by route") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::vector<store::RecordId> expected;
     for (std::uint32_t number = 0; number < 30; ++number) {
@@ -175,7 +172,7 @@ TEST_CASE("a listing filters by route") {
 }
 
 TEST_CASE("a listing filters by scope") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::vector<store::RecordId> expected;
     for (const int scope : {0, 7, 8, 255}) {
@@ -195,7 +192,7 @@ TEST_CASE("a listing filters by scope") {
 }
 
 TEST_CASE("deleting records between pages does not cause a listing to skip any") {
-    const auto sut = make_store(GENERATE(values(non_rotating_stores)));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 35; ++number) {
         const auto claim = make_claim(scoped_id(9, number));

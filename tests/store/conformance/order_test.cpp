@@ -151,6 +151,22 @@ TEST_CASE("the last delivered sequence value of an entity expires after its rete
     CHECK(Message(client, 3, "1").lock_entity() == LockStatus::acquired);
 }
 
+TEST_CASE("the reaper deletes an expired entity lock unless it is held", "[R107]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    Message holder(client, 1, "2");
+    REQUIRE(holder.lock_entity() == LockStatus::acquired);
+    holder.advance_sequence();
+    const bool is_held = GENERATE(true, false);
+    REQUIRE(write_status(client.renew(make_token(holder.claim), is_held ? 48h : 2h)) == WriteResult::applied);
+    sut->advance(25h);
+    reap_all(client);
+    // An expired sequence value is hidden. Set the clock back to check whether it was really deleted.
+    sut->advance(-22h);
+    holder.complete();
+    CHECK(Message(client, 2, "1").lock_entity() == (is_held ? LockStatus::superseded : LockStatus::acquired));
+}
+
 TEST_CASE("an expired sequence value is replaced by a lower one", "[R107]") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());

@@ -439,7 +439,7 @@ TEST_CASE("a stored request expires with its record", "[R105][R107]") {
 }
 
 TEST_CASE("an acknowledged message does not expire until it is delivered or dead-lettered", "[R57][R107]") {
-    const auto sut = make_store(GENERATE(Kind::memory, Kind::sqlite, Kind::postgres, Kind::rotating));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
     claim.ttl = 3h;
@@ -473,6 +473,31 @@ TEST_CASE("an acknowledged message does not expire until it is delivered or dead
     CHECK(client.execute(ListDeadLetters{}).size() == (is_delivered ? 0 : 1));
     sut->advance(2min);
     CHECK(is_absent(client.lookup(make_id(1))));
+}
+
+TEST_CASE("acknowledged messages survive every cleanup step and do not delay the cleanup of other records",
+          "[R57][R107]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    constexpr std::uint32_t messages = 5;
+    for (std::uint32_t number = 0; number <= messages; ++number) {
+        auto claim = with_request(make_claim(make_id(number)), "message");
+        auto message = *claim.request;
+        message.acknowledged = number < messages;
+        claim.request = std::make_shared<const store::StoredRequest>(std::move(message));
+        claim.ttl = number < messages ? 1h : 2h;
+        claim.tombstone = 1h;
+        require_claimed(client.claim(claim));
+    }
+    std::size_t removed = 0;
+    for (int day = 0; day < 3; ++day) {
+        sut->advance(24h);
+        for (std::uint32_t step = 0; step <= messages; ++step) removed += reaped_count(client.reap(2));
+        CHECK(removed == 1);
+        const auto dequeued = client.execute(all_due);
+        CHECK(dequeued.size() == messages);
+        for (const auto& due : dequeued) CHECK(due.request.body == "message");
+    }
 }
 
 TEST_CASE("the reaper deletes only expired stored requests", "[R107]") {

@@ -5,9 +5,8 @@
 #include "async/task.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "store/postgres/database.hpp"
-#include "store/postgres/sql/statements.hpp"
 #include "support/catch.hpp"
-#include "support/store/postgres_server.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::postgres_backend_pgtest {
@@ -247,10 +246,10 @@ TEST_CASE("statements use indexes even if the tables were tiny when they were an
     const auto scans = [&](const char* kind) {
         return std::stol(server.query("SELECT sum(" + std::string(kind) +
                                       ") FROM pg_stat_user_tables WHERE schemaname = '" + schema +
-                                      "' AND relname ~ '^(records|responses)_'"));
+                                      "' AND relname = 'records'"));
     };
     claim_and_complete(*std::make_unique<Client>(*database), 0, 3);
-    server.query("ANALYZE " + schema + ".records_0, " + schema + ".responses_0");
+    server.query("ANALYZE " + schema + ".records");
     // PostgreSQL may not add a session's table scans to its statistics until the session exits, so wait for the earlier
     // sessions to exit before reading the initial count.
     const auto exit_deadline = Clock::now() + 20s;
@@ -309,6 +308,48 @@ TEST_CASE("claims fail and are reported as not applied while PostgreSQL is read-
     wait_until_available(client, 2);
 }
 
+TEST_CASE("a probe succeeds without leaving a record") {
+    const auto sut = make_store(Kind::postgres);
+    Client client(sut->database());
+    for (int round = 0; round < 2; ++round) CHECK(client.probe().has_value());
+    CHECK(client.store->reachable());
+    CHECK(store_query("SELECT count(*) FROM " + sut->schema() + ".records") == "0");
+    require_claimed(client.claim(make_claim(make_id(1))));  // The rollback must not affect later transactions.
+    CHECK(store_query("SELECT count(*) FROM " + sut->schema() + ".records") == "1");
+}
+
+TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[R70]") {
+    const TemporaryRole reader;
+    const TemporarySchema schema;
+    REQUIRE(error_message(schema.open()->migrate()) == "");
+    schema.query("GRANT USAGE ON SCHEMA " + schema.name() + " TO " + reader.name());
+    schema.query("GRANT SELECT ON ALL TABLES IN SCHEMA " + schema.name() + " TO " + reader.name());
+    const bool is_read_only = GENERATE(true, false);
+    const auto database =
+        schema.open(is_read_only ? store_url_with("default_transaction_read_only", "on") : reader.url());
+    Client client(*database);
+    REQUIRE(is_absent(client.lookup(make_id(1))));
+    const auto probe = client.probe();
+    REQUIRE(probe.has_error());
+    CAPTURE(probe.error().detail);
+    CHECK(probe.error().detail.find(is_read_only ? "SQLSTATE 25006" : "SQLSTATE 42501") != std::string::npos);
+    CHECK_FALSE(client.store->reachable());
+    CHECK(schema.query("SELECT count(*) FROM records") == "0");
+}
+
+TEST_CASE("claims use read committed even if the default isolation level is higher", "[R56]") {
+    auto& server = PostgresServer::shared();
+    const auto schema = new_schema();
+    const auto database =
+        open(server, 20s, schema, server.url() + "?options=-cdefault_transaction_isolation%3Dserializable");
+    REQUIRE(error_message(database->migrate()) == "");
+    CHECK(error_message(database->check()) == "");
+    server.query("ALTER TABLE " + schema +
+                 ".records ADD CHECK (current_setting('transaction_isolation') = 'read committed')");
+    Client client(*database);
+    claim_and_complete(client, 1, 2);
+}
+
 TEST_CASE("commits are durable even if synchronous_commit is off by default", "[R57]") {
     PostgresServer server({"synchronous_commit = off", "wal_writer_delay = 10s"});
     const auto database = open(server, 5s);
@@ -328,7 +369,7 @@ TEST_CASE("an operation that the database rejects does not fail the rest of its 
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);
     REQUIRE(database->migrate().has_value());
-    server.query("ALTER TABLE " + schema + ".responses_0 ADD CHECK (length(body) < 1000)");
+    server.query("ALTER TABLE " + schema + ".records ADD CHECK (length(body) < 1000)");
     Client client(*database);
     std::vector<store::Claim> claims;
     for (std::uint32_t number = 0; number < 8; ++number) {
@@ -408,35 +449,6 @@ TEST_CASE("an expiry cleanup step that times out does not cause claims to fail",
     CHECK(step.error().kind == StoreError::Kind::timeout);
     CHECK(client.store->reachable());
     CHECK(require_claimed(client.claim(make_claim(make_id(2)))).attempt == 1);
-}
-
-TEST_CASE("a late body chunk cleanup by a superseded attempt preserves the current attempt's chunks", "[R68]") {
-    auto& server = PostgresServer::shared();
-    const auto schema = new_schema();
-    const auto database = open(server, 20s, schema);
-    REQUIRE(database->migrate().has_value());
-    Client client(*database);
-    store::Claim claims[] = {make_claim(make_id(1)), make_claim(make_id(1))};
-    for (std::uint32_t number = 0; number < 2; ++number) {
-        claims[number].take_over_unknown = true;
-        const auto token = make_token(claims[number], number + 1);
-        CHECK(require_claimed(client.claim(claims[number])).attempt == token.attempt);
-        REQUIRE(write_status(client.put_chunk(token, 0, "chunk")) == WriteResult::applied);
-        if (number == 0) REQUIRE(write_status(client.mark_unknown(token, "reset")) == WriteResult::applied);
-    }
-    const store::PgStatements statements(store::SchemaOptions{schema, "clock_timestamp()"}, {});
-    const auto drop_chunks_as = [&](const store::Claim& claim) {
-        const auto id = base::to_hex(claim.id);
-        store::RecordId padded{};
-        std::copy(claim.owner.begin(), claim.owner.end(), padded.begin());
-        const auto owner = base::to_hex(padded).substr(0, 2 * claim.owner.size());
-        server.query("PREPARE late (bytea[], bytea[]) AS " + statements.drop_old_chunks + "; EXECUTE late (ARRAY['\\x" +
-                     id + "'::bytea], ARRAY['\\x" + owner + "'::bytea])");
-        return server.query("SELECT count(*) FROM " + schema + ".chunks");
-    };
-    server.query("INSERT INTO " + schema + ".chunks SELECT id, '\\x00', 0, '', now() FROM " + schema + ".records");
-    CHECK(drop_chunks_as(claims[0]) == "2");
-    CHECK(drop_chunks_as(claims[1]) == "1");
 }
 
 TEST_CASE("concurrent takeovers and completions by many instances do not deadlock", "[R56]") {

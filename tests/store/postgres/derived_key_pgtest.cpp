@@ -6,7 +6,7 @@
 #include "core/record/derived_key.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
-#include "support/store/postgres_server.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace postgres_derived_key_pgtest {
@@ -20,7 +20,7 @@ TEST_CASE("the SQL function derived_key matches core::derived_key") {
     const auto claimed = test::require_claimed(client.claim(claim));
     const auto token = core::attempt_token(claim.id, claim.owner, claimed.attempt);
 
-    const store::PgConn session(PQconnectdb(test::PostgresServer::shared().url().c_str()));
+    const store::PgConn session(PQconnectdb(test::store_url().c_str()));
     REQUIRE(PQstatus(session.get()) == CONNECTION_OK);
     for (const std::string name : {"charge", "", "zahlung-\xC3\xBC", "a longer name, with spaces"}) {
         auto sql = "SELECT " + store->schema();

@@ -1,67 +1,108 @@
-// Checks PostgreSQL's query plans for the exact statements and parameter types that the proxy sends. An unintended
-// table scan would otherwise become apparent only with millions of records.
+// Checks the generic plan of every statement under the store's session settings. A connection keeps its plans while the
+// tables grow, and an unintended scan would otherwise become apparent only with millions of records.
+#include <fmt/format.h>
 #include <re2/re2.h>
 
+#include <algorithm>
+#include <map>
 #include <sstream>
 
 #include "store/postgres/client/handles.hpp"
+#include "store/postgres/database.hpp"
+#include "store/postgres/sql/statements.hpp"
 #include "support/catch.hpp"
-#include "support/store/pg_data_path.hpp"
 #include "support/store/postgres_server.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::postgres_plans_pgtest {
 namespace {
 
-/// Runs EXPLAIN for both kinds of plan that a prepared statement can use: generic and custom.
+using store::Sql;
+
+struct Expectation {
+    std::string parameters;  ///< the parameter types that the store sends
+    /// The indexes that the statement must scan. It may reach any other row only by equality on a primary key.
+    std::vector<std::string> scans{};
+};
+
+/// The name in Expectation::scans for a random sample of pages.
+constexpr const char* sample = "Sample Scan";
+
+const std::map<Sql, Expectation> expectations = {
+    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8"}},
+    {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[]"}},
+    {Sql::complete, {"bytea, bytea, int8, text, text, bool, bytea, bytea, int8, int8"}},
+    {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], bytea[], bytea[], int8[], int8[]"}},
+    {Sql::lookup, {"bytea[], bool"}},
+    {Sql::take_over, {"bytea, bytea, bytea, text, int8"}},
+    {Sql::delete_expired_record, {"bytea, bytea, int8"}},
+    {Sql::release, {"bytea, bytea, int8"}},
+    {Sql::mark_unknown, {"bytea, bytea, int8, text, bytea, int8"}},
+    {Sql::renew, {"bytea, bytea, int8, int8"}},
+    {Sql::put_chunk, {"bytea, bytea, int8, int8, bytea"}},
+    {Sql::get_chunk, {"bytea, int8, int8, int8"}},
+    {Sql::delete_record, {"bytea, bool"}},
+    {Sql::invalidate, {"bytea, text"}},
+    {Sql::delete_orphaned_chunks, {"bytea"}},
+    {Sql::put_checkpoint, {"bytea, bytea, int8, text, text"}},
+    {Sql::get_checkpoint, {"bytea, int8"}},
+    {Sql::read_clock, {""}},
+    {Sql::poll_invalidations, {"int8, int8", {"invalidations_by_time"}}},
+
+    {Sql::store_request, {"bytea, bytea, int8, bool, bytea, bytea, bytea, bytea"}},
+    {Sql::delete_orphaned_requests, {"bytea[]"}},
+    {Sql::find_due_requests, {"int8, int8, text[], int8", {"requests_by_due_time"}}},
+    {Sql::dequeue_request, {"bytea, int8, int8, int8"}},
+    {Sql::find_scan_bound, {"int8, int8", {"requests_by_due_time"}}},
+    {Sql::reschedule, {"bytea, int8, int8, bool, int8, bool, text, bool, bool, int8"}},
+    {Sql::drop_request, {"bytea, int8"}},
+    {Sql::find_request, {"bytea"}},
+    {Sql::list_dead_letters, {"bytea, int8", {"requests_dead_letters"}}},
+    {Sql::get_entity_lock, {"bytea"}},
+    {Sql::is_holder_running, {"bytea"}},
+    {Sql::lock_entity, {"bytea, bytea, bytea, int8, int8"}},
+    {Sql::advance_sequence, {"bytea, bytea, int8, bytea"}},
+
+    {Sql::become_leader, {"text"}},
+    {Sql::find_expired_records, {"int8, int8", {"records_by_expiry"}}},
+    {Sql::delete_expired_chunks, {"bytea[], int8, int8"}},
+    {Sql::make_tombstones, {"bytea[], int8"}},
+    {Sql::delete_expired_records, {"bytea[], int8"}},
+    {Sql::find_expired_locks, {"int8, int8", {"entity_locks_by_expiry", "records_open"}}},
+    {Sql::delete_expired_locks, {"bytea[], int8"}},
+    {Sql::find_old_invalidations, {"int8, int8", {"invalidations_by_time"}}},
+    {Sql::delete_old_invalidations, {"bytea[], int8"}},
+    {Sql::count_open_records, {"", {"records_open"}}},
+    {Sql::sample_records, {"int8", {sample}}},
+
+    {Sql::list_newest, {"int8, bytea, int8", {"records_by_creation"}}},
+    {Sql::list_open, {"int8, bytea, int8", {"records_open"}}},
+    {Sql::list_by_id, {"bytea, bytea, int8", {"records_pkey"}}},
+};
+
+/// A session with the store's settings, in a new schema on the local server. Citus has its own plan format.
 class Planner {
  public:
-    explicit Planner(const std::string& url) : connection_(PQconnectdb(url.c_str())) {
-        // Fix the cost settings, so that the plans do not depend on the server's configuration.
-        execute("SET random_page_cost = 4; SET effective_cache_size = '4GB'; SET jit = off");
+    Planner() : connection_(PQconnectdb(PostgresServer::shared().url().c_str())) {
+        const auto database = store::open_postgres_database({PostgresServer::shared().url(), "plans"});
+        PostgresServer::shared().query("DROP SCHEMA IF EXISTS plans CASCADE");
+        PostgresServer::shared().query(database->migration_sql());
+        execute("PREPARE settings (text, bool, bool) AS " + store::sql_text(Sql::apply_settings));
+        execute("EXECUTE settings ('plans', false, false)");
     }
 
-    std::string generic_plan(const store::PgQuery& query) {
-        const auto types = parameter_types(query);
-        const store::PgResult prepared(PQprepare(connection_.get(), "statement", query.sql->c_str(),
-                                                 static_cast<int>(types.size()), types.data()));
-        INFO(PQresultErrorMessage(prepared.get()));
-        REQUIRE(PQresultStatus(prepared.get()) == PGRES_COMMAND_OK);
-        std::string nulls;
-        for (std::size_t index = 0; index < types.size(); ++index) nulls += nulls.empty() ? "(NULL" : ", NULL";
-        if (!nulls.empty()) nulls += ")";
-        execute("SET plan_cache_mode = force_generic_plan");
-        auto plan = execute("EXPLAIN (COSTS OFF) EXECUTE statement " + nulls);
-        execute("DEALLOCATE statement");
-        return plan;
+    std::string generic_plan(Sql statement) {
+        const auto& types = expectations.at(statement).parameters;
+        std::string nulls = "NULL";
+        for (auto commas = std::ranges::count(types, ','); commas > 0; --commas) nulls += ", NULL";
+        execute(fmt::format("DEALLOCATE ALL; PREPARE tested {} AS {}", types.empty() ? "" : "(" + types + ")",
+                            store::sql_text(statement)));
+        return execute("EXPLAIN (COSTS OFF) EXECUTE tested " + (types.empty() ? "" : "(" + nulls + ")"));
     }
 
-    std::string custom_plan(const store::PgQuery& query) {
-        const auto types = parameter_types(query);
-        std::vector<const char*> values;
-        std::vector<int> lengths;
-        for (const auto& value : query.values) {
-            values.push_back(value.data());
-            lengths.push_back(static_cast<int>(value.size()));
-        }
-        const std::vector<int> binary(types.size(), 1);
-        const auto text = "EXPLAIN (COSTS OFF) " + *query.sql;
-        return read(store::PgResult(PQexecParams(connection_.get(), text.c_str(), static_cast<int>(types.size()),
-                                                 types.data(), values.data(), lengths.data(), binary.data(), 0)));
-    }
-
- private:
-    static std::vector<Oid> parameter_types(const store::PgQuery& query) {
-        std::vector<Oid> types;
-        for (const auto type : query.types) types.push_back(static_cast<Oid>(type));
-        return types;
-    }
-
+    /// Returns the first column of the result, with one line for each row.
     std::string execute(const std::string& sql) {
-        return read(store::PgResult(PQexec(connection_.get(), sql.c_str())));
-    }
-
-    static std::string read(const store::PgResult& result) {
+        const store::PgResult result(PQexec(connection_.get(), sql.c_str()));
         INFO(PQresultErrorMessage(result.get()));
         const auto status = PQresultStatus(result.get());
         REQUIRE((status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK));
@@ -70,116 +111,98 @@ class Planner {
         return text;
     }
 
+ private:
     store::PgConn connection_;
 };
 
-/// Returns the type and conditions of each scan on a table that grows with the number of records.
-std::vector<std::pair<std::string, std::string>> find_scans(const std::string& plan) {
-    static const RE2 scan_pattern(
-        "([A-Z][A-Za-z ]* Scan)(?: Backward)?(?: using \\S+)? on (?:records_[012]|responses_[012]|chunks|withdrawn)(?: "
-        "|$)");
-    std::vector<std::pair<std::string, std::string>> scans;
+struct Scan {
+    std::string name;       ///< the index, or the node type if the scan uses none
+    std::string condition;  ///< the index condition
+};
+
+/// Returns the scans of the tables that grow with the number of requests.
+std::vector<Scan> find_scans(const std::string& plan) {
+    static const RE2 scan_pattern(R"(([A-Z][A-Za-z ]* Scan)(?: Backward)?(?: using (\S+))? )"
+                                  R"(on (?:records|chunks|requests|entity_locks|invalidations)\b)");
+    std::vector<Scan> scans;
     std::istringstream lines(plan);
-    bool inside = false;
+    bool follows_scan = false;
     for (std::string line; std::getline(lines, line);) {
-        std::string scan;
-        if (RE2::PartialMatch(line, scan_pattern, &scan)) {
-            scans.emplace_back(scan, "");
-            inside = true;
-        } else if (line.find("->") != std::string::npos) {
-            inside = false;
-        } else if (inside) {
-            scans.back().second += line;
-        }
+        if (follows_scan) RE2::PartialMatch(line, "Index Cond: (.*)", &scans.back().condition);
+        std::string type;
+        std::string index;
+        follows_scan = RE2::PartialMatch(line, scan_pattern, &type, &index);
+        if (follows_scan) scans.push_back({index.empty() ? type : index, ""});
     }
     return scans;
 }
 
-bool is_allowed(const std::string& scan, const std::string& conditions, Access access) {
-    if (scan == "Index Scan" || scan == "Index Only Scan") return conditions.find("Index Cond") != std::string::npos;
-    if (scan == "Bitmap Heap Scan" || scan == "Tid Scan") return true;
-    if (scan == "Tid Range Scan") return access == Access::by_pages;
-    if (scan == "Sample Scan") return access == Access::by_sample;
-    return false;
-}
-
 /// Returns why the plan is unacceptable, or an empty string if it is acceptable.
-std::string plan_error(const std::string& plan, Access access) {
-    bool has_expected_scan = access == Access::by_index;
-    for (const auto& [scan, conditions] : find_scans(plan)) {
-        if (!is_allowed(scan, conditions, access)) return scan;
-        has_expected_scan = has_expected_scan || scan == "Tid Range Scan" || scan == "Sample Scan";
+std::string plan_error(const std::string& plan, std::vector<std::string> expected) {
+    for (const auto& [name, condition] : find_scans(plan)) {
+        if (name.ends_with("_pkey") && RE2::PartialMatch(condition, R"(\((id|entity) = )")) continue;
+        const auto found = std::ranges::find(expected, name);
+        if (found == expected.end()) return "unexpected scan: " + name;
+        // records_open is a partial index, so a complete scan of it does not read the whole table.
+        if (condition.empty() && name != sample && name != "records_open") return "no index condition: " + name;
+        expected.erase(found);
     }
-    return has_expected_scan ? "" : "no page range scan or sample scan";
+    if (!expected.empty()) return "missing scan: " + expected.front();
+    // A sort would read all matching rows before a LIMIT applies.
+    const bool is_limited = RE2::PartialMatch(plan, "^Limit");
+    return is_limited && RE2::PartialMatch(plan, "->  Sort") ? "sorts the rows" : "";
 }
 
-/// Returns the name, error and plan of every statement with an unacceptable plan.
-std::string plan_errors(Planner& planner, const store::StatementCache& cache) {
-    std::string text;
-    for (const std::size_t operations : {1U, 128U}) {
-        for (const auto& [name, query, access] : data_path_statements(cache, operations)) {
-            for (const auto& plan : {planner.generic_plan(query), planner.custom_plan(query)})
-                if (const auto error = plan_error(plan, access); !error.empty())
-                    text.append(name).append(": ").append(error).append("\n").append(plan).append("\n");
-        }
+/// Inserts `count` records, each with a row in the other tables. The records with a number that is divisible by
+/// `open_interval` are in flight, and those that follow them have a dead letter.
+void fill(Planner& planner, int count, int open_interval) {
+    planner.execute(fmt::format(R"(
+        INSERT INTO records (id, owner, fingerprint, route, state, created_ms, lease_until_ms, expires_ms, ttl_ms,
+                             tombstone_ms, head, body)
+        SELECT sha256(int4send(n)), int4send(n), sha256('request'), 'payments',
+               CASE n % {1} WHEN 0 THEN 'in_flight' ELSE 'completed' END::record_state,
+               n, n, now_ms() + n, 1000, 0, sha256('head'), convert_to(repeat('x', 200), 'UTF8')
+        FROM generate_series(1, {0}) n;
+        INSERT INTO chunks SELECT id, owner, 0, body FROM records;
+        INSERT INTO requests (id, created_ms, due_ms, acknowledged, dead_letter, entity, sequence, head, body)
+        SELECT id, created_ms, expires_ms, true, (created_ms + 1) % {1} = 0, id, '', head, body FROM records;
+        INSERT INTO entity_locks (entity, holder, sequence, expires_ms) SELECT id, id, '', expires_ms FROM records;
+        INSERT INTO invalidations (id, deleted_ms, reason) SELECT id, created_ms, '' FROM records;
+    )",
+                                count, open_interval));
+}
+
+TEST_CASE("every statement uses its intended indexes, whatever the tables held when they were analyzed") {
+    Planner planner;
+    const auto [count, open_interval, is_analyzed] = GENERATE(table<int, int, bool>({
+        {0, 1, false},
+        {0, 1, true},
+        {3, 2, true},
+        {100, 1'000'000, true},
+        {20'000, 100, false},
+        {20'000, 100, true},
+        {20'000, 1'000'000, true},  // The partial indexes for open records and dead letters are empty.
+        {20'000, 1, true},          // All records are open, and the index of due requests is empty.
+    }));
+    fill(planner, count, open_interval);
+    if (is_analyzed) planner.execute("VACUUM ANALYZE records, chunks, requests, entity_locks, invalidations");
+    for (const auto& file : store::sql_files()) {
+        if (file.path.starts_with("session/") || file.path.starts_with("setup/")) continue;
+        INFO(fmt::format("{} with {} rows, open interval {}, analyzed: {}", file.path, count, open_interval,
+                         is_analyzed));
+        if (!expectations.contains(file.statement)) FAIL("add the statement to the table of expectations");
+        const auto plan = planner.generic_plan(file.statement);
+        INFO(plan);
+        CHECK(plan_error(plan, expectations.at(file.statement).scans) == "");
     }
-    return text;
 }
 
-constexpr int records_per_partition = 50'000;
-
-/// Fills a partition with records and responses, and adds a chunk and an invalidation for each record.
-void fill(const std::string& schema, int partition) {
-    const auto suffix = std::to_string(partition);
-    const auto key = "sha256(('" + suffix + "/' || n)::bytea)";
-    const auto owner = "substr(sha256(('owner" + suffix + "/' || n)::bytea), 1, 16)";
-    const auto series = " FROM generate_series(1, " + std::to_string(records_per_partition) + ") n";
-    PostgresServer::shared().query(
-        "SET search_path TO " + schema + "; INSERT INTO records_" + suffix +
-        " SELECT now(), now(), now() + interval '1 day', now() + interval '1 day', now() + n * interval '1 second',"
-        " now(), 200, 1, 0, CASE WHEN n % 100 = 0 THEN 0 ELSE 2 END, " +
-        key + ", " + owner + ", sha256('request'), 'payments', ''" + series + "; INSERT INTO responses_" + suffix +
-        " (owner, id, head, body) SELECT " + owner + ", " + key +
-        ", sha256('head'), convert_to(repeat('x', 200), 'UTF8')" + series + "; INSERT INTO chunks SELECT " + key +
-        ", " + owner + ", 0, sha256('piece'), now() + n * interval '1 second'" + series +
-        "; INSERT INTO withdrawn SELECT " + key + ", now() - n * interval '1 second', ''" + series);
-}
-
-void check_plans(const std::string& schema, const store::StatementCache& cache) {
-    Planner planner(PostgresServer::shared().url());
-    // Each rotation starts a partition that has no planner statistics, so the plans must also be good before ANALYZE. A
-    // schema that does not rotate is exempt, because it lacks statistics only just after it is created.
-    if (cache.latest()->partitions.rotates()) CHECK(plan_errors(planner, cache) == "");
-    PostgresServer::shared().query("ANALYZE");
-    CHECK(plan_errors(planner, cache) == "");
-
-    // Drop an index to confirm that the check detects a sequential scan.
-    PostgresServer::shared().query("ALTER TABLE " + schema + ".records_0 DROP CONSTRAINT records_0_pkey");
-    const auto statements = data_path_statements(cache, 1);
-    const auto lookup = std::find_if(statements.begin(), statements.end(),
-                                     [](const DataPathStatement& statement) { return statement.name == "lookup"; });
-    CHECK(plan_error(planner.generic_plan(lookup->query), lookup->access) == "Seq Scan");
-}
-
-TEST_CASE("no statement uses a full table scan with three active partitions") {
-    const auto sut = make_store(Kind::postgres);
-    for (int partition = 0; partition < 3; ++partition) {
-        fill(sut->schema(), partition);
-        if (partition < 2)
-            PostgresServer::shared().query("SELECT " + sut->schema() + ".turn_generation(" +
-                                           std::to_string(partition + 1) + ", now())");
-    }
-    store::StatementCache cache(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
-    cache.update(store::PartitionSet{3, 2, {1, 0}, 8});
-    check_plans(sut->schema(), cache);
-}
-
-TEST_CASE("no statement uses a full table scan with a single partition") {
-    const auto sut = make_store(Kind::distributed);
-    fill(sut->schema(), 0);
-    store::StatementCache cache(store::SchemaOptions{sut->schema(), "clock_timestamp()"});
-    cache.update(store::PartitionSet{1, 0, {}, 1});
-    check_plans(sut->schema(), cache);
+TEST_CASE("the plan check detects a missing index") {
+    Planner planner;
+    planner.execute("DROP INDEX records_by_expiry");
+    CHECK(plan_error(planner.generic_plan(Sql::find_expired_records), {"records_by_expiry"}) != "");
+    planner.execute("ALTER TABLE records DROP CONSTRAINT records_pkey");
+    CHECK(plan_error(planner.generic_plan(Sql::lookup), {}).starts_with("unexpected scan"));
 }
 
 }  // namespace

@@ -4,10 +4,9 @@
 #include <future>
 #include <thread>
 
-#include "store/migrations.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
-#include "support/store/postgres_server.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::postgres_schema_pgtest {
@@ -28,19 +27,6 @@ std::unique_ptr<store::Database> open(const std::string& schema) {
 std::string new_schema() {
     static int counter = 0;
     return "schema_" + std::to_string(++counter);
-}
-
-/// Creates a schema with all migrations except the latest.
-void create_previous_schema(const std::string& schema) {
-    std::string sql = "CREATE SCHEMA " + schema + "; SET search_path TO " + schema +
-                      "; CREATE TABLE schema_migrations (version integer PRIMARY KEY, name text NOT NULL);";
-    const auto migrations = store::postgres_migrations();
-    for (const auto& migration : migrations.first(migrations.size() - 1)) {
-        sql.append(migration.sql)
-            .append("INSERT INTO schema_migrations VALUES (" + std::to_string(migration.version) + ", '");
-        sql.append(migration.name).append("');");
-    }
-    PostgresServer::shared().query(sql);
 }
 
 TEST_CASE("migrate needs no DDL privileges if the schema is up to date") {
@@ -143,37 +129,37 @@ TEST_CASE("a missing schema produces an actionable error, and claims succeed aft
     CHECK(outcome.error().kind == StoreError::Kind::unreachable);
     CHECK(outcome.error().certainty == StoreError::Certainty::not_applied);
     CHECK(outcome.error().detail.find("oncegate migrate") != std::string::npos);
-    CHECK_FALSE(run(client.io, client.store->probe()).has_value());
+    CHECK_FALSE(client.probe().has_value());
     REQUIRE(database->migrate().has_value());
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
 TEST_CASE("a migration that waits for a backup does not block claims", "[R70]") {
-    const auto& server = PostgresServer::shared();
-    const auto schema = new_schema();
-    create_previous_schema(schema);
-    const store::PgConn backup(PQconnectdb(server.url().c_str()));
+    const TemporarySchema schema;
+    schema.create_version(5);
+    const store::PgConn backup(PQconnectdb(store_url().c_str()));
     const auto execute = [&](const std::string& sql) {
         return PQresultStatus(store::PgResult(PQexec(backup.get(), sql.c_str())).get());
     };
-    REQUIRE(execute("BEGIN; SELECT count(*) FROM " + schema + ".records") == PGRES_TUPLES_OK);
+    REQUIRE(execute("BEGIN; SELECT count(*) FROM " + schema.name() + ".records") == PGRES_TUPLES_OK);
 
-    auto migration = std::async(std::launch::async, [&] { return test::error_message(open(schema)->migrate()); });
-    const auto lock_waiters_sql = "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
+    auto migration = std::async(std::launch::async, [&] { return test::error_message(schema.open()->migrate()); });
+    const auto lock_waiters_sql =
+        "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation IN ('generations'::regclass, "
+        "'records_0'::regclass)";
     const auto deadline = std::chrono::steady_clock::now() + 20s;
     for (int observed = 0; observed < 3 && std::chrono::steady_clock::now() < deadline;) {
-        if (server.query(lock_waiters_sql) == "0") continue;
+        if (schema.query(lock_waiters_sql) == "0") continue;
         ++observed;
         // This INSERT needs the same table lock as a claim, so it queues behind the waiting migration. Without the
         // migration's lock timeout, the INSERT would be blocked until the backup ended.
-        server.query("SET statement_timeout = '5s'; INSERT INTO " + schema + ".records_0 SELECT * FROM " + schema +
-                     ".records_0 WHERE false");
+        schema.query("SET statement_timeout = '5s'; INSERT INTO records_0 SELECT * FROM records_0 WHERE false");
     }
     CHECK(std::chrono::steady_clock::now() < deadline);
 
     CHECK(execute("COMMIT") == PGRES_COMMAND_OK);
     CHECK(migration.get().empty());
-    CHECK(open(schema)->check().has_value());
+    CHECK(schema.open()->check().has_value());
 }
 
 TEST_CASE("check and migrate time out if the database does not respond", "[R70]") {

@@ -1,11 +1,11 @@
-// Tests the SQL functions that an upstream calls when it shares the database (schema/003_requests). The recorded
-// response and the upstream's own changes must commit atomically.
+// Tests the SQL functions that an upstream calls when it shares the database. The recorded response and the
+// upstream's own changes must commit atomically.
 #include <string>
 
 #include "core/record/attempt_token.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
-#include "support/store/postgres_server.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::postgres_upstream_sql_pgtest {
@@ -21,10 +21,7 @@ constexpr const char* attempt_rejected = "OG001";
 /// An ordinary database session of an upstream.
 class UpstreamSession {
  public:
-    explicit UpstreamSession(const std::string& user = "postgres") {
-        auto url = PostgresServer::shared().url();
-        url.replace(url.find("postgres@"), 8, user);
-        handle_.reset(PQconnectdb(url.c_str()));
+    explicit UpstreamSession(const std::string& url = store_url()) : handle_(PQconnectdb(url.c_str())) {
         REQUIRE(PQstatus(handle_.get()) == CONNECTION_OK);
         PQsetNoticeProcessor(
             handle_.get(), [](void*, const char*) {}, nullptr);
@@ -69,10 +66,6 @@ struct SharedDatabase {
     }
     std::string pay() const { return "INSERT INTO " + schema + ".business VALUES ('once')"; }
     std::string payments() { return upstream.value("SELECT count(*) FROM " + schema + ".business"); }
-    std::string rotate() {
-        return upstream.value("SELECT " + schema + ".turn_generation((SELECT max(number) FROM " + schema +
-                              ".generations), clock_timestamp())");
-    }
     /// Marks the previous attempt as unknown, takes over its record and returns the new claim.
     store::Claim take_over(const store::Claim& previous) {
         REQUIRE(write_status(client.mark_unknown(make_token(previous), "connection closed")) == WriteResult::applied);
@@ -105,7 +98,7 @@ TEST_CASE("the response is recorded when the upstream's transaction commits", "[
     CHECK(fields[1] == http::FieldView{"Set-Cookie", "a"});
     CHECK(fields[2] == http::FieldView{"Set-Cookie", "b"});
     CHECK(fields[3].name == "Date");
-    CHECK(fixture.upstream.value("SELECT committed_owner = owner FROM " + fixture.schema + ".records") == "t");
+    CHECK(fixture.upstream.value("SELECT upstream_committed FROM " + fixture.schema + ".records") == "t");
     CHECK(fixture.upstream.value("SELECT count(*) FROM " + fixture.schema + ".pending") == "0");
 
     // The committed response takes precedence over any later write by the proxy.
@@ -114,6 +107,21 @@ TEST_CASE("the response is recorded when the upstream's transaction commits", "[
     CHECK(write_status(fixture.client.mark_unknown(make_token(claim), "connection closed")) == WriteResult::committed);
     CHECK(write_status(fixture.client.release(make_token(claim))) == WriteResult::committed);
     CHECK(require_record(fixture.client.lookup(claim.id)).response->body == "paid");
+}
+
+TEST_CASE("the upstream's commit deletes the stored request, and a late one restarts the TTL", "[R104][R107]") {
+    SharedDatabase fixture;
+    auto claim = with_request(make_claim(make_id(1)));
+    claim.ttl = 1h;
+    require_claimed(fixture.client.claim(claim));
+    fixture.sut->advance(40min);
+    REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
+    CHECK(fixture.upstream.value("SELECT count(*) FROM " + fixture.schema + ".requests") == "0");
+    fixture.sut->advance(59min);
+    CHECK(reap_all(fixture.client) == 0);
+    CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
+    fixture.sut->advance(1min);
+    CHECK(reap_all(fixture.client) == 1);
 }
 
 TEST_CASE("rolling back the upstream's transaction leaves the record in flight") {
@@ -165,7 +173,7 @@ TEST_CASE("a second upstream transaction with the same attempt token is rejected
     CHECK(fixture.payments() == "1");
 }
 
-TEST_CASE("an open upstream transaction does not block renewals, claims or partition rotation") {
+TEST_CASE("an open upstream transaction does not block renewals, claims or cleanup") {
     SharedDatabase fixture;
     auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -175,17 +183,13 @@ TEST_CASE("an open upstream transaction does not block renewals, claims or parti
     // The transaction stays open during these calls, so any call that waited for it would never finish.
     CHECK(write_status(fixture.client.renew(make_token(claim), 60s)) == WriteResult::applied);
     require_claimed(fixture.client.claim(make_claim(make_id(2))));
-    UpstreamSession other;
-    CHECK(other.value("SELECT " + fixture.schema + ".turn_generation(1, clock_timestamp())") == "t");
-    CHECK(write_status(fixture.client.renew(make_token(claim), 60s)) == WriteResult::applied);
+    CHECK(reap_all(fixture.client) == 0);
 
     REQUIRE(fixture.upstream.run("COMMIT").empty());
     CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
-    CHECK(other.value("SELECT string_agg(slot::text, ',') FROM " + fixture.schema + ".records WHERE id = '\\x" +
-                      base::to_hex(claim.id) + "'") == "1");
 }
 
-TEST_CASE("a partition rotation causes a retryable serialization failure at higher isolation levels") {
+TEST_CASE("a concurrent lease renewal causes a retryable serialization failure at higher isolation levels") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -193,8 +197,7 @@ TEST_CASE("a partition rotation causes a retryable serialization failure at high
     REQUIRE(fixture.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
     REQUIRE(fixture.upstream.run(fixture.pay()).empty());
     REQUIRE(fixture.upstream.run(fixture.complete(attempt_token(claim))).empty());
-    UpstreamSession other;
-    REQUIRE(other.value("SELECT " + fixture.schema + ".turn_generation(1, clock_timestamp())") == "t");
+    REQUIRE(write_status(fixture.client.renew(make_token(claim), 60s)) == WriteResult::applied);
     CHECK(fixture.upstream.run("COMMIT") == "40001");
 
     REQUIRE(fixture.upstream.run("BEGIN ISOLATION LEVEL " + level).empty());
@@ -211,26 +214,25 @@ TEST_CASE("the upstream's role can access records only through the functions and
     const auto other = make_claim(make_id(2));
     require_claimed(fixture.client.claim(claim));
     require_claimed(fixture.client.claim(other));
-    const auto role = "app_" + fixture.schema;
-    REQUIRE(
-        fixture.upstream.run("CREATE ROLE " + role + " LOGIN; GRANT USAGE ON SCHEMA " + fixture.schema + " TO " + role)
-            .empty());
+    const TemporaryRole app_role;
+    const auto& role = app_role.name();
+    REQUIRE(fixture.upstream.run("GRANT USAGE ON SCHEMA " + fixture.schema + " TO " + role).empty());
 
-    UpstreamSession app(role);
+    UpstreamSession app(app_role.url());
     CHECK(app.run(fixture.complete(attempt_token(claim))) == "42501");  // EXECUTE is not granted yet
     for (const char* function : {"complete(text, integer, jsonb, bytea)", "checkpoint(text, text, jsonb)",
                                  "recovery_point(text)", "derived_key(text, text)"})
         REQUIRE(fixture.upstream.run("GRANT EXECUTE ON FUNCTION " + fixture.schema + "." + function + " TO " + role)
                     .empty());
 
-    for (const char* table : {"records", "records_0", "responses_0", "chunks", "requests", "checkpoints", "pending",
-                              "generations", "withdrawn"}) {
+    for (const char* table : {"records", "record_status", "chunks", "requests", "live_requests", "entity_locks",
+                              "invalidations", "maintenance_leader", "log_secret", "pending"}) {
         CAPTURE(table);
         CHECK(app.run("SELECT * FROM " + fixture.schema + "." + table) == "42501");
         CHECK(app.run("TRUNCATE " + fixture.schema + "." + table) != "");
     }
     // The caller's temporary tables must not shadow the tables that the functions use.
-    REQUIRE(app.run("CREATE TEMP TABLE records (id bytea, owner bytea, attempt int, state int, created_at timestamptz);"
+    REQUIRE(app.run("CREATE TEMP TABLE records (id bytea, owner bytea, attempt int, state text, created_ms bigint);"
                     "CREATE TEMP TABLE pending (id bytea, owner bytea, attempt int, head bytea, body bytea)")
                 .empty());
     REQUIRE(app.run(fixture.complete(attempt_token(claim))).empty());
@@ -247,7 +249,6 @@ TEST_CASE("the upstream's role can access records only through the functions and
     for (const auto* bad : {"", "x", "'' OR true"})
         CHECK(app.run("SELECT " + fixture.schema + ".derived_key($$" + bad + "$$, 'x')") == attempt_rejected);
     CHECK(app.run(fixture.complete(good)).empty());
-    fixture.upstream.run("DROP OWNED BY " + role + "; DROP ROLE " + role);
 }
 
 TEST_CASE("a large body committed by the upstream is stored in chunks") {

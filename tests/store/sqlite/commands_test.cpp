@@ -135,6 +135,24 @@ TEST_CASE("stored requests count towards the byte limit of an expiry cleanup ste
     CHECK(reaped_count(client.reap(100)) == 1);
 }
 
+TEST_CASE("an expired record is kept during the grace period, so that the reuse of its key is detected", "[R107]") {
+    const auto sut = make_store(GENERATE(Kind::memory, Kind::sqlite));
+    Client client(sut->database());
+    for (std::uint32_t number = 0; number < 2; ++number) {
+        auto claim = make_claim(make_id(number));
+        claim.ttl = 1h;
+        require_claimed(client.claim(claim));
+        CHECK(write_status(client.complete(make_completion(make_token(claim), "x"))) == store::WriteResult::applied);
+    }
+    sut->advance(65min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 0);
+    CHECK(is_absent(client.lookup(make_id(0))));
+    CHECK(require_claimed(client.claim(make_claim(make_id(0)))).after_expiry);
+    sut->advance(6min);
+    CHECK(reaped_count(client.reap(100, 10min)) == 1);
+    CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
+}
+
 TEST_CASE("large stored requests that are due for delivery are returned over several dequeue calls") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());

@@ -70,9 +70,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
     process_.reset(new proxy::ProcessContext{*metrics_, *access_log_, *log_, log_ids_, "oncegate-test"});
 
     const auto executor = io_.get_executor();
-    std::vector<std::unique_ptr<store::Backend>> backends;
-    backends.push_back(store_.connect(executor));
-    auto store = store::make_batched_store(executor, std::move(backends), store::BatcherLimits(), *metrics_);
+    auto store = store::make_batched_store(executor, store_, store::BatcherLimits(), *metrics_);
     const auto& cache_config = snapshot_->config().store.cache;
     if (cache_config.bytes > 0) {
         cache_ = std::make_unique<store::ResponseCache>(

@@ -31,27 +31,12 @@ class MemoryBackend final : public store::Backend {
         co_return database_.apply(batch);
     }
 
-    Task<store::StoreResult<void>> probe() override {
-        co_await wait_while_paused();
-        const std::lock_guard lock(database_.mutex_);
-        if (database_.outage_) co_return *database_.outage_;
-        co_return store::StoreResult<void>();
-    }
-
-    Task<store::StoreResult<store::Reaped>> reap(std::size_t limit) override {
-        co_await wait_while_paused();
-        co_return database_.reap(limit);
-    }
-
-    Task<store::StoreResult<store::Invalidations>> invalidations() override {
-        co_await wait_while_paused();
-        co_return database_.invalidations();
-    }
-
     Task<store::StoreResult<store::CommandResult>> run(store::Command command) override {
         co_await wait_while_paused();
         co_return database_.execute(command);
     }
+
+    bool is_distributed() const override { return database_.distributed_; }
 
  private:
     Task<void> wait_while_paused() {
@@ -126,6 +111,11 @@ void MemoryDatabase::resume() {
     }
 }
 
+std::size_t MemoryDatabase::blocked_calls() const {
+    const std::lock_guard lock(mutex_);
+    return waiters_.size();
+}
+
 std::size_t MemoryDatabase::call_count(std::string_view operation) const {
     const std::lock_guard lock(mutex_);
     const auto found = call_counts_.find(operation);
@@ -166,7 +156,7 @@ std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
 
 store::StoreResult<store::CommandResult> MemoryDatabase::execute(const store::Command& command) {
     const std::lock_guard lock(mutex_);
-    return apply_or_fail<store::StoreResult<store::CommandResult>>(command_name(command), [&] {
+    return apply_or_fail<store::StoreResult<store::CommandResult>>(store::command_name(command), [&] {
         return std::visit([this](const auto& alternative) { return run(alternative); }, command);
     });
 }
@@ -309,10 +299,11 @@ OperationResult MemoryDatabase::run(const store::Delete& operation) {
     return WriteResult::applied;
 }
 
-store::StoreResult<store::Invalidations> MemoryDatabase::invalidations() {
-    const std::lock_guard lock(mutex_);
-    ++call_counts_["invalidations"];
-    if (outage_) return *outage_;
+store::CommandResult MemoryDatabase::run(const store::Probe&) { return store::Probe::Output(); }
+
+store::CommandResult MemoryDatabase::run(const store::CountRecords&) { return store::CountRecords::Output(); }
+
+store::CommandResult MemoryDatabase::run(const store::PollInvalidations&) {
     store::Invalidations result;
     result.now_ms = now_ms_;
     result.schema_version = schema_version_;
@@ -324,9 +315,8 @@ store::StoreResult<store::Invalidations> MemoryDatabase::invalidations() {
     return result;
 }
 
-store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
-    const std::lock_guard lock(mutex_);
-    if (outage_) return *outage_;
+store::CommandResult MemoryDatabase::run(const store::Reap& command) {
+    const auto limit = command.limit;
     std::erase_if(invalidations_, [&](const auto& invalidation) {
         return invalidation.second <= now_ms_ - store::invalidation_window.count();
     });
@@ -335,7 +325,7 @@ store::StoreResult<store::Reaped> MemoryDatabase::reap(std::size_t limit) {
     std::size_t bytes = 0;
     for (auto next = rows_.begin(); next != rows_.end();) {
         const auto current = next++;
-        const auto removal = store::decide_removal(current->second.record, now_ms_);
+        const auto removal = store::decide_removal(current->second.record, now_ms_ - command.grace.count());
         if (removal == store::Removal::keep) continue;
         auto chunk = chunks_.lower_bound({current->first, {}, 0});
         for (; chunk != chunks_.end() && chunk->first.id == current->first && chunks < store::reap_chunks_max; ++chunks)

@@ -2,6 +2,7 @@
 // An in-memory store for tests. It uses the production state transitions and adds a manual clock and error injection.
 // Backends on different threads may share one database.
 
+#include <atomic>
 #include <cstdint>
 #include <list>
 #include <map>
@@ -17,9 +18,6 @@
 #include "store/transitions.hpp"
 
 namespace oncegate::test {
-
-/// Returns the name that identifies a command in fail_next() and call_count(), such as "dequeue_due".
-std::string_view command_name(const store::Command& command);
 
 class MemoryDatabase final : public store::Database {
  public:
@@ -40,8 +38,11 @@ class MemoryDatabase final : public store::Database {
     std::int64_t now_ms() const;
     void advance(store::milliseconds duration);
 
-    /// Sets the schema version that invalidations() reports.
+    /// Sets the schema version that PollInvalidations reports.
     void set_schema_version(std::int64_t version);
+
+    /// Makes all backends report that the database is distributed.
+    void set_distributed() { distributed_ = true; }
 
     /// Makes the next `times` operations or commands named `operation`, such as "claim", fail with `error`. An empty
     /// name matches all of them.
@@ -54,6 +55,8 @@ class MemoryDatabase final : public store::Database {
     /// Blocks new backend calls until resume() is called.
     void pause();
     void resume();
+    /// Returns the number of backend calls that are waiting for resume().
+    std::size_t blocked_calls() const;
 
     /// Returns the number of calls to the named operation or command, including failed calls.
     std::size_t call_count(std::string_view operation) const;
@@ -108,8 +111,6 @@ class MemoryDatabase final : public store::Database {
     /// Returns the error injected for `name` if there is one, and otherwise the result of `apply`.
     template <class Output, class Apply>
     Output apply_or_fail(std::string_view name, Apply apply);
-    store::StoreResult<store::Reaped> reap(std::size_t limit);
-    store::StoreResult<store::Invalidations> invalidations();
     store::Record read(const store::RecordId& id, const Row& row, core::State state) const;
     Row* find(const store::RecordId& id);
     /// Returns the row if it has a stored request and has not expired, or null.
@@ -141,6 +142,10 @@ class MemoryDatabase final : public store::Database {
     store::CommandResult run(const store::PutCheckpoint& command);
     store::CommandResult run(const store::GetCheckpoint& command);
     store::CommandResult run(const store::ListRecords& command);
+    store::CommandResult run(const store::Reap& command);
+    store::CommandResult run(const store::CountRecords& command);
+    store::CommandResult run(const store::PollInvalidations& command);
+    store::CommandResult run(const store::Probe& command);
 
     mutable std::mutex mutex_;
     std::int64_t now_ms_ = 1'700'000'000'000;
@@ -153,6 +158,7 @@ class MemoryDatabase final : public store::Database {
     std::optional<store::StoreError> outage_;
     std::map<std::string, std::size_t, std::less<>> call_counts_;
     std::size_t batches_ = 0;
+    std::atomic<bool> distributed_ = false;
     bool paused_ = false;
     std::vector<std::shared_ptr<Waiter>> waiters_;
 };

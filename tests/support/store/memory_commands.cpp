@@ -13,20 +13,6 @@ using store::WriteResult;
 
 namespace {
 
-struct CommandNameVisitor {
-    std::string_view operator()(const store::DequeueDue&) const { return "dequeue_due"; }
-    std::string_view operator()(const store::FindScanBound&) const { return "find_scan_bound"; }
-    std::string_view operator()(const store::Reschedule&) const { return "reschedule"; }
-    std::string_view operator()(const store::DropRequest&) const { return "drop_request"; }
-    std::string_view operator()(const store::FindRequest&) const { return "find_request"; }
-    std::string_view operator()(const store::ListDeadLetters&) const { return "list_dead_letters"; }
-    std::string_view operator()(const store::LockEntity&) const { return "lock_entity"; }
-    std::string_view operator()(const store::AdvanceSequence&) const { return "advance_sequence"; }
-    std::string_view operator()(const store::PutCheckpoint&) const { return "put_checkpoint"; }
-    std::string_view operator()(const store::GetCheckpoint&) const { return "get_checkpoint"; }
-    std::string_view operator()(const store::ListRecords&) const { return "list_records"; }
-};
-
 /// Returns a copy without the body, because listings omit response bodies.
 std::shared_ptr<const core::StoredResponse> without_body(const core::StoredResponse& response) {
     auto head = std::make_shared<core::StoredResponse>(response);
@@ -35,8 +21,6 @@ std::shared_ptr<const core::StoredResponse> without_body(const core::StoredRespo
 }
 
 }  // namespace
-
-std::string_view command_name(const store::Command& command) { return std::visit(CommandNameVisitor{}, command); }
 
 MemoryDatabase::Row* MemoryDatabase::find_with_request(const store::RecordId& id) {
     auto* row = find(id);

@@ -2,68 +2,61 @@
 
 #include <stdexcept>
 
+#include "store/postgres/client/binary.hpp"
+#include "store/postgres/rows.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::test {
 
-store::PgReply rows(int columns, const std::vector<PgRow>& values) {
-    store::PgReply reply;
-    reply.rows.reset(PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK));
+store::PgResult pg_result(const std::vector<PgValues>& rows) {
+    store::PgResult result(PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK));
+    if (rows.empty()) return result;
     std::string name = "column";
-    std::vector<PGresAttDesc> attributes(static_cast<std::size_t>(columns));
-    for (auto& attribute : attributes) {
-        attribute = {};
-        attribute.name = name.data();
-        attribute.format = 1;
-    }
-    bool ok = PQsetResultAttrs(reply.rows.get(), columns, attributes.data()) == 1;
-    for (std::size_t row = 0; row < values.size(); ++row)
-        for (std::size_t column = 0; column < values[row].size(); ++column) {
-            auto value = values[row][column];
-            ok = ok && PQsetvalue(reply.rows.get(), static_cast<int>(row), static_cast<int>(column), value.data(),
+    PGresAttDesc attribute{};
+    attribute.name = name.data();
+    attribute.format = 1;
+    std::vector attributes(rows.front().size(), attribute);
+    bool ok = PQsetResultAttrs(result.get(), static_cast<int>(attributes.size()), attributes.data()) == 1;
+    for (std::size_t row = 0; row < rows.size(); ++row)
+        for (std::size_t column = 0; column < rows[row].size(); ++column) {
+            auto value = rows[row][column];
+            ok = ok && PQsetvalue(result.get(), static_cast<int>(row), static_cast<int>(column), value.data(),
                                   static_cast<int>(value.size())) == 1;
         }
     if (!ok) throw std::runtime_error("cannot build the PGresult");
-    return reply;
+    return result;
 }
 
-std::string int4(std::int32_t value) { return store::pg_int8(value).substr(4); }
-std::string int2(std::int16_t value) { return store::pg_int8(value).substr(6); }
-
-std::string timestamptz(std::int64_t ms) {
-    constexpr std::int64_t year_2000_ms = 946'684'800'000;
-    return store::pg_int8((ms - year_2000_ms) * 1000);
+std::string int8(std::int64_t value) {
+    std::string bytes;
+    store::append_pg_int8(bytes, value);
+    return bytes;
 }
 
-PgRow record_row(std::int64_t number, std::int64_t now_ms, store::PartitionId partition, const store::RecordId& id,
-                 const store::StoredRecord& stored) {
-    PgRow row = {store::pg_int8(number),
-                 timestamptz(now_ms),
-                 int2(static_cast<std::int16_t>(partition)),
-                 {id.begin(), id.end()},
-                 stored.route,
-                 int2(static_cast<std::int16_t>(stored.state)),
-                 int4(static_cast<std::int32_t>(stored.attempt)),
-                 {stored.owner.begin(), stored.owner.end()},
-                 stored.fingerprint,
-                 timestamptz(stored.created_ms),
-                 timestamptz(stored.lease_until_ms),
-                 timestamptz(stored.expires_ms),
-                 timestamptz(stored.tombstone_until_ms),
-                 timestamptz(stored.completed_ms.value_or(stored.created_ms)),
-                 stored.reason,
-                 std::string(1, stored.upstream_committed ? '\1' : '\0'),
-                 std::string(stored.trace.trace()),
-                 std::string(1, stored.awaits_delivery ? '\1' : '\0'),
-                 int4(0),
-                 store::pg_int8(0)};
-    if (stored.state == core::State::completed) {
-        core::StoredResponse response;
-        response.status = 200;
-        row.push_back(store::encode_head(response));
-        row.emplace_back();
-    }
-    return row;
+PgValues record_row(std::int64_t now_ms, const store::RecordId& id, const store::StoredRecord& stored) {
+    core::StoredResponse response;
+    response.status = 200;
+    return {{id.begin(), id.end()},
+            int8(now_ms),
+            stored.route,
+            std::string(store::pg_state_name(stored.state)),
+            int8(stored.attempt),
+            {stored.owner.begin(), stored.owner.end()},
+            stored.fingerprint,
+            int8(stored.created_ms),
+            int8(stored.lease_until_ms),
+            int8(store::expiry(stored)),
+            int8(stored.expires_ms - stored.created_ms),
+            int8(stored.tombstone_until_ms - stored.expires_ms),
+            int8(stored.completed_ms.value_or(0)),
+            stored.reason,
+            int8(stored.upstream_committed ? 1 : 0),
+            std::string(stored.trace.trace()),
+            int8(stored.awaits_delivery ? 1 : 0),
+            int8(0),
+            int8(0),
+            stored.state == core::State::completed ? store::encode_head(response) : "",
+            ""};
 }
 
 }  // namespace oncegate::test

@@ -30,8 +30,14 @@ namespace {
 
 namespace fs = std::filesystem;
 
-/// Returns the bin directory of the newest installed PostgreSQL. Debian does not add it to PATH.
+std::string selected_bin_dir() {
+    const char* directory = std::getenv("ONCEGATE_TEST_POSTGRES_BIN");
+    return directory == nullptr ? "" : directory;
+}
+
+/// Returns the directory of the server programs. Debian does not add it to PATH.
 fs::path postgres_bin_dir() {
+    if (!selected_bin_dir().empty()) return selected_bin_dir();
     std::vector<fs::path> versions;
     std::error_code ignored;
     for (const auto& entry : fs::directory_iterator("/usr/lib/postgresql", ignored))
@@ -167,7 +173,8 @@ void PostgresServer::make_cluster() const {
             throw std::runtime_error(command.front() + ": " + read_all(folder_ / "log"));
     };
     const char* template_dir = std::getenv("ONCEGATE_EMPTY_CLUSTER");
-    if (template_dir != nullptr && fs::exists(template_dir))
+    // The template belongs to the default version of PostgreSQL.
+    if (template_dir != nullptr && fs::exists(template_dir) && selected_bin_dir().empty())
         return run({"/bin/cp", "-a", template_dir, folder_ / "data"});
     run({postgres_bin_dir() / "initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-D",
          folder_ / "data"});
@@ -237,8 +244,8 @@ void PostgresServer::resume() {
     paused_.clear();
 }
 
-std::string PostgresServer::query(const std::string& sql) const {
-    const std::unique_ptr<PGconn, decltype(&PQfinish)> connection(PQconnectdb(url().c_str()), PQfinish);
+std::string run_sql(const std::string& url, const std::string& sql) {
+    const std::unique_ptr<PGconn, decltype(&PQfinish)> connection(PQconnectdb(url.c_str()), PQfinish);
     PQsetNoticeReceiver(
         connection.get(), [](void*, const PGresult*) {}, nullptr);
     const std::unique_ptr<PGresult, decltype(&PQclear)> result(PQexec(connection.get(), sql.c_str()), PQclear);

@@ -10,6 +10,11 @@
 
 namespace oncegate::test {
 
+/// Runs SQL on a new connection and returns the first value of the last statement, or an empty string if there are no
+/// rows. Throws std::runtime_error on failure.
+std::string run_sql(const std::string& url, const std::string& sql);
+
+/// Uses the programs in the directory ONCEGATE_TEST_POSTGRES_BIN, or else the newest installed version.
 class PostgresServer {
  public:
     /// Creates a cluster and starts the server. `settings` are lines for postgresql.conf. Throws on failure.
@@ -34,9 +39,8 @@ class PostgresServer {
     /// Returns postgresql://postgres@127.0.0.1:PORT/postgres.
     std::string url() const;
 
-    /// Runs SQL as the superuser and returns the first value, or an empty string if there are no rows. Throws on
-    /// failure.
-    std::string query(const std::string& sql) const;
+    /// Calls run_sql() as the superuser.
+    std::string query(const std::string& sql) const { return run_sql(url(), sql); }
 
  private:
     /// Copies the template cluster that tests/run.sh created, or runs initdb if there is none.

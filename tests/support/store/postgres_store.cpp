@@ -1,87 +1,113 @@
 #include "support/store/postgres_store.hpp"
 
-#include <atomic>
-#include <fstream>
-#include <optional>
+#include <fmt/format.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <random>
 #include <stdexcept>
 
+#include "store/migrations.hpp"
 #include "store/postgres/database.hpp"
-#include "support/store/postgres_server.hpp"
-#include "support/store/rotation_thread.hpp"
 
 namespace oncegate::test {
 namespace {
 
-/// Returns deploy/distributed/tables.sql with the schema name replaced.
-std::string distributed_tables(const std::string& schema) {
-    std::ifstream file(ONCEGATE_SOURCE_DIR "/deploy/distributed/tables.sql");
-    std::string sql(std::istreambuf_iterator<char>(file), {});
-    for (const std::string_view name : {"SCHEMA IF NOT EXISTS oncegate", "search_path TO oncegate"}) {
-        const auto position = sql.find(name);
-        if (position == std::string::npos)
-            throw std::runtime_error("cannot find the schema name in deploy/distributed/tables.sql");
-        sql.replace(position + name.size() - 8, 8, schema);
+/// Returns the part of the schema's definition of now_ms() that follows the name, without the final semicolon.
+std::string_view clock_definition() {
+    constexpr std::string_view start = "CREATE FUNCTION now_ms";
+    for (const auto& migration : store::postgres_migrations()) {
+        const auto position = migration.sql.find(start);
+        if (position == std::string_view::npos) continue;
+        const auto rest = migration.sql.substr(position + start.size());
+        return rest.substr(0, rest.find(';'));
     }
-    return sql;
+    throw std::runtime_error("no migration defines now_ms()");
 }
 
-/// A PostgreSQL test store whose clock is the server time plus an offset. The offset is stored in a table, so that
-/// advance() affects all connections immediately.
+std::string unique_name() {
+    std::random_device random;
+    return fmt::format("oncegate_test_{:08x}{:08x}", random(), random());
+}
+
+/// Runs SQL in a destructor, which must not throw.
+void clean_up(const std::string& sql) {
+    try {
+        store_query(sql);
+    } catch (const std::runtime_error& error) {
+        fmt::print(stderr, "{} failed: {}\n", sql, error.what());
+    }
+}
+
 class PostgresStoreUnderTest final : public StoreUnderTest {
  public:
-    explicit PostgresStoreUnderTest(PostgresLayout layout) : schema_(new_schema()) {
-        auto& server = PostgresServer::shared();
-        database_ = open();
-        if (layout == PostgresLayout::single_partition) server.query(distributed_tables(schema_));
+    PostgresStoreUnderTest() : database_(schema_.open()) {
         if (const auto error = test::error_message(database_->migrate()); !error.empty())
             throw std::runtime_error(error);
-        server.query("CREATE TABLE " + schema_ + ".test_clock AS SELECT interval '0' AS shift");
-        if (layout == PostgresLayout::rotating_partitions) rotation_.emplace(url(), schema_, clock_sql());
-    }
-    ~PostgresStoreUnderTest() override {
-        rotation_.reset();
-        PostgresServer::shared().query("DROP SCHEMA " + schema_ + " CASCADE");
     }
 
     store::Database& database() override { return *database_; }
-    std::unique_ptr<store::Database> open() override {
-        store::PostgresOptions options;
-        options.url = url();
-        options.schema = schema_;
-        options.timeout = store::milliseconds(20'000);
-        options.clock_sql = clock_sql();
-        return store::open_postgres_database(options);
-    }
+    std::unique_ptr<store::Database> open() override { return schema_.open(); }
+    /// Adds an offset to now_ms(). Replacing the function invalidates the cached plans of all connections, and Citus
+    /// propagates it to the workers.
     void advance(store::milliseconds duration) override {
-        PostgresServer::shared().query("UPDATE " + schema_ + ".test_clock SET shift = shift + interval '" +
-                                       std::to_string(duration.count()) + " milliseconds'");
+        offset_ += duration;
+        store_query(
+            fmt::format("CREATE OR REPLACE FUNCTION {}.now_ms{} + {}", schema(), clock_definition(), offset_.count()));
     }
-    std::unique_lock<std::mutex> pause_rotation() override {
-        return rotation_ ? rotation_->pause() : std::unique_lock<std::mutex>();
-    }
-    std::string url() const override { return PostgresServer::shared().url(); }
-    std::string schema() const override { return schema_; }
-    std::size_t chunks() override {
-        return std::stoul(PostgresServer::shared().query("SELECT count(*) FROM " + schema_ + ".chunks"));
-    }
+    std::string url() const override { return store_url(); }
+    std::string schema() const override { return schema_.name(); }
+    std::size_t chunks() override { return std::stoul(schema_.query("SELECT count(*) FROM chunks")); }
 
  private:
-    std::string clock_sql() const { return "clock_timestamp() + (SELECT shift FROM " + schema_ + ".test_clock)"; }
-
-    static std::string new_schema() {
-        static std::atomic<int> counter = 0;
-        return "test_" + std::to_string(++counter);
-    }
-
-    std::string schema_;
+    TemporarySchema schema_;
     std::unique_ptr<store::Database> database_;
-    std::optional<RotationThread> rotation_;
+    store::milliseconds offset_{0};
 };
 
 }  // namespace
 
-std::unique_ptr<StoreUnderTest> make_postgres_store(PostgresLayout layout) {
-    return std::make_unique<PostgresStoreUnderTest>(layout);
+std::string store_url() {
+    const char* external = std::getenv("ONCEGATE_TEST_STORE_URL");
+    return external != nullptr && *external != '\0' ? external : PostgresServer::shared().url();
 }
+
+std::string store_url_with(const std::string& setting, const std::string& value) {
+    const auto url = store_url();
+    return fmt::format("{}{}options=-c{}%3D{}", url, url.find('?') == std::string::npos ? '?' : '&', setting, value);
+}
+
+std::string store_query(const std::string& sql) { return run_sql(store_url(), sql); }
+
+bool store_is_distributed() { return !store_query("SELECT 1 FROM pg_extension WHERE extname = 'citus'").empty(); }
+
+TemporarySchema::TemporarySchema() : name_(unique_name()) {}
+
+TemporarySchema::~TemporarySchema() { clean_up("DROP SCHEMA IF EXISTS " + name_ + " CASCADE"); }
+
+void TemporarySchema::create_version(int version) const {
+    store_query("CREATE SCHEMA " + name_);
+    std::string sql =
+        "CREATE TABLE schema_migrations (version integer NOT NULL PRIMARY KEY, name text NOT NULL,"
+        " applied_at timestamptz NOT NULL DEFAULT now());";
+    for (const auto& [number, name, script] : store::postgres_migrations().first(static_cast<std::size_t>(version)))
+        sql += fmt::format("{}INSERT INTO schema_migrations VALUES ({}, '{}');", script, number, name);
+    query(sql);
+}
+
+std::string TemporarySchema::query(const std::string& sql) const {
+    return store_query("SET search_path TO " + name_ + "; " + sql);
+}
+
+std::unique_ptr<store::Database> TemporarySchema::open(const std::string& url) const {
+    return store::open_postgres_database({url, name_, store::milliseconds(20'000)});
+}
+
+// The role needs LOGIN because a Citus coordinator connects to its workers as the current role.
+TemporaryRole::TemporaryRole() : name_(unique_name()) { store_query("CREATE ROLE " + name_ + " LOGIN"); }
+
+TemporaryRole::~TemporaryRole() { clean_up(fmt::format("DROP OWNED BY {0}; DROP ROLE {0}", name_)); }
+
+std::unique_ptr<StoreUnderTest> make_postgres_store() { return std::make_unique<PostgresStoreUnderTest>(); }
 
 }  // namespace oncegate::test

@@ -76,9 +76,7 @@ std::unique_ptr<StoreUnderTest> make_store(Kind kind) {
     switch (kind) {
         case Kind::memory: return std::make_unique<MemoryStoreUnderTest>();
         case Kind::sqlite: return std::make_unique<SqliteStoreUnderTest>();
-        case Kind::postgres: return make_postgres_store(PostgresLayout::partitions);
-        case Kind::rotating: return make_postgres_store(PostgresLayout::rotating_partitions);
-        case Kind::distributed: return make_postgres_store(PostgresLayout::single_partition);
+        case Kind::postgres: return make_postgres_store();
     }
     throw std::logic_error("unknown store kind");
 }
@@ -90,10 +88,7 @@ store::BatcherLimits Client::relaxed_limits() {
 }
 
 Client::Client(store::Database& database, store::BatcherLimits limits) {
-    std::vector<std::unique_ptr<store::Backend>> backends;
-    for (std::size_t index = 0; index < database.connections_per_thread(); ++index)
-        backends.push_back(database.connect(io.get_executor()));
-    store = store::make_batched_store(io.get_executor(), std::move(backends), limits, observer);
+    store = store::make_batched_store(io.get_executor(), database, limits, observer);
 }
 
 Client::~Client() { store.reset(); }

@@ -3,8 +3,8 @@
 
 #include <array>
 #include <boost/asio/io_context.hpp>
+#include <map>
 #include <memory>
-#include <mutex>
 #include <stdexcept>
 #include <string>
 
@@ -22,9 +22,6 @@ class StoreUnderTest {
     virtual std::unique_ptr<store::Database> open() = 0;
     /// Advances the store's clock.
     virtual void advance(store::milliseconds duration) = 0;
-    /// Suspends background partition rotation, if the store has any, while the caller holds the lock. Rotation deletes
-    /// expired records, so a test that needs an expired record to remain must suspend it.
-    [[nodiscard]] virtual std::unique_lock<std::mutex> pause_rotation() { return {}; }
     /// Returns the URL for open_database(), or an empty string if the store cannot be opened by URL.
     virtual std::string url() const = 0;
     virtual std::string schema() const { return "oncegate"; }
@@ -32,26 +29,16 @@ class StoreUnderTest {
     virtual std::size_t chunks() = 0;
 };
 
-enum class Kind {
-    memory,
-    sqlite,
-    postgres,
-    rotating,     ///< PostgreSQL with partitions that are continuously rotated and truncated
-    distributed,  ///< PostgreSQL with the single partition of deploy/distributed
-};
+enum class Kind { memory, sqlite, postgres };
 
-inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres, Kind::rotating, Kind::distributed};
-
-/// The stores that delete expired records individually. The others truncate whole partitions, which
-/// tests/store/postgres/partitions_pgtest.cpp covers.
-inline const auto row_deleting_stores = {Kind::memory, Kind::sqlite, Kind::distributed};
+inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres};
 
 std::unique_ptr<StoreUnderTest> make_store(Kind kind);
 
 class CountingObserver final : public store::StoreObserver {
  public:
-    void operation_done(std::string_view, std::chrono::nanoseconds) override {}
-    void operation_waited(std::chrono::nanoseconds) override {}
+    void operation_done(std::string_view operation, std::chrono::nanoseconds) override { ++done[operation]; }
+    void operation_waited(std::chrono::nanoseconds) override { ++started; }
     void batch_done(std::size_t operations, const store::BackendWork& batch_work) override {
         largest_batch = std::max(largest_batch, operations);
         work.statements += batch_work.statements;
@@ -59,6 +46,8 @@ class CountingObserver final : public store::StoreObserver {
     }
     void on_error(const store::StoreError&) override { ++errors; }
 
+    std::map<std::string_view, std::size_t> done;  ///< by operation or command name
+    std::size_t started = 0;
     std::size_t largest_batch = 0;
     store::BackendWork work;
     std::size_t errors = 0;
@@ -101,8 +90,13 @@ class Client {
     store::StoreResult<store::WriteResult> delete_record(const store::RecordId& id) {
         return run(io, store->delete_record(store::Delete{id, "deleted by the operator"}));
     }
-    store::StoreResult<store::Invalidations> invalidations() { return run(io, store->invalidations()); }
-    store::StoreResult<store::Reaped> reap(std::size_t limit) { return run(io, store->reap(limit)); }
+    store::StoreResult<store::Invalidations> invalidations() {
+        return run(io, store->execute(store::PollInvalidations{}));
+    }
+    store::StoreResult<store::Reaped> reap(std::size_t limit, store::milliseconds grace = {}) {
+        return run(io, store->execute(store::Reap{limit, grace}));
+    }
+    store::StoreResult<std::monostate> probe() { return run(io, store->execute(store::Probe{})); }
     /// Runs a command and returns its output. Throws on a store error.
     template <class CommandType>
     typename CommandType::Output execute(CommandType command) {

@@ -1,13 +1,15 @@
 """Base class for system tests. It stops the proxies and upstreams after each test and prints their logs on failure."""
 
+import json
 import shutil
 import sys
 import tempfile
 import unittest
 
 from .client import REPLAY_HEADER
-from .postgres import shared_postgres
-from .proxy import Oncegate
+from .external_postgres import EXTERNAL_URL, new_external_schema
+from .postgres import psql, shared_postgres
+from .proxy import Oncegate, run_command
 from .upstream import BlackholeListener, RecordingUpstream
 from .waiting import wait_until
 
@@ -36,6 +38,10 @@ class SystemCase(unittest.TestCase):
                 for proxy in self._proxies:
                     print(f"--- {self.id()}: {proxy.name} stderr\n{proxy.stderr_text()[-6000:]}", file=sys.stderr)
             shutil.rmtree(self.directory, ignore_errors=True)
+
+    def setUp(self):
+        if EXTERNAL_URL and not isinstance(self, OnPostgres):
+            self.skipTest("ONCEGATE_TEST_STORE_URL is set, but this test uses SQLite or its own PostgreSQL server")
 
     def tearDown(self):
         for upstream in self._upstreams:  # Stop these first, because a pending response would delay the drain.
@@ -66,6 +72,11 @@ class SystemCase(unittest.TestCase):
         """Returns the URL of the current store. OnPostgres overrides this method."""
         return f"sqlite:{self.directory}/records{self._stores}.db"
 
+    def store_config(self):
+        """Returns the `store` section of the configuration for the current store."""
+        # The timeout must not expire on a busy machine. Tests that wait for it set a shorter one.
+        return {"url": self.store_url(), "timeout": "10s"}
+
     def use_new_store(self):
         self._stores += 1
 
@@ -74,9 +85,7 @@ class SystemCase(unittest.TestCase):
         all other requests. `policy` and `sections` override the defaults as described in merge_config()."""
         idempotency = {"key": {"syntax": "any"}, "scope": ["route"], "lease": "60s", "ttl": "1h"}
         server = {"threads": 2, "timeouts": {"drain": "2s"}}
-        # The timeout must not expire on a busy machine. Tests that wait for it set a shorter one.
-        store = {"url": self.store_url(), "timeout": "10s"}
-        base = {"server": server, "store": store,
+        base = {"server": server, "store": self.store_config(),
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
                 "routes": [
                     {"name": "pay", "match": {"methods": ["POST", "PATCH"], "path": "/pay/**"}, "upstream": "app",
@@ -146,19 +155,50 @@ def merge_config(base, overrides):
 
 
 class OnPostgres:
-    """Mixin that gives each test a new database on a shared PostgreSQL server."""
+    """Mixin that gives each test a new database on a shared PostgreSQL server or, if ONCEGATE_TEST_STORE_URL is set, a
+    new schema in that database. `schema` is the name of the current store's schema."""
 
     def setUp(self):
         super().setUp()
-        self.postgres = shared_postgres()
-        self.addCleanup(self.postgres.resume)
+        if not EXTERNAL_URL:
+            self._postgres = shared_postgres()
+            self.addCleanup(self._postgres.resume)
         self.use_new_store()
+
+    def require_own_server(self):
+        """Skips the test if the database is external."""
+        if EXTERNAL_URL:
+            self.skipTest("ONCEGATE_TEST_STORE_URL is set, but this test must control the PostgreSQL server")
+
+    @property
+    def postgres(self):
+        """The shared server. A test that uses it is skipped if the database is external."""
+        self.require_own_server()
+        return self._postgres
 
     def store_url(self):
         return self._url
 
+    def store_config(self):
+        return {**super().store_config(), **({"schema": self.schema} if EXTERNAL_URL else {})}
+
     def use_new_store(self):
-        self._url = self.postgres.new_database()
+        if EXTERNAL_URL:
+            self._url, self.schema = EXTERNAL_URL, new_external_schema(self.addCleanup)
+        else:
+            self._url, self.schema = self.postgres.new_database(), "oncegate"
+
+    def migrate(self):
+        """Runs `oncegate migrate` on the current store."""
+        path = f"{self.directory}/migrate.yaml"
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump({**self.config(self.upstream()), "server": {"listeners": [{"bind": "127.0.0.1:1"}]}}, file)
+        result = run_command("migrate", "-c", path, seconds=120)
+        self.assertEqual(result.returncode, 0, result)
+
+    def sql(self, *commands):
+        """Runs `commands` with the current store's schema as the search path, and returns the unaligned output."""
+        return psql(self._url, f"SET search_path = {self.schema}", *commands)
 
 
 def on_both_stores(case):

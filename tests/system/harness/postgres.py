@@ -18,12 +18,27 @@ from .waiting import parent_death_signal, wait_until
 # Killing the server does not discard the page cache, and no test simulates a power failure, so fsync is unnecessary.
 NO_FSYNC = ["fsync=off"]
 
+CHOSEN_BIN = os.environ.get("ONCEGATE_TEST_POSTGRES_BIN")
 
-def _bin_directory():
+
+def bin_directory():
+    """Returns the directory of the PostgreSQL programs: ONCEGATE_TEST_POSTGRES_BIN, or the newest Debian package's."""
+    if CHOSEN_BIN:
+        return os.path.abspath(CHOSEN_BIN)
     found = sorted(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda path: int(path.split("/")[-2]))
     if not found:
         raise AssertionError("PostgreSQL is not installed: no /usr/lib/postgresql/*/bin")
     return found[-1]
+
+
+def psql(url, *commands):
+    """Runs `commands` in one session and returns the unaligned output. Raises AssertionError if a command fails."""
+    result = subprocess.run([f"{bin_directory()}/psql", "-d", url, "-XAtq", "-v", "ON_ERROR_STOP=1",
+                             "-v", "VERBOSITY=verbose", *(f"--command={command}" for command in commands)],
+                            check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    if result.returncode != 0:
+        raise AssertionError(f"psql failed to run {commands}: {result.stderr}")
+    return result.stdout.strip()
 
 
 def as_server_user():
@@ -34,12 +49,26 @@ def as_server_user():
     return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
 
 
+def child_processes(parent):
+    """Returns the PIDs of the children of the process `parent`."""
+    found = []
+    for path in glob.glob("/proc/[0-9]*/stat"):
+        try:
+            with open(path, encoding="ascii", errors="replace") as stat:
+                fields = stat.read().rpartition(")")[2].split()
+        except OSError:
+            continue
+        if int(fields[1]) == parent:
+            found.append(int(path.split("/")[2]))
+    return found
+
+
 class Postgres:
     """A PostgreSQL server. `settings` lists name=value strings for `postgres -c`. `standby_of` makes it a streaming
     replica of a running server. `disk_size` puts the data directory on a SmallDisk of that size."""
 
     def __init__(self, settings=(), standby_of=None, disk_size=None):
-        self._bin = _bin_directory()
+        self._bin = bin_directory()
         self._directory = tempfile.mkdtemp(prefix="oncegate-pg-")
         self.disk = SmallDisk(self._directory, disk_size) if disk_size else None
         self._data = os.path.join(self._directory, "data")
@@ -51,7 +80,8 @@ class Postgres:
         self.port = free_port()
         if self._identity:
             os.chown(self._directory, self._identity["user"], self._identity["group"])
-        template = None if disk_size else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
+        # Debian's initdb created the template, so another version cannot use it.
+        template = None if disk_size or CHOSEN_BIN else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
         if standby_of is None and template and os.path.exists(template):
             subprocess.run(["cp", "-a", template, self._data], check=True, **self._identity)
         elif standby_of is None:
@@ -157,7 +187,7 @@ class Postgres:
         """Suspends all server processes. Connections stay open, but queries hang."""
         # Wait for the postmaster to stop before listing its children, because it may be forking a new one.
         self._stop_process(self._process.pid)
-        children = self._children()
+        children = child_processes(self._process.pid)
         for pid in children:
             self._stop_process(pid)
         self._paused = [self._process.pid, *children]
@@ -184,19 +214,6 @@ class Postgres:
                 pass
         self._paused = []
 
-    def _children(self):
-        """Returns the PIDs of the postmaster's children."""
-        found = []
-        for path in glob.glob("/proc/[0-9]*/stat"):
-            try:
-                with open(path, encoding="ascii", errors="replace") as stat:
-                    fields = stat.read().rpartition(")")[2].split()
-            except OSError:
-                continue
-            if int(fields[1]) == self._process.pid:
-                found.append(int(path.split("/")[2]))
-        return found
-
     def new_database(self, owner="postgres"):
         """Creates an empty database and returns its URL."""
         name = f"oncegate_{next(self._databases)}"
@@ -211,10 +228,7 @@ class Postgres:
 
     def sql(self, database, text, port=None):
         """Runs a statement with psql and returns the unaligned output. Pass `port` to connect through a pooler."""
-        result = subprocess.run([f"{self._bin}/psql", "-h", "127.0.0.1", "-p", str(port or self.port), "-U", "postgres",
-                                 "-d", database, "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", text], check=True,
-                                capture_output=True, text=True)
-        return result.stdout.strip()
+        return psql(f"postgresql://postgres@127.0.0.1:{port or self.port}/{database}", text)
 
     def remove(self):
         self.crash()

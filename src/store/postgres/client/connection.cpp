@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <memory>
@@ -17,10 +18,7 @@ namespace {
 
 using std::chrono::steady_clock;
 
-/// Limits that apply behind a connection pooler. A statement is prepared again after the given number of uses or age,
-/// so that its plan reflects table growth. After repeated session switches by the pooler, unnamed statements are used.
-constexpr unsigned prepared_uses_max = 100;
-constexpr std::chrono::seconds prepared_age_max{1};
+/// After a pooler has switched sessions this often, unnamed statements are cheaper than retries.
 constexpr unsigned session_switches_max = 3;
 
 PgError read_pg_error(const PgResult& result) {
@@ -30,13 +28,6 @@ PgError read_pg_error(const PgResult& result) {
     error.message = pg_message(PQresultErrorField(result.get(), PG_DIAG_MESSAGE_PRIMARY));
     if (error.message.empty()) error.message = pg_message(PQresultErrorMessage(result.get()));
     return error;
-}
-
-/// Returns the number of queries in the transaction that starts at index `begin`.
-std::size_t transaction_length(const std::vector<PgQuery>& queries, std::size_t begin) {
-    const auto next = std::find_if(queries.begin() + static_cast<std::ptrdiff_t>(begin) + 1, queries.end(),
-                                   [](const auto& query) { return !query.joins_previous; });
-    return static_cast<std::size_t>(next - queries.begin()) - begin;
 }
 
 milliseconds time_remaining(PgDeadline deadline) {
@@ -79,15 +70,13 @@ PgConn start_connection(const PgKeywords& keywords) {
 /// The warning is recognized by this name, because it has no specific SQLSTATE and its text is localized.
 constexpr std::string_view sync_rep_wait_function = "SyncRepWaitForLSN";
 
-/// Forces generic index plans, so that a plan made for a small table stays efficient after the table grows. The
-/// statement takes effect and returns a row only on a direct connection, because these settings must not leak into
-/// pooled sessions. A pooler is detected by its backend PID, which differs from the server's.
-const std::string force_index_plans_sql =
-    "SELECT set_config('plan_cache_mode', 'force_generic_plan', false), set_config('enable_seqscan', 'off', false),"
-    " set_config('enable_hashjoin', 'off', false), set_config('enable_mergejoin', 'off', false),"
-    " set_config('jit', 'off', false) WHERE pg_backend_pid() = $1";
-
 }  // namespace
+
+std::optional<StoreError> first_error(const PgReplies& replies) {
+    for (const auto& reply : replies.received)
+        if (reply.error) return to_store_error(*reply.error);
+    return replies.connection_error;
+}
 
 bool PgConnection::is_alive() {
     // Read twice, because the first read may return the server's termination message and only the second the EOF.
@@ -101,151 +90,144 @@ bool PgConnection::is_query_pending() {
            PQisBusy(handle) == 1;
 }
 
-Task<PgReplies> PgConnection::exchange(const std::vector<PgQuery>& queries, PgDeadline deadline) {
+Task<PgReplies> PgConnection::exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline) {
     PgReplies replies;
-    if (!send(queries)) {
+    if (!std::ranges::all_of(transactions, [this](const auto& transaction) { return send(transaction); })) {
         replies.connection_error = connection_error(StoreError::Kind::unreachable);
         co_return replies;
     }
-    replies.received.reserve(queries.size());
-    while (replies.received.size() < queries.size()) {
-        const auto begin = replies.received.size();
-        const auto count = transaction_length(queries, begin);
-        std::vector<PgReply> transaction_replies(count);
-        auto result =
-            co_await read_transaction(transaction_replies, std::span(commands_).subspan(begin, count), deadline);
-        const auto failed = std::find_if(transaction_replies.begin(), transaction_replies.end(),
-                                         [](const auto& reply) { return reply.error.has_value(); });
+    replies.received.reserve(transactions.size());
+    while (replies.received.size() < transactions.size()) {
+        PgReply reply;
+        auto result = co_await read_transaction(reply, deadline);
         if (!result) {
             replies.connection_error = result.error();
             // The server's last error message is more informative than "connection closed".
-            if (failed != transaction_replies.end() && replies.connection_error->kind == StoreError::Kind::unreachable)
-                replies.connection_error->detail = failed->error->message;
+            if (reply.error && result.error().kind == StoreError::Kind::unreachable)
+                replies.connection_error->detail = reply.error->message;
             co_return replies;
         }
-        for (std::size_t index = 0; index < count; ++index) {
-            if (!transaction_replies[index].rows) handle_failure(queries[begin + index], transaction_replies[index]);
-            if (failed != transaction_replies.end()) transaction_replies[index].rows.reset();
-            replies.received.push_back(std::move(transaction_replies[index]));
-        }
+        replies.received.push_back(std::move(reply));
     }
     co_return replies;
 }
 
-bool PgConnection::send(const std::vector<PgQuery>& queries) {
-    commands_.clear();
-    for (std::size_t index = 0; index < queries.size(); ++index) {
-        commands_.push_back(0);
-        if (!send_one(queries[index])) return false;
-        const bool same_transaction = index + 1 < queries.size() && queries[index + 1].joins_previous;
-        if (!same_transaction && PQpipelineSync(handle_.get()) != 1) return false;
+/// Queues a transaction. The statements between two syncs form an implicit transaction, but Citus commits each of them
+/// separately on the worker unless they follow BEGIN.
+bool PgConnection::send(const PgTransaction& transaction) {
+    const bool is_explicit = transaction.rolls_back || (is_distributed_ && transaction.queries.size() > 1);
+    bool queued = !is_explicit || send_control("BEGIN");
+    if (transaction_settings_) {
+        queued = queued && send_control(sql_text(Sql::set_isolation).c_str()) &&
+                 send_query(*transaction_settings_, Sent::Kind::control);
     }
-    return true;
+    for (const auto& query : transaction.queries) queued = queued && send_query(query, Sent::Kind::query);
+    if (is_explicit) {
+        // After an error, the server skips all commands until the next sync, and COMMIT then rolls back.
+        queued = queued && send_sync(Sent::Kind::sync) && send_control(transaction.rolls_back ? "ROLLBACK" : "COMMIT");
+    }
+    return queued && send_sync(Sent::Kind::final_sync);
 }
 
-/// Counts one libpq command for the current query, because each command produces its own results. Returns whether libpq
-/// accepted the command.
-bool PgConnection::count_command(int accepted) {
-    ++commands_.back();
-    return accepted == 1;
+bool PgConnection::send_control(const char* sql) {
+    sent_.push_back({Sent::Kind::control});
+    return PQsendQueryParams(handle_.get(), sql, 0, nullptr, nullptr, nullptr, nullptr, 1) == 1;
 }
 
-bool PgConnection::send_one(const PgQuery& query) {
-    std::vector<Oid> types;
-    std::vector<const char*> values;
-    std::vector<int> lengths;
-    for (std::size_t index = 0; index < query.values.size(); ++index) {
-        types.push_back(static_cast<Oid>(query.types[index]));
-        values.push_back(query.values[index].data());
-        lengths.push_back(static_cast<int>(query.values[index].size()));
+bool PgConnection::send_sync(Sent::Kind kind) {
+    sent_.push_back({kind});
+    return PQpipelineSync(handle_.get()) == 1;
+}
+
+bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
+    constexpr std::size_t parameters_max = 16;
+    std::array<Oid, parameters_max> types{};
+    std::array<const char*, parameters_max> values{};
+    std::array<int, parameters_max> lengths{};
+    std::array<int, parameters_max> formats{};
+    formats.fill(1);
+    for (std::size_t index = 0; index < query.parameters.size(); ++index) {
+        const auto& [type, bytes] = query.parameters[index];
+        types.at(index) = static_cast<Oid>(type);
+        values[index] = bytes ? bytes->data() : nullptr;
+        lengths[index] = bytes ? static_cast<int>(bytes->size()) : 0;
     }
-    const std::vector<int> formats(values.size(), 1);
-    const auto count = static_cast<int>(values.size());
+    const auto count = static_cast<int>(query.parameters.size());
+    auto* handle = handle_.get();
     if (session_switches_ >= session_switches_max) {
-        return count_command(PQsendQueryParams(handle_.get(), query.sql->c_str(), count, types.data(), values.data(),
-                                               lengths.data(), formats.data(), 1));
+        sent_.push_back({kind});
+        return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
+                                 lengths.data(), formats.data(), 1) == 1;
     }
-    const auto name = prepare(query);
-    return name && count_command(PQsendQueryPrepared(handle_.get(), name->c_str(), count, values.data(), lengths.data(),
-                                                     formats.data(), 1));
+    auto& name = prepared_[query.statement];
+    if (name.empty()) {
+        // The statement is prepared in the transaction that uses it, because a pooler keeps a transaction on one
+        // session. The client and backend PIDs make name collisions in a pooled session unlikely.
+        name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle), ++name_counter_);
+        sent_.push_back({Sent::Kind::prepare, query.statement});
+        if (PQsendPrepare(handle, name.c_str(), sql_text(query.statement).c_str(), count, types.data()) != 1)
+            return false;
+    }
+    sent_.push_back({kind});
+    return PQsendQueryPrepared(handle, name.c_str(), count, values.data(), lengths.data(), formats.data(), 1) == 1;
 }
 
-std::optional<std::string> PgConnection::prepare(const PgQuery& query) {
-    auto& prepared = prepared_[query.sql];
-    const auto now = steady_clock::now();
-    const bool fresh =
-        owns_session_ || (prepared.uses < prepared_uses_max && now - prepared.prepared_at < prepared_age_max);
-    if (!prepared.name.empty() && fresh) {
-        ++prepared.uses;
-        return prepared.name;
-    }
-    // Prepare the statement in the transaction that uses it, because a pooler keeps a transaction on one session.
-    if (!prepared.name.empty()) {
-        const auto deallocate = "DEALLOCATE " + prepared.name;
-        if (!count_command(
-                PQsendQueryParams(handle_.get(), deallocate.c_str(), 0, nullptr, nullptr, nullptr, nullptr, 1)))
-            return std::nullopt;
-    }
-    // The client and backend PIDs make name collisions in a pooled session unlikely.
-    prepared.name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle_.get()), ++name_counter_);
-    prepared.uses = 1;
-    prepared.prepared_at = now;
-    std::vector<Oid> types;
-    for (const auto type : query.types) types.push_back(static_cast<Oid>(type));
-    const bool queued = count_command(PQsendPrepare(handle_.get(), prepared.name.c_str(), query.sql->c_str(),
-                                                    static_cast<int>(types.size()), types.data()));
-    return queued ? std::optional<std::string>(prepared.name) : std::nullopt;
-}
-
-/// Updates the prepared statement cache after a failure. A missing (26000) or duplicate (42P05) statement means that a
-/// transaction-mode pooler has switched sessions. The batch then retries and prepares the statement again. If this
-/// happens repeatedly, the connection uses unnamed statements, which are cheaper than retries.
-void PgConnection::handle_failure(const PgQuery& query, const PgReply& reply) {
-    if (reply.error && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
-        ++session_switches_;
-        prepared_.clear();
-        return;
-    }
-    const auto prepared = prepared_.find(query.sql);
-    const bool was_not_prepared = prepared != prepared_.end() && prepared->second.uses == 1;
-    if (was_not_prepared) prepared_.erase(prepared);
-}
-
-/// Reads the results of one transaction. A null result ends each command, and a sync result ends the transaction. An
-/// error can replace a command's rows or, if the commit fails, precede the sync. A terminating server sends no sync,
-/// and reading fails instead.
-Task<StoreResult<void>> PgConnection::read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
-                                                       PgDeadline deadline) {
-    std::size_t index = 0;
-    unsigned finished_commands = 0;
+/// Reads the results of one transaction. A null result ends each command other than a sync. An error can replace a
+/// command's rows or, if the commit fails, precede the sync. A terminating server sends no sync, and reading fails.
+Task<StoreResult<void>> PgConnection::read_transaction(PgReply& reply, PgDeadline deadline) {
     bool has_result = false;
     while (true) {
-        auto ready = co_await wait_for_result(deadline);
-        if (!ready) co_return ready;
+        if (PQisBusy(handle_.get()) == 1) {
+            auto ready = co_await wait_for_result(deadline);
+            if (!ready) co_return ready;
+        }
         PgResult result(PQgetResult(handle_.get()));
+        const auto command = sent_.front();
+        const bool is_sync = command.kind == Sent::Kind::sync || command.kind == Sent::Kind::final_sync;
         if (!result) {
-            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return connection_error(StoreError::Kind::unreachable);
-            if (std::exchange(has_result, false)) ++finished_commands;
-            if (finished_commands == commands[index] && index + 1 < replies.size()) {
-                ++index;
-                finished_commands = 0;
-            }
-            continue;
+            if (std::exchange(has_result, false) && !is_sync) sent_.pop_front();
+        } else if (PQresultStatus(result.get()) == PGRES_PIPELINE_SYNC) {
+            has_result = false;
+            sent_.pop_front();
+            if (command.kind == Sent::Kind::final_sync) co_return finish_transaction(reply);
+        } else {
+            has_result = true;
+            handle_result(command, std::move(result), reply);
         }
-        has_result = true;
-        const auto status = PQresultStatus(result.get());
-        if (status == PGRES_PIPELINE_SYNC) {
-            if (!std::exchange(notices_->commit_not_replicated, false)) co_return StoreResult<void>();
-            co_return maybe_applied(StoreError::Kind::unreachable,
-                                    "the session was cancelled before the synchronous standby confirmed the commit");
-        }
-        if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
-            replies[index].rows = std::move(result);
-        } else if (status != PGRES_PIPELINE_ABORTED) {
-            replies[index].error = read_pg_error(result);
-            if (PQstatus(handle_.get()) == CONNECTION_BAD) co_return connection_error(StoreError::Kind::unreachable);
-        }
+        if (PQstatus(handle_.get()) == CONNECTION_BAD && (!has_result || reply.error))
+            co_return connection_error(StoreError::Kind::unreachable);
     }
+}
+
+void PgConnection::handle_result(const Sent& command, PgResult result, PgReply& reply) {
+    const auto status = PQresultStatus(result.get());
+    if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
+        if (command.kind == Sent::Kind::query) reply.rows.push_back(std::move(result));
+        return;
+    }
+    if (command.kind == Sent::Kind::prepare) prepared_.erase(command.statement);
+    if (status == PGRES_PIPELINE_ABORTED || reply.error) return;
+    reply.error = read_pg_error(result);
+    reply.error->maybe_committed = is_distributed_ && !proves_rollback(reply.error->sqlstate);
+    // A missing (26000) or duplicate (42P05) statement means that a pooler has switched sessions.
+    if (transaction_settings_ && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
+        ++session_switches_;
+        prepared_.clear();
+    }
+}
+
+/// Fails a transaction whose commit the server reported as successful but qualified with a warning.
+StoreResult<void> PgConnection::finish_transaction(PgReply& reply) {
+    auto notices = std::exchange(*notices_, {});
+    if (notices.commit_not_replicated) {
+        return maybe_applied(StoreError::Kind::unreachable,
+                             "the session was cancelled before the synchronous standby confirmed the commit");
+    }
+    // Citus relays a worker's warning without its source, and reports some failed commits as warnings.
+    if (is_distributed_ && !notices.warning.empty() && !reply.error)
+        reply.error = PgError{"01000", std::move(notices.warning), true};
+    if (reply.error) reply.rows.clear();
+    return {};
 }
 
 /// Waits until PQgetResult would not block. While output is pending, input must also be consumed, or the client and
@@ -279,8 +261,11 @@ PgConnection::PgConnection(const Target& target, const Executor& executor)
 
 void PgConnection::on_notice(void* notices, const PGresult* notice) {
     const char* raised_in = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
-    if (raised_in != nullptr && raised_in == sync_rep_wait_function)
-        static_cast<Notices*>(notices)->commit_not_replicated = true;
+    const char* severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
+    auto& state = *static_cast<Notices*>(notices);
+    if (raised_in != nullptr && raised_in == sync_rep_wait_function) state.commit_not_replicated = true;
+    if (severity != nullptr && severity == std::string_view("WARNING"))
+        state.warning = pg_message(PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY));
 }
 
 /// Returns all server addresses in the order in which to try them.
@@ -308,21 +293,22 @@ Task<std::vector<PgConnection::Target>> PgConnection::resolve_all(const std::vec
 }
 
 Task<StoreResult<PgConnection>> PgConnection::connect(const std::vector<PgServer>& servers, std::size_t first,
-                                                      PgDeadline deadline) {
+                                                      std::string schema, PgDeadline deadline) {
     const auto targets = co_await resolve_all(servers, first, deadline);
     auto last_error = not_applied(StoreError::Kind::unreachable, "cannot resolve the database host name");
     for (std::size_t index = 0; index < targets.size(); ++index) {
         const auto now = steady_clock::now();
         if (now >= deadline) break;
         const auto attempt_timeout = (deadline - now) / static_cast<int>(targets.size() - index);
-        auto connected = co_await connect_one(targets[index], now + attempt_timeout);
+        auto connected = co_await connect_one(targets[index], schema, now + attempt_timeout);
         if (connected) co_return connected;
         last_error = connected.error();
     }
     co_return last_error;
 }
 
-Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, PgDeadline deadline) {
+Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, const std::string& schema,
+                                                          PgDeadline deadline) {
     const Executor executor = co_await asio::this_coro::executor;
     PgConnection connection(target, executor);
     auto* handle = connection.handle_.get();
@@ -346,18 +332,28 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
                         PQenterPipelineMode(handle) == 1;
     if (!usable)
         co_return not_applied(StoreError::Kind::unreachable, "cannot enable pipeline mode on the database connection");
-    auto result = co_await connection.initialize(deadline);
+    auto result = co_await connection.initialize(schema, deadline);
     if (!result) co_return not_applied(result.error().kind, result.error().detail);
     co_return std::move(connection);
 }
 
-Task<StoreResult<void>> PgConnection::initialize(PgDeadline deadline) {
-    std::vector<PgQuery> queries;
-    queries.push_back(PgQuery{&force_index_plans_sql, {PgType::int8}, {pg_int8(PQbackendPID(handle_.get()))}});
-    auto replies = co_await exchange(queries, deadline);
-    if (replies.connection_error) co_return *replies.connection_error;
-    // Errors are ignored, because PostgreSQL-compatible databases may not support these settings.
-    owns_session_ = !replies.received.front().error && PQntuples(replies.received.front().rows.get()) == 1;
+Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDeadline deadline) {
+    std::vector<PgTransaction> transactions;
+    transactions.push_back(make_transaction(make_query(Sql::identify_server, PQbackendPID(handle_.get()))));
+    auto replies = co_await exchange(transactions, deadline);
+    if (auto error = first_error(replies)) co_return std::move(*error);
+    const auto& server = replies.received.front().rows.front();
+    const bool is_pooled = read_pg_integer(pg_bytes(server, 0, 0)) == 0;
+    const bool is_distributed = read_pg_integer(pg_bytes(server, 0, 1)) != 0;
+    auto settings = make_query(Sql::apply_settings, PgText(pg_identifier(schema)), is_pooled, is_distributed);
+    if (is_pooled) {
+        transaction_settings_ = std::move(settings);
+    } else {
+        transactions.front() = make_transaction(std::move(settings));
+        replies = co_await exchange(transactions, deadline);
+        if (auto error = first_error(replies)) co_return std::move(*error);
+    }
+    is_distributed_ = is_distributed;
     co_return StoreResult<void>();
 }
 

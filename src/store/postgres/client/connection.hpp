@@ -1,12 +1,12 @@
 #pragma once
-// An asynchronous PostgreSQL connection in libpq pipeline mode, independent of the schema. It sends several statements
-// in one round trip and returns a reply for each.
+// An asynchronous PostgreSQL connection in libpq pipeline mode, with the session settings that the store needs. It
+// sends several transactions in one round trip and returns a reply for each.
 
 #include <chrono>
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
-#include <span>
 #include <string>
 #include <vector>
 
@@ -22,41 +22,38 @@ namespace oncegate::store {
 
 using PgDeadline = std::chrono::steady_clock::time_point;
 
-/// The result of one statement: either rows or an error. If neither is set, the statement was rolled back because
-/// another statement in its transaction failed.
+/// The result of one transaction: either the rows of each of its queries, or an error.
 struct PgReply {
-    PgResult rows;
+    std::vector<PgResult> rows;
     std::optional<PgError> error;
 };
 
-/// The results of a pipeline. `received` has one reply, in order, for each statement known to have been committed or
-/// rolled back. If `connection_error` is set, the connection is unusable and the outcome of the rest is unknown.
+/// The results of a pipeline. `received` has one reply, in order, for each transaction that has ended. If
+/// `connection_error` is set, the connection is unusable and the outcome of the rest is unknown.
 struct PgReplies {
     std::vector<PgReply> received;
     std::optional<StoreError> connection_error;
 };
 
-/// A named prepared statement. Preparing matters because planning costs about as much as execution. Behind a pooler,
-/// index plans cannot be forced, so the statement is prepared again periodically to keep up with table growth.
-struct PgPrepared {
-    std::string name;
-    unsigned uses = 0;
-    std::chrono::steady_clock::time_point prepared_at;
-};
+/// Returns the error of the first transaction that failed, if any.
+std::optional<StoreError> first_error(const PgReplies& replies);
 
 class PgConnection {
  public:
     /// Connects to the first usable server, trying index `first` and then the others in order. The remaining time is
-    /// divided equally among the remaining addresses.
+    /// divided equally among the remaining addresses. Statements refer to the tables in `schema`.
     static Task<StoreResult<PgConnection>> connect(const std::vector<PgServer>& servers, std::size_t first,
-                                                   PgDeadline deadline);
+                                                   std::string schema, PgDeadline deadline);
 
     /// Returns the index of the connected server.
     std::size_t server() const { return server_; }
 
-    /// Runs the queries in one pipeline. Each query starts a transaction unless it sets `joins_previous`. A reply with
-    /// rows means that the commit is durable, including on any synchronous standbys.
-    Task<PgReplies> exchange(const std::vector<PgQuery>& queries, PgDeadline deadline);
+    /// Returns whether the server is the coordinator of a Citus cluster.
+    bool is_distributed() const { return is_distributed_; }
+
+    /// Runs the transactions in one pipeline. A reply with rows means that the commit is durable, including on any
+    /// synchronous standbys.
+    Task<PgReplies> exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline);
 
     /// Returns false if the server closed the connection while it was idle.
     bool is_alive();
@@ -66,9 +63,16 @@ class PgConnection {
     bool is_query_pending();
 
  private:
-    /// State for the libpq notice callback. It is heap-allocated so that its address survives a move.
+    /// The notices of the current transaction. The object is heap-allocated so that its address survives a move.
     struct Notices {
-        bool commit_not_replicated = false;  ///< reset at the end of each transaction
+        bool commit_not_replicated = false;
+        std::string warning;  ///< the text of the last warning
+    };
+    /// A command in the pipeline whose result has not been read.
+    struct Sent {
+        enum class Kind : std::uint8_t { control, prepare, query, sync, final_sync };
+        Kind kind = Kind::control;
+        Sql statement{};  ///< for Kind::prepare
     };
     struct Target {
         PgKeywords keywords;
@@ -80,17 +84,17 @@ class PgConnection {
     static void on_notice(void* notices, const PGresult* notice);
     static Task<std::vector<Target>> resolve_all(const std::vector<PgServer>& servers, std::size_t first,
                                                  PgDeadline deadline);
-    static Task<StoreResult<PgConnection>> connect_one(const Target& target, PgDeadline deadline);
-    /// Applies the planner settings, unless the connection goes through a pooler.
-    Task<StoreResult<void>> initialize(PgDeadline deadline);
-    bool send(const std::vector<PgQuery>& queries);
-    bool send_one(const PgQuery& query);
-    bool count_command(int accepted);
-    /// Prepares the statement if necessary and returns its name, or nullopt on failure.
-    std::optional<std::string> prepare(const PgQuery& query);
-    void handle_failure(const PgQuery& query, const PgReply& reply);
-    Task<StoreResult<void>> read_transaction(std::span<PgReply> replies, std::span<const unsigned> commands,
-                                             PgDeadline deadline);
+    static Task<StoreResult<PgConnection>> connect_one(const Target& target, const std::string& schema,
+                                                       PgDeadline deadline);
+    /// Identifies the server and applies the session settings, or saves them for each transaction behind a pooler.
+    Task<StoreResult<void>> initialize(const std::string& schema, PgDeadline deadline);
+    bool send(const PgTransaction& transaction);
+    bool send_query(const PgQuery& query, Sent::Kind kind);
+    bool send_control(const char* sql);
+    bool send_sync(Sent::Kind kind);
+    Task<StoreResult<void>> read_transaction(PgReply& reply, PgDeadline deadline);
+    void handle_result(const Sent& command, PgResult result, PgReply& reply);
+    StoreResult<void> finish_transaction(PgReply& reply);
     Task<StoreResult<void>> wait_for_result(PgDeadline deadline);
     StoreError connection_error(StoreError::Kind kind) const;
 
@@ -99,9 +103,10 @@ class PgConnection {
     // This member order closes the duplicate descriptor before libpq closes the original.
     PgConn handle_;
     PgSocket socket_;
-    std::map<const std::string*, PgPrepared> prepared_;  ///< keyed by SQL strings that outlive the connection
-    bool owns_session_ = false;                          ///< true if there is no pooler
-    std::vector<unsigned> commands_;                     ///< libpq command count for each query in progress
+    std::map<Sql, std::string> prepared_;          ///< the names of the prepared statements
+    std::optional<PgQuery> transaction_settings_;  ///< set if the connection goes through a pooler
+    bool is_distributed_ = false;
+    std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
     unsigned session_switches_ = 0;  ///< how often a pooler has switched sessions after a statement was prepared
 };

@@ -28,7 +28,14 @@ bool is_data_error(std::string_view sqlstate) {
 
 }  // namespace
 
-RecoveryAction recovery_action(std::string_view sqlstate) {
+bool proves_rollback(std::string_view sqlstate) {
+    return is_data_error(sqlstate) || is_one_of(sqlstate, conflict_states) ||
+           is_one_of(sqlstate, prepared_statement_states) || sqlstate.starts_with("42") || sqlstate == "25006";
+}
+
+RecoveryAction recovery_action(const PgError& error) {
+    const std::string_view sqlstate = error.sqlstate;
+    if (error.maybe_committed) return RecoveryAction::fail;  // The coordinator is usable; only a worker failed.
     if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states))
         return RecoveryAction::retry;
     if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
@@ -38,7 +45,7 @@ RecoveryAction recovery_action(std::string_view sqlstate) {
 
 StoreError to_store_error(const PgError& error) {
     StoreError result;
-    result.certainty = StoreError::Certainty::not_applied;
+    result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
     if (error.sqlstate == "42P01" || error.sqlstate == "3F000")

@@ -8,7 +8,7 @@
 
 namespace oncegate::store {
 
-/// How to recover from a failed statement. Its transaction has already been rolled back.
+/// How to recover from a failed statement.
 enum class RecoveryAction : std::uint8_t {
     retry,             ///< after a deadlock, a serialization failure or a missing prepared statement
     run_individually,  ///< one operation is invalid; run them separately to find it
@@ -16,14 +16,22 @@ enum class RecoveryAction : std::uint8_t {
     fail,              ///< a retry cannot help, for example with missing privileges or a full disk
 };
 
+/// The maximum number of times that a transaction is repeated for RecoveryAction::retry.
+inline constexpr unsigned transaction_retries_max = 2;
+
 struct PgError {
     std::string sqlstate;  ///< five characters, or empty for an error that libpq generated
     std::string message;
+    /// The transaction may have committed on a Citus worker, although the coordinator reports an error.
+    bool maybe_committed = false;
 };
 
-RecoveryAction recovery_action(std::string_view sqlstate);
+RecoveryAction recovery_action(const PgError& error);
 
-/// Converts `error` to a StoreError. The certainty is not_applied, because the transaction was rolled back.
+/// Returns whether the error shows that a statement was rejected or rolled back by the server that executed it.
+bool proves_rollback(std::string_view sqlstate);
+
+/// Converts `error` to a StoreError. The certainty is not_applied unless `maybe_committed` is set.
 StoreError to_store_error(const PgError& error);
 
 }  // namespace oncegate::store

@@ -35,11 +35,31 @@ TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
     };
     for (const auto& [sqlstate, action, kind] : cases) {
         CAPTURE(sqlstate);
-        CHECK(recovery_action(sqlstate) == action);
+        CHECK(recovery_action(PgError{sqlstate, "message"}) == action);
         const auto error = to_store_error(PgError{sqlstate, "message"});
         CHECK(error.kind == kind);
         CHECK(error.certainty == StoreError::Certainty::not_applied);
         CHECK(error.detail.find("message") == 0);
+    }
+}
+
+TEST_CASE("an error after a possible commit is neither retried nor reported as not applied", "[R57]") {
+    for (const char* sqlstate : {"08006", "57P01", "40P01", "57014", "01000", "XX000"}) {
+        CAPTURE(sqlstate);
+        const PgError error{sqlstate, "message", true};
+        CHECK(recovery_action(error) == RecoveryAction::fail);
+        CHECK(to_store_error(error).certainty == StoreError::Certainty::uncertain);
+    }
+}
+
+TEST_CASE("only the rejection of a statement proves that a Citus worker did not commit", "[R57]") {
+    for (const char* sqlstate : {"22021", "23514", "25006", "26000", "40001", "40P01", "42501", "42P01", "54000"}) {
+        CAPTURE(sqlstate);
+        CHECK(proves_rollback(sqlstate));
+    }
+    for (const char* sqlstate : {"08006", "08007", "40003", "57014", "57P01", "XX000", ""}) {
+        CAPTURE(sqlstate);
+        CHECK_FALSE(proves_rollback(sqlstate));
     }
 }
 

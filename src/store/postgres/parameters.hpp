@@ -1,0 +1,15 @@
+#pragma once
+// Binds claims and completions to their statements. One operation uses the single-row statement, which is cheaper and
+// which Citus can route to a shard. Several use the batch statement and must be sorted by ID.
+
+#include <vector>
+
+#include "store/operation.hpp"
+#include "store/postgres/client/query.hpp"
+
+namespace oncegate::store {
+
+PgQuery claim_query(const std::vector<const Claim*>& claims);
+PgQuery complete_query(const std::vector<const Complete*>& completions);
+
+}  // namespace oncegate::store

@@ -1,0 +1,6 @@
+-- Counts the records on a random sample of pages, with the columns of count_open_records.sql.
+--   $1 the sampled fraction in parts per million
+SELECT effective_state, queued, count(*)
+FROM records sampled TABLESAMPLE SYSTEM ($1::real / 10000)
+JOIN record_status USING (id)
+GROUP BY 1, 2;

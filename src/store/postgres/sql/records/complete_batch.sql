@@ -1,0 +1,12 @@
+-- complete.sql for several records. Each parameter is an array, sorted by ID so that concurrent batches cannot
+-- deadlock.
+UPDATE records r
+SET state = c.state::record_state, reason = c.reason, upstream_committed = c.upstream_committed,
+    head = c.head, body = c.body, chunks = c.chunks, body_bytes = c.body_bytes,
+    completed_ms = c.now, expires_ms = expiry_when_finished(r.created_ms, c.now, r.ttl_ms)
+FROM (SELECT unnest($1) AS id, unnest($2) AS owner, unnest($3) AS attempt, unnest($4) AS state, unnest($5) AS reason,
+             unnest($6) AS upstream_committed, unnest($7) AS head, unnest($8) AS body, unnest($9) AS chunks,
+             unnest($10) AS body_bytes, (SELECT now_ms()) AS now) AS c
+-- IS TRUE prevents the planner from scanning the index of all open records instead of looking up each ID.
+WHERE r.id = c.id AND matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE
+RETURNING r.id;

@@ -1,0 +1,21 @@
+-- Applies the settings on which all other statements depend. It runs once on a direct connection, and at the start of
+-- every transaction behind a pooler, where settings must not outlive the transaction.
+--   $1 quoted schema name   $2 for this transaction only   $3 the database is a Citus cluster
+SELECT set_config('search_path', $1, $2),
+       -- A claim must survive a crash, even if the role or the database disables synchronous commits.
+       set_config('synchronous_commit',
+                  CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, $2),
+       -- At a higher level, concurrent claims of one key would fail instead of waiting for each other.
+       set_config('default_transaction_isolation', 'read committed', $2),
+       -- Statements are planned once, and a plan made for an empty table must remain efficient as the table grows.
+       -- Citus needs the parameter values to choose a shard.
+       set_config('plan_cache_mode', CASE WHEN $3 THEN 'auto' ELSE 'force_generic_plan' END, $2),
+       set_config('enable_seqscan', 'off', $2),
+       set_config('enable_bitmapscan', 'off', $2),
+       set_config('enable_hashjoin', 'off', $2),
+       set_config('enable_mergejoin', 'off', $2),
+       set_config('enable_material', 'off', $2),
+       set_config('enable_sort', 'off', $2),
+       set_config('jit', 'off', $2),
+       -- The statements that read all shards are short, so more connections to a worker would only add cost.
+       set_config('citus.max_adaptive_executor_pool_size', '1', $2);

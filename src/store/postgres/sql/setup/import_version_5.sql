@@ -1,0 +1,77 @@
+-- Copies the data and privileges of schema version 5 into the tables of version 6, and drops the old tables. Instances
+-- on version 4 encoded some state in `reason`.
+CREATE FUNCTION to_ms(value timestamptz) RETURNS bigint LANGUAGE sql IMMUTABLE
+RETURN floor(extract(epoch FROM value - timestamptz 'epoch') * 1000);
+
+DO $$
+DECLARE
+    slot smallint;
+BEGIN
+    FOR slot IN SELECT g.slot FROM generations g ORDER BY g.number LOOP
+        EXECUTE format($sql$
+            INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, completed_ms, body_bytes,
+                                 chunks, attempt, state, upstream_committed, id, owner, fingerprint, route, trace_id,
+                                 reason, head, body, checkpoint_name, checkpoint_state)
+            SELECT n.created_ms, to_ms(r.lease_until),
+                   CASE
+                       WHEN is_open(n.state) THEN expiry_while_open(to_ms(r.lease_until), n.ttl_ms)
+                       WHEN n.state = 'tombstone' THEN to_ms(r.remembered_until)
+                       ELSE expiry_when_finished(n.created_ms, to_ms(r.completed_at), n.ttl_ms)
+                   END,
+                   n.ttl_ms, to_ms(r.remembered_until) - to_ms(r.expires_at), to_ms(r.completed_at), r.body_bytes,
+                   r.chunks, r.attempt, n.state,
+                   n.state = 'completed' AND (r.committed_owner = r.owner OR r.reason = 'committed by the upstream'),
+                   r.id, r.owner, r.fingerprint, r.route, r.trace_id, r.reason, p.head, p.body, k.name, k.state
+            FROM records_%1$s r
+            CROSS JOIN LATERAL (SELECT (enum_range(NULL::record_state))[r.state + 1] AS state,
+                                       to_ms(r.created_at) AS created_ms,
+                                       to_ms(r.expires_at) - to_ms(r.created_at) AS ttl_ms) n
+            LEFT JOIN responses_%1$s p ON n.state = 'completed' AND p.owner = r.owner AND p.id = r.id
+            LEFT JOIN checkpoints k ON k.id = r.id AND k.created_at = r.created_at
+        $sql$, slot);
+    END LOOP;
+END
+$$;
+
+INSERT INTO chunks (id, owner, position, bytes)
+SELECT id, owner, c.piece, c.bytes FROM old_chunks c JOIN records USING (id, owner);
+
+INSERT INTO requests (created_ms, due_ms, tries, missing_route_count, acknowledged, dead_letter, maybe_executed, id,
+                      reason, entity, sequence, head, body)
+SELECT r.created_ms, to_ms(q.due_at), q.tries, q.missing_route_count, q.acknowledged, q.given_up,
+       q.maybe_executed OR q.reason LIKE 'perhaps executed: %', q.id, q.reason, q.entity, q.sequence, q.head, q.body
+FROM old_requests q
+JOIN records r ON r.id = q.id AND r.created_ms = to_ms(q.created_at);
+
+INSERT INTO entity_locks (expires_ms, entity, sequence, holder)
+SELECT to_ms(expires_at), entity, sequence, holder FROM turns;
+
+INSERT INTO invalidations (deleted_ms, id, reason) SELECT to_ms(at), id, reason FROM withdrawn;
+
+-- A role that could use the old record table can use all new ones, and a reader of the old view can read the records.
+DO $$
+DECLARE
+    item record;
+BEGIN
+    FOR item IN
+        SELECT a.privilege_type, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS grantee,
+               CASE c.relkind
+                   WHEN 'v' THEN 'records, record_status'
+                   ELSE 'records, chunks, requests, entity_locks, invalidations, maintenance_leader, pending,
+                         record_status, live_requests'
+               END AS tables
+        FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
+        WHERE c.oid = 'records_0'::regclass OR (c.oid = to_regclass('old_records') AND a.privilege_type = 'SELECT')
+    LOOP
+        EXECUTE format('GRANT %s ON %s TO %s', item.privilege_type, item.tables, item.grantee);
+    END LOOP;
+
+    DROP VIEW IF EXISTS old_records;
+    FOR item IN SELECT slot FROM generations LOOP
+        EXECUTE format('DROP TABLE records_%1$s, responses_%1$s', item.slot);
+    END LOOP;
+END
+$$;
+DROP TABLE generations, old_chunks, old_requests, checkpoints, turns, withdrawn;
+DROP FUNCTION to_ms;
+ANALYZE records, chunks, requests;

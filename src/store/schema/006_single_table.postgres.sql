@@ -1,0 +1,397 @@
+-- The complete PostgreSQL schema. A new database starts here. Migrations 1 to 5 run only to upgrade an older database,
+-- whose data postgres/sql/setup/import_version_5.sql then copies into these tables.
+--
+-- Times are milliseconds since the Unix epoch on the database's clock, and durations are milliseconds. Integers keep
+-- all arithmetic immutable, which Citus requires in writes.
+
+CREATE TYPE record_state AS ENUM ('in_flight', 'unknown', 'completed', 'not_replayable', 'tombstone');
+
+-- Rules. The planner inlines these functions. store/transitions.cpp states the same rules in C++.
+
+CREATE FUNCTION now_ms() RETURNS bigint LANGUAGE sql STABLE
+RETURN floor(date_part('epoch', statement_timestamp()) * 1000);
+
+-- The record can still be completed or released.
+CREATE FUNCTION is_open(state record_state) RETURNS boolean LANGUAGE sql IMMUTABLE
+RETURN state IN ('in_flight', 'unknown');
+
+-- An attempt is in progress under a valid lease.
+CREATE FUNCTION is_running(state record_state, lease_until_ms bigint, now bigint) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN state = 'in_flight' AND lease_until_ms > now;
+
+-- The fencing token identifies the record's latest attempt. Attempt 0 matches any attempt of the owner.
+CREATE FUNCTION matches_token(owner bytea, attempt integer, token_owner bytea, token_attempt bigint) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN owner = token_owner AND (token_attempt = 0 OR attempt = token_attempt);
+
+-- An open record expires one TTL after its lease ends, however long the attempt ran.
+CREATE FUNCTION expiry_while_open(lease_until_ms bigint, ttl_ms bigint) RETURNS bigint LANGUAGE sql IMMUTABLE
+RETURN lease_until_ms + ttl_ms;
+
+-- A finished record expires one TTL after its creation. The TTL restarts if less than half of it is left. The
+-- condition is a factor of 0 or 1, because Citus rejects a CASE that depends on now_ms().
+CREATE FUNCTION expiry_when_finished(created_ms bigint, completed_ms bigint, ttl_ms bigint) RETURNS bigint
+LANGUAGE sql IMMUTABLE
+RETURN created_ms + ttl_ms + (completed_ms - created_ms) * (2 * (completed_ms - created_ms) >= ttl_ms)::integer;
+
+-- An entity's sort key no longer rejects older messages once it has expired.
+CREATE FUNCTION current_sequence(sequence bytea, expires_ms bigint, now bigint) RETURNS bytea LANGUAGE sql IMMUTABLE
+RETURN CASE WHEN expires_ms > now THEN sequence ELSE '' END;
+
+-- Tables. Compression is disabled for messages, because it costs four times as much as storing them.
+
+CREATE TABLE records (
+    created_ms         bigint       NOT NULL,
+    lease_until_ms     bigint       NOT NULL,
+    expires_ms         bigint       NOT NULL,
+    ttl_ms             bigint       NOT NULL,
+    tombstone_ms       bigint       NOT NULL,
+    completed_ms       bigint,
+    body_bytes         bigint       NOT NULL DEFAULT 0,
+    chunks             integer      NOT NULL DEFAULT 0,
+    attempt            integer      NOT NULL DEFAULT 1,
+    state              record_state NOT NULL DEFAULT 'in_flight',
+    upstream_committed boolean      NOT NULL DEFAULT false,
+    id                 bytea        PRIMARY KEY,
+    owner              bytea        NOT NULL,
+    fingerprint        bytea        NOT NULL,
+    route              text         NOT NULL,
+    trace_id           text         NOT NULL DEFAULT '',
+    reason             text         NOT NULL DEFAULT '',
+    head               bytea,
+    body               bytea,
+    checkpoint_name    text,
+    checkpoint_state   jsonb
+);
+ALTER TABLE records ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
+CREATE INDEX records_by_expiry ON records (expires_ms);
+CREATE INDEX records_by_creation ON records (created_ms);
+CREATE INDEX records_open ON records (created_ms) WHERE state IN ('in_flight', 'unknown');
+COMMENT ON TABLE records IS 'one row per idempotency key; see the view record_status for the effective state';
+COMMENT ON COLUMN records.id IS '8 bytes of a hash of the scope, then 24 bytes of a hash of the scope and the key';
+COMMENT ON COLUMN records.owner IS 'secret token of the latest attempt';
+COMMENT ON COLUMN records.expires_ms IS 'when the record expires; for a tombstone, the end of the tombstone period';
+COMMENT ON COLUMN records.tombstone_ms IS 'how long the key is retained as a tombstone after the record expires';
+COMMENT ON COLUMN records.chunks IS 'number of rows in the table chunks that hold the body, or 0 if it is inline';
+
+CREATE TABLE chunks (
+    id       bytea   NOT NULL,
+    owner    bytea   NOT NULL,
+    position integer NOT NULL,
+    bytes    bytea   NOT NULL,
+    PRIMARY KEY (id, owner, position)
+);
+ALTER TABLE chunks ALTER bytes SET STORAGE EXTERNAL;
+COMMENT ON TABLE chunks IS 'parts of large response bodies, by record and by the attempt that wrote them';
+
+-- Rows are short-lived, so autovacuum runs often to keep the table small.
+CREATE TABLE requests (
+    created_ms          bigint  NOT NULL,
+    due_ms              bigint  NOT NULL,
+    tries               integer NOT NULL DEFAULT 0,
+    missing_route_count integer NOT NULL DEFAULT 0,
+    acknowledged        boolean NOT NULL,
+    dead_letter         boolean NOT NULL DEFAULT false,
+    maybe_executed      boolean NOT NULL DEFAULT false,
+    id                  bytea   PRIMARY KEY,
+    reason              text    NOT NULL DEFAULT '',
+    entity              bytea   NOT NULL,
+    sequence            bytea   NOT NULL,
+    head                bytea   NOT NULL,
+    body                bytea   NOT NULL
+) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+ALTER TABLE requests ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
+CREATE INDEX requests_by_due_time ON requests (due_ms) WHERE NOT dead_letter;
+CREATE INDEX requests_dead_letters ON requests (id) WHERE dead_letter;
+COMMENT ON TABLE requests IS 'requests that are stored for background delivery';
+COMMENT ON COLUMN requests.created_ms IS 'created_ms of the record, which distinguishes reuses of a key';
+COMMENT ON COLUMN requests.acknowledged IS 'the sender was told that the request is accepted and will not retry';
+COMMENT ON COLUMN requests.maybe_executed IS 'the upstream may have executed the last attempt of this dead letter';
+COMMENT ON COLUMN requests.missing_route_count IS 'consecutive times the request was due while its route was missing';
+
+CREATE TABLE entity_locks (
+    expires_ms bigint NOT NULL,
+    entity     bytea  PRIMARY KEY,
+    sequence   bytea  NOT NULL,
+    holder     bytea  NOT NULL
+);
+CREATE INDEX entity_locks_by_expiry ON entity_locks (expires_ms);
+COMMENT ON COLUMN entity_locks.sequence IS 'sort key of the newest message delivered for the entity';
+COMMENT ON COLUMN entity_locks.holder IS 'ID of the record that holds the lock while it is running';
+
+CREATE TABLE invalidations (
+    deleted_ms bigint NOT NULL,
+    id         bytea  PRIMARY KEY,
+    reason     text   NOT NULL
+);
+CREATE INDEX invalidations_by_time ON invalidations (deleted_ms);
+COMMENT ON TABLE invalidations IS 'recently deleted records; each instance polls this table to update its cache';
+
+CREATE TABLE maintenance_leader (
+    one      boolean PRIMARY KEY CHECK (one),
+    name     text    NOT NULL,
+    until_ms bigint  NOT NULL
+);
+INSERT INTO maintenance_leader VALUES (true, '', 0);
+COMMENT ON TABLE maintenance_leader IS 'the lease of the one instance that deletes expired data';
+
+-- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
+CREATE TABLE IF NOT EXISTS log_secret (
+    one    boolean PRIMARY KEY CHECK (one),
+    secret text    NOT NULL
+);
+INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text) ON CONFLICT DO NOTHING;
+
+-- Views.
+
+-- A record with its state at the current time. effective_state is null if the record and any tombstone have expired.
+-- A record does not expire while it awaits delivery.
+CREATE VIEW record_status AS
+SELECT r.*, q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery,
+       CASE
+           WHEN is_running(r.state, r.lease_until_ms, now_ms()) THEN 'in_flight'
+           WHEN r.expires_ms > now_ms() OR q.acknowledged THEN
+               CASE WHEN r.state = 'in_flight' THEN 'unknown' ELSE r.state END
+           WHEN r.state <> 'tombstone' AND r.expires_ms + r.tombstone_ms > now_ms() THEN 'tombstone'
+       END AS effective_state
+FROM records r
+LEFT JOIN requests q ON q.id = r.id AND q.created_ms = r.created_ms AND q.dead_letter IS FALSE AND is_open(r.state);
+
+-- The stored requests that have not expired.
+CREATE VIEW live_requests AS
+SELECT q.*, r.route, r.attempt, CASE WHEN q.dead_letter THEN r.expires_ms ELSE q.due_ms END AS next_event_ms
+FROM requests q
+JOIN records r ON r.id = q.id AND r.created_ms = q.created_ms
+WHERE (r.expires_ms > now_ms() AND r.state <> 'tombstone') OR (q.acknowledged AND NOT q.dead_letter);
+
+-- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md. They replace those of
+-- an older schema, so that existing grants remain valid.
+
+-- Holds an upstream's responses and checkpoints until its transaction commits. The record is locked only at commit, so
+-- a long transaction does not block the proxy. The table is unlogged because rows never outlive their transaction.
+CREATE UNLOGGED TABLE pending (
+    number           bigint  GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    id               bytea   NOT NULL,
+    owner            bytea   NOT NULL,
+    attempt          integer NOT NULL,
+    head             bytea,
+    body             bytea,
+    checkpoint_name  text,
+    checkpoint_state jsonb
+);
+
+CREATE FUNCTION reject_attempt() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE EXCEPTION 'the token is invalid, or its attempt was taken over, completed or released'
+        USING ERRCODE = 'OG001', HINT = 'Roll back the transaction. Another attempt may be running or have finished.';
+END
+$$;
+
+-- Parses an Idempotency-Token (core/record/attempt_token). Returns nulls if the token is malformed.
+CREATE OR REPLACE FUNCTION read_token(token text, OUT id bytea, OUT owner bytea, OUT attempt integer)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    bytes bytea;
+BEGIN
+    IF token IS NULL OR token !~ '^[A-Za-z0-9_-]{71}$' THEN
+        RETURN;
+    END IF;
+    bytes := decode(translate(token, '-_', '+/') || '=', 'base64');
+    -- Only the canonical encoding is accepted, so each attempt has exactly one valid token.
+    IF get_byte(bytes, 0) <> 1 OR translate(encode(bytes, 'base64'), '+/=', '-_') <> token THEN
+        RETURN;
+    END IF;
+    id := substr(bytes, 2, 32);
+    owner := substr(bytes, 34, 16);
+    attempt := ('x' || encode(substr(bytes, 50, 4), 'hex'))::bit(32)::integer;
+END
+$$;
+
+-- Returns the record of the attempt that a token identifies, or raises OG001 if the attempt no longer owns it. Owner
+-- tokens are compared by hash to prevent timing attacks.
+CREATE FUNCTION current_attempt(token text, OUT id bytea, OUT owner bytea, OUT attempt integer, OUT created_ms bigint,
+                                OUT checkpoint_name text, OUT checkpoint_state jsonb)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    given record;
+BEGIN
+    SELECT * INTO given FROM read_token(token);
+    IF given.id IS NOT NULL THEN
+        SELECT r.id, r.owner, r.attempt, r.created_ms, r.checkpoint_name, r.checkpoint_state
+        INTO id, owner, attempt, created_ms, checkpoint_name, checkpoint_state
+        FROM records r
+        WHERE r.id = given.id AND sha256(r.owner) = sha256(given.owner) AND r.attempt = given.attempt
+          AND is_open(r.state);
+    END IF;
+    IF id IS NULL THEN
+        PERFORM reject_attempt();
+    END IF;
+END
+$$;
+
+-- Returns the value with a four-byte length prefix, as in store/record_codec.
+CREATE OR REPLACE FUNCTION counted(value bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT int4send(length(value)) || value
+$$;
+
+-- Encodes the status and headers in the stored response format. Hop-by-hop and framing headers are omitted, because the
+-- proxy generates them for each client.
+CREATE OR REPLACE FUNCTION response_head(status integer, headers jsonb) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    line     record;
+    lines    bytea := '';
+    number   integer := 0;
+    has_date boolean := false;
+BEGIN
+    IF status IS NULL OR status NOT BETWEEN 200 AND 599 THEN
+        RAISE EXCEPTION 'status must be between 200 and 599' USING ERRCODE = '22023';
+    END IF;
+    FOR line IN
+        SELECT pair ->> 0 AS name, pair ->> 1 AS value
+        FROM jsonb_array_elements(CASE jsonb_typeof(headers) WHEN 'array' THEN headers ELSE '[]' END) AS pair
+        UNION ALL
+        SELECT key, value #>> '{}' FROM jsonb_each(CASE jsonb_typeof(headers) WHEN 'object' THEN headers ELSE '{}' END)
+    LOOP
+        IF line.name IS NULL OR line.value IS NULL OR line.name !~ '^[!#$%&''*+.^_`|~0-9A-Za-z-]+$'
+           OR line.value ~ '[\x01-\x08\x0a-\x1f\x7f]' THEN
+            RAISE EXCEPTION
+                'headers must be an object or an array of [name, value] pairs with valid HTTP names and values'
+                USING ERRCODE = '22023';
+        END IF;
+        CONTINUE WHEN lower(line.name) IN ('connection', 'keep-alive', 'proxy-connection', 'te', 'trailer',
+            'transfer-encoding', 'upgrade', 'content-length', 'proxy-authenticate', 'proxy-authentication-info',
+            'proxy-authorization', 'idempotency-outcome');
+        has_date := has_date OR lower(line.name) = 'date';
+        number := number + 1;
+        lines := lines || counted(convert_to(line.name, 'UTF8')) ||
+                 counted(convert_to(btrim(line.value, E' \t'), 'UTF8'));
+    END LOOP;
+    IF NOT has_date THEN
+        number := number + 1;
+        lines := lines || counted('Date') || counted(convert_to(
+            to_char(clock_timestamp() AT TIME ZONE 'UTC', 'Dy, DD Mon YYYY HH24:MI:SS "GMT"'), 'UTF8'));
+    END IF;
+    RETURN '\x01'::bytea || int2send(status::smallint) || counted('') || int4send(number) || lines;
+END
+$$;
+
+-- Records the response when the calling transaction commits. Retries then receive it even if the upstream or the proxy
+-- crashes. If the attempt was taken over, this call or the commit raises an error and the transaction rolls back.
+CREATE OR REPLACE FUNCTION complete(token text, status integer, headers jsonb, body bytea) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    IF status IN (204, 304) AND length(body) > 0 THEN
+        RAISE EXCEPTION 'a response with status % must not have a body', status USING ERRCODE = '22023';
+    END IF;
+    INSERT INTO pending (id, owner, attempt, head, body)
+    SELECT a.id, a.owner, a.attempt, response_head(status, coalesce(headers, '[]')), coalesce(complete.body, '')
+    FROM current_attempt(token) a;
+END
+$$;
+
+-- Saves a checkpoint when the calling transaction commits. The next attempt can resume from it.
+CREATE OR REPLACE FUNCTION checkpoint(token text, name text, state jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    IF name IS NULL OR name !~ '^[\x21-\x7e]{1,255}$' THEN
+        RAISE EXCEPTION 'checkpoint name must be 1 to 255 visible ASCII characters' USING ERRCODE = '22023';
+    END IF;
+    INSERT INTO pending (id, owner, attempt, checkpoint_name, checkpoint_state)
+    SELECT a.id, a.owner, a.attempt, name, coalesce(state, 'null') FROM current_attempt(token) a;
+END
+$$;
+
+-- Returns the latest checkpoint of any attempt for this key, or no row if there is none.
+CREATE OR REPLACE FUNCTION recovery_point(token text, OUT name text, OUT state jsonb) RETURNS SETOF record
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+BEGIN
+    RETURN QUERY SELECT a.checkpoint_name, a.checkpoint_state FROM current_attempt(token) a
+                 WHERE a.checkpoint_name IS NOT NULL;
+END
+$$;
+
+-- Returns an idempotency key for a call to another service. It is a version 8 UUID and is the same for every attempt
+-- (core/record/derived_key).
+CREATE OR REPLACE FUNCTION derived_key(token text, name text) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    digest bytea;
+BEGIN
+    SELECT sha256(convert_to('oncegate derived key 1', 'UTF8') || a.id || int8send(a.created_ms) ||
+                  convert_to(name, 'UTF8'))
+    INTO digest FROM current_attempt(token) a;
+    digest := set_byte(digest, 6, (get_byte(digest, 6) & 15) | 128);
+    digest := set_byte(digest, 8, (get_byte(digest, 8) & 63) | 128);
+    RETURN encode(substr(digest, 1, 16), 'hex')::uuid::text;
+END
+$$;
+
+-- Applies an upstream's response or checkpoint when its transaction commits. An error aborts that transaction.
+CREATE FUNCTION apply_pending() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    chunk_size   CONSTANT integer := 262144;
+    chunk_marker CONSTANT bytea := '\x006f6e63656761746520706965636520'; -- must match store/encryption/encrypted_store
+    commit_ms    CONSTANT bigint := now_ms();
+    chunk_count  integer := 0;
+    chunk_data   bytea;
+    inline_body  bytea := NEW.body;
+BEGIN
+    DELETE FROM pending p WHERE p.number = NEW.number;
+    -- This deletes nothing. It makes Citus use a two-phase commit, which Citus would omit if the upstream's own tables
+    -- are ordinary tables on the coordinator. The response could then commit without the upstream's changes.
+    DELETE FROM maintenance_leader WHERE NOT one;
+
+    PERFORM FROM records r
+    WHERE r.id = NEW.id AND matches_token(r.owner, r.attempt, NEW.owner, NEW.attempt) AND is_open(r.state)
+    FOR UPDATE;
+    IF NOT FOUND THEN
+        PERFORM reject_attempt();
+    END IF;
+
+    IF NEW.head IS NULL THEN
+        UPDATE records SET checkpoint_name = NEW.checkpoint_name, checkpoint_state = NEW.checkpoint_state
+        WHERE id = NEW.id;
+        RETURN NULL;
+    END IF;
+
+    IF length(NEW.body) > chunk_size THEN
+        inline_body := '';
+        chunk_count := (length(NEW.body) + chunk_size - 1) / chunk_size;
+        FOR chunk_index IN 0..chunk_count - 1 LOOP
+            chunk_data := substr(NEW.body, chunk_index * chunk_size + 1, chunk_size);
+            IF substr(chunk_data, 1, length(chunk_marker)) = chunk_marker THEN
+                chunk_data := chunk_marker || 'P' || chunk_data;
+            END IF;
+            INSERT INTO chunks (id, owner, position, bytes) VALUES (NEW.id, NEW.owner, chunk_index, chunk_data)
+            ON CONFLICT (id, owner, position) DO UPDATE SET bytes = excluded.bytes;
+        END LOOP;
+    END IF;
+    UPDATE records
+    SET state = 'completed', upstream_committed = true, reason = 'committed by the upstream',
+        completed_ms = commit_ms, expires_ms = expiry_when_finished(created_ms, commit_ms, ttl_ms),
+        head = NEW.head, body = inline_body, chunks = chunk_count, body_bytes = length(NEW.body)
+    WHERE id = NEW.id;
+    DELETE FROM requests WHERE id = NEW.id;
+    RETURN NULL;
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER apply_pending AFTER INSERT ON pending DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW EXECUTE FUNCTION apply_pending();
+
+-- Callers of the SECURITY DEFINER functions need no table access, only explicit grants of USAGE on the schema and
+-- EXECUTE. The fixed search path lists pg_temp last, so that a caller's temporary tables cannot shadow these tables.
+DO $$
+DECLARE
+    callable regprocedure;
+BEGIN
+    FOR callable IN
+        SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+        WHERE n.nspname = current_schema() AND p.prosecdef
+    LOOP
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', callable);
+        EXECUTE format('ALTER FUNCTION %s SET search_path TO pg_catalog, %I, pg_temp', callable, current_schema());
+    END LOOP;
+END
+$$;
