@@ -72,8 +72,7 @@ class Check(ConfigFileCase):
         self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
 
     def test_handoff_expect_causes_a_warning(self):
-        text = ("upstreams: { app: { servers: ['http://127.0.0.1:1'], handoff: expect } }\n"
-                "routes: [{ name: all, upstream: app }]\n")
+        text = VALID_CONFIG.replace("  app:\n", "  app:\n    handoff: expect\n")
         result = run_command("check", "-c", self.write(text))
         self.assertEqual(result.returncode, 0, result.stderr)
         self.assertRegex(result.stderr, "warning: upstream 'app'.*executed twice")
