@@ -153,10 +153,14 @@ std::optional<std::string> find_bypass(const Config& config, const http::RouteTa
     return check.find(head.method);
 }
 
+bool has_key_header(const http::RequestHead& head) {
+    return head.fields.contains("Idempotency-Key") || head.fields.contains("X-Idempotency-Key");
+}
+
 bool expects_deduplication(const Config& config, const http::RequestHead& head) {
     if (is_safe_method(head.method)) return false;
     const auto has_key = [&](const Route& route) { return route.policy && has_key_in_head(route.policy->key, head); };
-    return head.fields.contains("Idempotency-Key") || std::ranges::any_of(config.routes, has_key);
+    return has_key_header(head) || std::ranges::any_of(config.routes, has_key);
 }
 
 std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route, const http::RequestHead& head,

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
+#include "config/coverage.hpp"
 #include "config/units.hpp"
 #include "core/key/key.hpp"
 #include "core/record/credentials.hpp"
@@ -31,7 +32,7 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
             break;
     }
     ++request.metrics().keyless;
-    if (request.route.deduplicates(request.head().method) && request.head().fields.contains("Idempotency-Key"))
+    if (request.route.deduplicates(request.head().method) && config::has_key_header(request.head()))
         request.report_unprotected();
     return std::nullopt;
 }

@@ -189,6 +189,8 @@ class Variants(RoutesCase):
         self.assertTrue(1 <= warnings <= 1 + time.monotonic() - started, warnings)
         self.assert_metric(proxy, 1, "oncegate_unprotected_requests_total", route="r0")
         self.assert_metric(proxy, 20, "oncegate_unprotected_requests_total", route="rest")
+        send(proxy, "/other", key=None, fields=[("X-Idempotency-Key", "k")])
+        self.assert_metric(proxy, 21, "oncegate_unprotected_requests_total", route="rest")
 
 
 @on_both_stores

@@ -61,6 +61,9 @@ std::string claimed_caller(std::string_view authorization) {
     // Some clients send a token without a scheme.
     if (auto caller = token_caller(rest.empty() ? scheme : rest)) return std::move(*caller);
     if (const auto id = signer_id(rest)) return fmt::format("{}:{}", base::to_lower(scheme), *id);
+    for (const std::string_view known : {"Bearer", "Basic", "Token"}) {
+        if (base::iequals(scheme, known) && !rest.empty()) return fmt::format("{} {}", known, rest);
+    }
     return std::string(authorization);
 }
 

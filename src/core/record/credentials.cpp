@@ -24,9 +24,12 @@ constexpr const char* whole_query = "*";
 // The policy reference documents these lists. A change to them rejects the retries of earlier requests that carried an
 // affected value.
 constexpr auto credential_headers = std::to_array<std::string_view>(
-    {"*Authorization", "*Authentication", "*Auth", "*Key", "*Token", "*Secret", "*Password", "*JWT", "*Session",
-     "*Session-Id", "*-User", "*User-Id", "*-Email", "*Client-Id", "*SessionId", "*UserId", "*Username", "*Consumer-Id",
-     "*Principal-Id"});
+    {"*Authorization",  "*Authentication", "*Auth",        "*Key",          "*Token",
+     "*Secret",         "*Password",       "*JWT",         "*Session",      "*Session-Id",
+     "*-User",          "*User-Id",        "*-Email",      "*Client-Id",    "*SessionId",
+     "*UserId",         "*Username",       "*Consumer-Id", "*Principal-Id", "*Principal",
+     "*Principal-Name", "*Identity",       "*Assertion",   "*Oidc-Data",    "*Userinfo",
+     "*Client-Cert",    "*Key-Id"});
 /// Headers that match `credential_headers` but do not identify a caller and can change between retries.
 constexpr auto volatile_headers =
     std::to_array<std::string_view>({"*Idempotency-Key", "*CSRF-Token", "*CSRFToken", "*XSRF-Token", "*Captcha-Token"});
@@ -43,7 +46,8 @@ constexpr auto volatile_cookies = std::to_array<std::string_view>(
      "_dd_s",        "XSRF-TOKEN"});
 constexpr auto session_cookie_words = std::to_array<std::string_view>({"sess", "sid", "auth", "token", "jwt"});
 /// These cookies identify a caller but may hold only a name that others can guess.
-constexpr auto account_cookie_words = std::to_array<std::string_view>({"login", "user", "identity", "remember"});
+constexpr auto account_cookie_words =
+    std::to_array<std::string_view>({"login", "user", "identity", "remember", "account", "aspnet"});
 
 /// Compares a name with a pattern that may start or end with `*`. Except in cookie names, case is ignored and "_"
 /// equals "-", because many servers do not distinguish them.

@@ -38,9 +38,27 @@ std::string jwt(std::string_view claims) {
 }
 
 TEST_CASE("common authentication headers are credentials, and headers that vary between retries are not") {
-    for (const auto* name :
-         {"Authorization", "Proxy-Authorization", "Cookie", "x-api-key", "X_API_KEY", "apikey", "X-Goog-Api-Key",
-          "Ocp-Apim-Subscription-Key", "Private-Token", "X-Shopify-Access-Token", "X-Session-ID", "X-Forwarded-User"}) {
+    for (const auto* name : {"Authorization",
+                             "Proxy-Authorization",
+                             "Cookie",
+                             "x-api-key",
+                             "X_API_KEY",
+                             "apikey",
+                             "X-Goog-Api-Key",
+                             "Ocp-Apim-Subscription-Key",
+                             "Private-Token",
+                             "X-Shopify-Access-Token",
+                             "X-Session-ID",
+                             "X-Forwarded-User",
+                             "Cf-Access-Jwt-Assertion",
+                             "X-Goog-IAP-JWT-Assertion",
+                             "X-Amzn-Oidc-Data",
+                             "X-Amzn-Oidc-Identity",
+                             "X-MS-CLIENT-PRINCIPAL",
+                             "X-Forwarded-Client-Cert",
+                             "X-Userinfo",
+                             "X-Endpoint-API-UserInfo",
+                             "X-Access-Key-Id"}) {
         CAPTURE(name);
         CHECK(is_bound(name));
     }
@@ -73,6 +91,8 @@ TEST_CASE("only a session cookie in the scope exempts unrelated cookies") {
     policy.scope = {{Kind::cookie, "session", true}};
     CHECK(same(cookies("session=a; theme=1"), cookies("session=a; theme=2"), policy));
     CHECK_FALSE(same(cookies("session=a; session.sig=1"), cookies("session=a; session.sig=2"), policy));
+    for (const std::string others : {"session=a; account=", "session=a; .AspNetCore.Cookies="})
+        CHECK_FALSE(same(cookies(others + "1"), cookies(others + "2"), policy));
     CHECK_FALSE(same(cookies("s=1"), cookies("s=2"), policy));
     policy.scope = {{Kind::cookie, "tenant", false}};
     CHECK_FALSE(same(cookies("tenant=a; s=1"), cookies("tenant=a; s=2"), policy));
@@ -139,6 +159,9 @@ TEST_CASE("the caller excludes the parts of Authorization that change between re
     for (const std::string value :
          {"Bearer sk_1", "Bearer SG.a.b", "Basic YTpiYw==", "Token token=a", "jwt:https://a.b.c#d", ""})
         CHECK(claimed_caller(value) == value);
+    // The scheme is case-insensitive (RFC 9110, section 11.1).
+    CHECK(claimed_caller("bearer  sk_1") == "Bearer sk_1");
+    CHECK(claimed_caller("BASIC YTpiYw==") == "Basic YTpiYw==");
 }
 
 }  // namespace

@@ -99,9 +99,17 @@ TEST_CASE("invalid RFC 3339 timestamps have no timestamp sort key") {
     }
 }
 
-TEST_CASE("sequence values that are neither numbers nor timestamps sort bytewise") {
-    check_ascending({R"("01ARZ3NDEKTSV4RRFFQ69G5FAV")", R"("01ARZ3NDEKTSV4RRFFQ69G5FAW")", R"("10")", R"("9")",
-                     R"("v1")", R"("v10")", R"("v2")"});
+TEST_CASE("strings of digits, ULIDs and ISO 8601 dates sort from oldest to newest") {
+    check_ascending({R"("0")", R"("007")", R"("9")", R"("10")", R"("1700000000")"});
+    check_ascending({R"("01ARZ3NDEKTSV4RRFFQ69G5FAV")", R"("01ARZ3NDEKTSV4RRFFQ69G5FAW")"});
+    check_ascending({R"("2026-12-09")", R"("2026-12-09 23:00:00")", R"("2026-12-10 01:00:00")"});
+}
+
+TEST_CASE("no message counts as older if its sequence value is a string of an unknown format") {
+    CHECK(sequence(R"("v9")") == sequence(R"("v10")"));
+    CHECK(sequence(R"("Wed, 23 Dec 2026 10:00:00 GMT")") == sequence(R"("Thu, 24 Dec 2026 10:00:00 GMT")"));
+    CHECK(sequence(R"("12/31/2026")") == sequence(R"("01/01/2027")"));
+    CHECK(sequence_key("1", R"("v9")").entity != sequence_key("1", R"("2026-12-09")").entity);
 }
 
 TEST_CASE("messages whose sequence values have different types are ordered independently") {
