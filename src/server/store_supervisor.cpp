@@ -120,7 +120,9 @@ Task<void> StoreSupervisor::monitor(store::Store& store, async::BlockingThread& 
         if (schema) {
             auto probe = store.execute(store::Probe{});
             const auto probed = co_await std::move(probe);
-            if (!probed) current = Error{probed.error().detail};
+            // A full queue is not a store failure. Leaving the load balancer would overload the other instances.
+            if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
+                current = Error{probed.error().detail};
         }
         // Count before reporting the status, so that an instance exports the counts as soon as it is ready.
         if (current && Clock::now() >= next_count_at_) co_await count_records(store);

@@ -33,8 +33,8 @@ def example_configurations(path):
     """Yields each YAML example on a page, extended to a complete configuration."""
     for block in re.findall(r"^```yaml\n(.*?)^```", read_text(path), re.M | re.S):
         keys = set(yaml.safe_load(block))
-        if "scrape_configs" in keys:
-            continue  # This is a Prometheus configuration.
+        if keys & {"scrape_configs", "synchronous_mode"}:
+            continue  # This is a Prometheus or Patroni configuration.
         if keys <= ROUTE_KEYS:
             block = yaml.safe_dump({"routes": [DEFAULT_ROUTE]}) + textwrap.indent(block, "  ")
             keys = {"routes"}

@@ -32,8 +32,7 @@ function(oncegate_postgresql_18_test name)
 endfunction()
 
 if(NOT ONCEGATE_SANITIZE)
-  foreach(name exactly_once byte_exact async_delivery webhooks records attempts lifetime postgres_pgbouncer
-          postgres_settings)
+  foreach(name exactly_once byte_exact async_delivery records attempt_api lifetime postgres_pgbouncer postgres_settings)
     oncegate_postgresql_18_test(${name} system/${name}_test.py)
   endforeach()
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)

@@ -143,7 +143,8 @@ CREATE TABLE IF NOT EXISTS log_secret (
 );
 INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text) ON CONFLICT DO NOTHING;
 
--- Views.
+-- Views. LATERAL with LIMIT forces a primary key lookup for each row. With a plain join, a plan that was made while a
+-- table was nearly empty scans all of it.
 
 -- A record with its state at the current time. effective_state is null if the record and any tombstone have expired.
 -- A record does not expire while it awaits delivery.
@@ -156,13 +157,17 @@ SELECT r.*, q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_deliver
            WHEN r.state <> 'tombstone' AND r.expires_ms + r.tombstone_ms > now_ms() THEN 'tombstone'
        END AS effective_state
 FROM records r
-LEFT JOIN requests q ON q.id = r.id AND q.created_ms = r.created_ms AND q.dead_letter IS FALSE AND is_open(r.state);
+LEFT JOIN LATERAL (SELECT id, acknowledged FROM requests
+                   WHERE id = r.id AND created_ms = r.created_ms AND dead_letter IS FALSE AND is_open(r.state)
+                   LIMIT 1) q ON true;
 
 -- The stored requests that have not expired.
 CREATE VIEW live_requests AS
 SELECT q.*, r.route, r.attempt, CASE WHEN q.dead_letter THEN r.expires_ms ELSE q.due_ms END AS next_event_ms
 FROM requests q
-JOIN records r ON r.id = q.id AND r.created_ms = q.created_ms
+CROSS JOIN LATERAL (SELECT route, attempt, state, expires_ms FROM records
+                    WHERE id = q.id AND (created_ms = q.created_ms) IS TRUE
+                    LIMIT 1) r
 WHERE (r.expires_ms > now_ms() AND r.state <> 'tombstone') OR (q.acknowledged AND NOT q.dead_letter);
 
 -- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md. They replace those of

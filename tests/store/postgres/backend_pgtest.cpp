@@ -325,8 +325,9 @@ TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[
     schema.query("GRANT USAGE ON SCHEMA " + schema.name() + " TO " + reader.name());
     schema.query("GRANT SELECT ON ALL TABLES IN SCHEMA " + schema.name() + " TO " + reader.name());
     const bool is_read_only = GENERATE(true, false);
-    const auto database =
-        schema.open(is_read_only ? store_url_with("default_transaction_read_only", "on") : reader.url());
+    // By default, the store does not connect to a read-only server at all.
+    const auto read_only_url = store_url_with("default_transaction_read_only", "on") + "&target_session_attrs=any";
+    const auto database = schema.open(is_read_only ? read_only_url : reader.url());
     Client client(*database);
     REQUIRE(is_absent(client.lookup(make_id(1))));
     const auto probe = client.probe();

@@ -95,7 +95,7 @@ TEST_CASE("the SQL is unchanged since it was verified on Citus") {
     auto verified = read_snapshot();
     const auto version = verified.extract(version_key);
     const auto changes = differences(verified, current_hashes());
-    if (version && changes.empty()) return SUCCEED();
+    if (version && changes.empty()) return;
     FAIL(
         fmt::format("The SQL differs from tests/data/citus-verified.txt (Citus {}):\n{}"
                     "Set ONCEGATE_TEST_STORE_URL to a Citus cluster and run the test suites on it, as described in "

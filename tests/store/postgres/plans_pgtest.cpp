@@ -139,8 +139,9 @@ std::vector<Scan> find_scans(const std::string& plan) {
 
 /// Returns why the plan is unacceptable, or an empty string if it is acceptable.
 std::string plan_error(const std::string& plan, std::vector<std::string> expected) {
+    static const RE2 one_key(R"(\((id|entity) = |\(id >= c\.id\) AND \(id <= c\.id\))");
     for (const auto& [name, condition] : find_scans(plan)) {
-        if (name.ends_with("_pkey") && RE2::PartialMatch(condition, R"(\((id|entity) = )")) continue;
+        if (name.ends_with("_pkey") && RE2::PartialMatch(condition, one_key)) continue;
         const auto found = std::ranges::find(expected, name);
         if (found == expected.end()) return "unexpected scan: " + name;
         // records_open is a partial index, so a complete scan of it does not read the whole table.

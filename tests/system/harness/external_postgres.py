@@ -14,7 +14,9 @@ def new_external_schema(add_cleanup):
 
     Stores are isolated by schema, because CREATE DATABASE does not create a database on the workers of a cluster."""
     name = f"oncegate_test_{secrets.token_hex(6)}"
-    add_cleanup(lambda: psql(EXTERNAL_URL, f"DROP SCHEMA IF EXISTS {name} CASCADE"))
+    # On Citus, concurrent DROP SCHEMA commands can deadlock, even for different schemas.
+    add_cleanup(lambda: psql(EXTERNAL_URL, "SELECT pg_advisory_lock(hashtext('oncegate_test'))",
+                             f"DROP SCHEMA IF EXISTS {name} CASCADE"))
     return name
 
 

@@ -5,5 +5,5 @@ WHERE id = ANY ($1)
   AND (id, owner, position) IN (SELECT c.id, c.owner, c.position
                                 FROM records r
                                 JOIN chunks c ON c.id = r.id
-                                WHERE r.id = ANY ($1) AND (r.expires_ms <= $2) IS TRUE
+                                WHERE r.id = ANY ($1) AND c.id = ANY ($1) AND (r.expires_ms <= $2) IS TRUE
                                 LIMIT $3);

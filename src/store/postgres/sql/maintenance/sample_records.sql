@@ -2,5 +2,5 @@
 --   $1 the sampled fraction in parts per million
 SELECT effective_state, queued, count(*)
 FROM records sampled TABLESAMPLE SYSTEM ($1::real / 10000)
-JOIN record_status USING (id)
+CROSS JOIN LATERAL (SELECT effective_state, queued FROM record_status WHERE id = sampled.id LIMIT 1) status
 GROUP BY 1, 2;

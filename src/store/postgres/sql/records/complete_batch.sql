@@ -7,6 +7,7 @@ SET state = c.state::record_state, reason = c.reason, upstream_committed = c.ups
 FROM (SELECT unnest($1) AS id, unnest($2) AS owner, unnest($3) AS attempt, unnest($4) AS state, unnest($5) AS reason,
              unnest($6) AS upstream_committed, unnest($7) AS head, unnest($8) AS body, unnest($9) AS chunks,
              unnest($10) AS body_bytes, (SELECT now_ms()) AS now) AS c
--- IS TRUE prevents the planner from scanning the index of all open records instead of looking up each ID.
-WHERE r.id = c.id AND matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE
+-- BETWEEN and IS TRUE force a primary key lookup for each ID. Otherwise, a plan that was made while the table was
+-- nearly empty scans a whole index.
+WHERE r.id BETWEEN c.id AND c.id AND matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE
 RETURNING r.id;
