@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 #include <chrono>
+#include <functional>
 #include <limits>
 #include <map>
 #include <utility>
@@ -23,6 +24,7 @@ constexpr std::size_t scan_rows_max = 8192;
 struct ListPosition {
     std::int64_t created_ms = std::numeric_limits<std::int64_t>::max();
     RecordId id{};
+    friend auto operator<=>(const ListPosition&, const ListPosition&) = default;
 };
 
 /// Returns `prefix` followed by `filler` bytes.
@@ -50,15 +52,47 @@ ListPosition start_position(const ListRecords& command) {
     return position;
 }
 
-Task<StoreResult<PgResult>> scan_records(QueryRunner& database, const ListRecords& command,
-                                         const ListPosition& position, std::size_t rows) {
+/// Returns whether a record with the stored state `stored` can match the filter. A record becomes `unknown` or a
+/// tombstone as time passes, without a write.
+bool may_match(const ListRecords& command, core::State stored) {
+    if (command.matches_state(stored) || command.matches_state(core::State::tombstone)) return true;
+    return stored == core::State::in_flight && command.matches_state(core::State::unknown);
+}
+
+/// Returns the statements that each scan up to `rows` records after `position`.
+PgTransaction scan_queries(const ListRecords& command, const ListPosition& position, std::size_t rows) {
     if (!command.id_prefix.empty())
-        return database.query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0xFF), rows);
-    const auto is_open = [](core::State state) {
-        return state == core::State::in_flight || state == core::State::unknown;
-    };
-    const bool only_open = !command.states.empty() && std::ranges::all_of(command.states, is_open);
-    return database.query(only_open ? Sql::list_open : Sql::list_newest, position.created_ms, position.id, rows);
+        return make_transaction(make_query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0xFF), rows));
+    using core::State;
+    PgTransaction scans;
+    for (const auto state :
+         {State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone}) {
+        if (!may_match(command, state)) continue;
+        scans.queries.push_back(
+            make_query(Sql::list_newest, PgText(pg_state_name(state)), position.created_ms, position.id, rows));
+    }
+    return scans;
+}
+
+struct ScannedRow {
+    ListPosition position;
+    std::string_view route;
+    std::optional<core::State> state;
+};
+
+/// Merges the results of scan_queries() and returns the first `limit` rows. Beyond those, a result that reached its row
+/// limit could have gaps. The rows refer to `results`.
+std::vector<ScannedRow> merge_scans(const std::vector<PgResult>& results, std::size_t limit) {
+    std::vector<ScannedRow> rows;
+    for (const auto& result : results) {
+        for (auto row : pg_rows(result)) {
+            const auto id = row.id();
+            rows.push_back({{row.integer(), id}, row.bytes(), row.state()});
+        }
+    }
+    if (results.size() > 1) std::ranges::sort(rows, std::greater(), &ScannedRow::position);
+    if (rows.size() > limit) rows.resize(limit);
+    return rows;
 }
 
 bool matches_filters(const ListRecords& command, std::string_view route, std::optional<core::State> state) {
@@ -92,18 +126,20 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
     auto rows = std::clamp(command.limit + 1, scan_rows_min, scan_rows_max);
     bool has_more = true;
     do {
-        const auto scanned = co_await scan_records(database, command, position, rows);
-        if (!scanned) co_return scanned.error();
-        has_more = row_count(*scanned) == rows;
-        for (auto row : pg_rows(*scanned)) {
+        auto queries = scan_queries(command, position, rows);
+        const auto results = co_await database.execute(std::move(queries));
+        if (!results) co_return results.error();
+        const auto scanned = merge_scans(*results, rows);
+        has_more = scanned.size() == rows;
+        for (const auto& row : scanned) {
             if (ids.size() >= command.limit) {
                 has_more = true;
                 break;
             }
-            position.id = row.id();
-            position.created_ms = row.integer();
-            const auto route = row.bytes();
-            if (matches_filters(command, route, row.state())) ids.push_back(position.id);
+            position = row.position;
+            // A record that changes state between two statements is scanned twice.
+            if (!ids.empty() && ids.back() == position.id) continue;
+            if (matches_filters(command, row.route, row.state)) ids.push_back(position.id);
         }
         rows = std::min(2 * rows, scan_rows_max);
     } while (has_more && ids.size() < command.limit && std::chrono::steady_clock::now() < deadline);

@@ -66,8 +66,7 @@ CREATE TABLE records (
 );
 ALTER TABLE records ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
 CREATE INDEX records_by_expiry ON records (expires_ms);
-CREATE INDEX records_by_creation ON records (created_ms);
-CREATE INDEX records_open ON records (created_ms) WHERE state IN ('in_flight', 'unknown');
+CREATE INDEX records_by_state ON records (state, created_ms);
 COMMENT ON TABLE records IS 'one row per idempotency key; see the view record_status for the effective state';
 COMMENT ON COLUMN records.id IS '8 bytes of a hash of the scope, then 24 bytes of a hash of the scope and the key';
 COMMENT ON COLUMN records.owner IS 'secret token of the latest attempt';

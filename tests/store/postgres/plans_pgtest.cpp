@@ -68,15 +68,14 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::delete_expired_chunks, {"bytea[], int8, int8"}},
     {Sql::make_tombstones, {"bytea[], int8"}},
     {Sql::delete_expired_records, {"bytea[], int8"}},
-    {Sql::find_expired_locks, {"int8, int8", {"entity_locks_by_expiry", "records_open"}}},
+    {Sql::find_expired_locks, {"int8, int8", {"entity_locks_by_expiry", "records_by_state"}}},
     {Sql::delete_expired_locks, {"bytea[], int8"}},
     {Sql::find_old_invalidations, {"int8, int8", {"invalidations_by_time"}}},
     {Sql::delete_old_invalidations, {"bytea[], int8"}},
-    {Sql::count_open_records, {"", {"records_open"}}},
+    {Sql::count_open_records, {"", {"records_by_state"}}},
     {Sql::sample_records, {"int8", {sample}}},
 
-    {Sql::list_newest, {"int8, bytea, int8", {"records_by_creation"}}},
-    {Sql::list_open, {"int8, bytea, int8", {"records_open"}}},
+    {Sql::list_newest, {"text, int8, bytea, int8", {"records_by_state"}}},
     {Sql::list_by_id, {"bytea, bytea, int8", {"records_pkey"}}},
 };
 
@@ -144,8 +143,8 @@ std::string plan_error(const std::string& plan, std::vector<std::string> expecte
         if (name.ends_with("_pkey") && RE2::PartialMatch(condition, one_key)) continue;
         const auto found = std::ranges::find(expected, name);
         if (found == expected.end()) return "unexpected scan: " + name;
-        // records_open is a partial index, so a complete scan of it does not read the whole table.
-        if (condition.empty() && name != sample && name != "records_open") return "no index condition: " + name;
+        if (condition.empty() && name != sample) return "no index condition: " + name;
+        if (name == "records_by_state" && condition.find("(state = ") == std::string::npos) return "scans all states";
         expected.erase(found);
     }
     if (!expected.empty()) return "missing scan: " + expected.front();
@@ -182,7 +181,7 @@ TEST_CASE("every statement uses its intended indexes, whatever the tables held w
         {100, 1'000'000, true},
         {20'000, 100, false},
         {20'000, 100, true},
-        {20'000, 1'000'000, true},  // The partial indexes for open records and dead letters are empty.
+        {20'000, 1'000'000, true},  // No record is open, and the index of dead letters is empty.
         {20'000, 1, true},          // All records are open, and the index of due requests is empty.
     }));
     fill(planner, count, open_interval);

@@ -356,8 +356,8 @@ std::string describe(const TemporarySchema& schema) {
             FROM relations r JOIN pg_attribute ON attrelid = r.oid AND attnum > 0
             LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
             UNION ALL
-            SELECT concat_ws(' ', conname, pg_get_constraintdef(oid))
-            FROM pg_constraint WHERE connamespace = '{0}'::regnamespace AND contype <> 'n'
+            SELECT concat_ws(' ', conname, pg_get_constraintdef(c.oid))
+            FROM pg_constraint c JOIN relations r ON r.oid = conrelid WHERE contype <> 'n'
             UNION ALL
             SELECT pg_get_triggerdef(t.oid) FROM pg_trigger t JOIN relations r ON r.oid = tgrelid WHERE NOT tgisinternal
             UNION ALL

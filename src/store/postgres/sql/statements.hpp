@@ -67,7 +67,6 @@ enum class Sql : std::uint8_t {
 
     // listing/
     list_newest,
-    list_open,
     list_by_id,
 
     // setup/

@@ -1,7 +1,8 @@
--- Scans records from newest to oldest. The caller filters the rows, so that the work per statement is limited.
---   $1 created_ms and $2 id of the last row scanned   $3 row limit
+-- Scans the records with one stored state from newest to oldest. The caller merges the states and filters the rows, so
+-- that the work per statement is limited.
+--   $1 stored state   $2 created_ms and $3 id of the last row scanned   $4 row limit
 SELECT id, created_ms, route, effective_state
 FROM record_status
-WHERE (created_ms, id) < ($1, $2)
+WHERE state = $1::record_state AND (created_ms, id) < ($2, $3)
 ORDER BY created_ms DESC, id DESC
-LIMIT $3;
+LIMIT $4;

@@ -3,4 +3,4 @@
 SELECT c.bytes
 FROM records r
 JOIN chunks c ON c.id = r.id AND c.owner = r.owner
-WHERE r.id = $1 AND r.attempt = $2 AND (r.created_ms = $3) IS TRUE AND r.state = 'completed' AND c.position = $4;
+WHERE r.id = $1 AND r.attempt = $2 AND (r.created_ms = $3 AND r.state = 'completed') IS TRUE AND c.position = $4;
