@@ -61,7 +61,7 @@ TEST_CASE("an upstream that starts its response early still receives the complet
     const auto response = proxy.send(pay("k", std::string(large_body_bytes, 'x')));
     CHECK(status_code(response.head) == 200);
     // The proxy streams the response if the upload takes long, and buffers it otherwise.
-    const bool is_streamed = has_line(response.head, "Transfer-Encoding: chunked");
+    const bool is_streamed = test::has_line(response.head, "Transfer-Encoding: chunked");
     CHECK(response.body == (is_streamed ? "2\r\nok\r\n0\r\n\r\n" : "ok"));
     CHECK(status_code(proxy.send("GET /next HTTP/1.1\r\nHost: a\r\n\r\n").head) == 204);
     finished.open();
