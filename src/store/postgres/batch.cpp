@@ -24,47 +24,37 @@ void add_cleanup(const RecordId& id, std::vector<PgQuery>& queries) {
     queries.push_back(make_query(Sql::delete_orphaned_chunks, id));
 }
 
-/// Appends the statements of one operation other than a claim or lookup. Returns the offset of the one whose row shows
-/// that the operation took effect.
+/// Appends the statements of a fenced write or a chunk read. The first one returns the operation's row.
 struct AddQueries {
     std::vector<PgQuery>& queries;
 
     template <class... Values>
-    std::size_t add(Sql statement, const FencingToken& token, const Values&... values) const {
+    void add(Sql statement, const FencingToken& token, const Values&... values) const {
         queries.push_back(make_query(statement, token.id, token.owner, token.attempt, values...));
-        return 0;
     }
 
-    std::size_t operator()(const Complete& op) const {
+    void operator()(const Complete& op) const {
         queries.push_back(complete_query({&op}));
         queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.token.id}));
-        return 0;
     }
-    std::size_t operator()(const Release& op) const {
+    void operator()(const Release& op) const {
         add(Sql::release, op.token);
         add_cleanup(op.token.id, queries);
-        return 0;
     }
-    std::size_t operator()(const MarkUnknown& op) const {
+    void operator()(const MarkUnknown& op) const {
         const auto& earlier = op.restore_attempt;
-        return add(Sql::mark_unknown, op.token, PgText(op.reason),
-                   earlier ? std::optional(earlier->owner) : std::nullopt,
-                   earlier ? std::optional(earlier->attempt) : std::nullopt);
+        add(Sql::mark_unknown, op.token, PgText(op.reason), earlier ? std::optional(earlier->owner) : std::nullopt,
+            earlier ? std::optional(earlier->attempt) : std::nullopt);
     }
-    std::size_t operator()(const Renew& op) const { return add(Sql::renew, op.token, op.lease); }
-    std::size_t operator()(const PutChunk& op) const { return add(Sql::put_chunk, op.token, op.index, op.bytes); }
-    std::size_t operator()(const GetChunk& op) const {
+    void operator()(const Renew& op) const { add(Sql::renew, op.token, op.lease); }
+    void operator()(const PutChunk& op) const { add(Sql::put_chunk, op.token, op.index, op.bytes); }
+    void operator()(const GetChunk& op) const {
         queries.push_back(make_query(Sql::get_chunk, op.id, op.attempt, op.created_ms, op.index));
-        return 0;
     }
-    std::size_t operator()(const Delete& op) const {
-        queries.push_back(make_query(Sql::delete_record, op.id, op.unless_delivery_pending));
-        queries.push_back(make_query(Sql::invalidate, op.id, PgText(op.reason)));
-        add_cleanup(op.id, queries);
-        return 1;
-    }
-    std::size_t operator()(const Claim&) const { return 0; }
-    std::size_t operator()(const Lookup&) const { return 0; }
+    // The statements of these operations depend on their step, so PgBatch builds them.
+    void operator()(const Claim&) const {}
+    void operator()(const Delete&) const {}
+    void operator()(const Lookup&) const {}
 };
 
 /// Determines from the current row why a fenced write affected no rows.
@@ -92,8 +82,9 @@ PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
     : batch_(&batch), grouping_(grouping), progress_(batch.size()), results_(batch.size()) {
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
-        if (strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]))
-            progress_[index].step = Step::inspect;
+        const bool is_likely_retry =
+            strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]);
+        if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
         pending_.push_back(index);
     }
 }
@@ -158,12 +149,27 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     } else if (job_stage == Stage::lookups) {
         std::vector<RecordId> ids;
         for (const auto index : job.indexes) ids.push_back(id(index));
-        queries.push_back(make_query(Sql::lookup, ids, true));
+        queries.push_back(ids.size() == 1 ? make_query(Sql::lookup, ids.front())
+                                          : make_query(Sql::lookup_batch, ids, true));
     } else if (std::holds_alternative<Claim>((*batch_)[first])) {
         job.result_query += add_claim_queries(first, queries);
+    } else if (std::holds_alternative<Delete>((*batch_)[first])) {
+        add_delete_queries(first, queries);
     } else {
-        job.result_query += std::visit(AddQueries{queries}, (*batch_)[first]);
+        std::visit(AddQueries{queries}, (*batch_)[first]);
     }
+}
+
+/// Appends the statements of a Delete. If the record changes before they run, the invalidation is merely unnecessary.
+void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& queries) const {
+    const auto& operation = std::get<Delete>((*batch_)[index]);
+    const auto& progress = progress_[index];
+    if (progress.step == Step::run) {
+        queries.push_back(
+            make_query(Sql::delete_record, operation.id, progress.found_owner, progress.found_expires_ms));
+        add_cleanup(operation.id, queries);
+    }
+    queries.push_back(make_query(Sql::invalidate, operation.id, PgText(operation.reason)));
 }
 
 /// Appends the statements of a claim that needs more than an insert. Returns the offset of the one that claims the key.
@@ -172,8 +178,7 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     const auto& progress = progress_[index];
     const auto start = queries.size();
     if (progress.step == Step::replace_expired) {
-        queries.push_back(
-            make_query(Sql::delete_expired_record, claim.id, progress.found_owner, progress.found_expires_ms));
+        queries.push_back(make_query(Sql::delete_record, claim.id, progress.found_owner, progress.found_expires_ms));
         add_cleanup(claim.id, queries);
     }
     const auto offset = queries.size() - start;
@@ -227,8 +232,6 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
         inspect(index, record ? &*record : nullptr);
     } else if (std::holds_alternative<GetChunk>(operation)) {
         results_[index] = row == nullptr ? std::optional<std::string>() : std::string(row->bytes());
-    } else if (std::holds_alternative<Delete>(operation)) {
-        results_[index] = row == nullptr ? WriteResult::stale : WriteResult::applied;
     } else if (row == nullptr) {
         progress_[index].step = Step::inspect;
         pending_.push_back(index);
@@ -248,8 +251,17 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
 /// Decides an operation from its current record, which is null if there is none.
 void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     const auto& operation = (*batch_)[index];
+    if (record != nullptr) {
+        progress_[index].found_owner = record->stored.owner;
+        progress_[index].found_expires_ms = record->stored.due_ms;
+    }
     if (std::holds_alternative<Lookup>(operation)) {
         results_[index] = lookup_result(record);
+    } else if (const auto* deletion = std::get_if<Delete>(&operation)) {
+        if (record == nullptr) return restart(index, Step::invalidate);
+        const bool is_running = transition_for(*deletion, &record->stored, record->now_ms) == Transition::stale;
+        if (!is_running && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
+        results_[index] = WriteResult::stale;
     } else if (std::holds_alternative<Claim>(operation)) {
         if (record == nullptr) return restart(index, Step::run);
         resolve_claim(index, *record);
@@ -263,8 +275,6 @@ void PgBatch::inspect(std::size_t index, const PgRecord* record) {
 void PgBatch::resolve_claim(std::size_t index, const PgRecord& record) {
     const auto& claim = std::get<Claim>((*batch_)[index]);
     const auto& stored = record.stored;
-    progress_[index].found_owner = stored.owner;
-    progress_[index].found_expires_ms = stored.due_ms;
     switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), record.now_ms)) {
         case ClaimDecision::fresh: return restart(index, Step::run);
         case ClaimDecision::after_expiry: return restart(index, Step::replace_expired);
@@ -312,7 +322,9 @@ void PgBatch::fail(std::size_t index, StoreError error, bool was_sent) {
     const auto& operation = (*batch_)[index];
     // A write that affected no row may repeat an earlier one that was applied, so its error stays uncertain.
     const bool is_inspecting = progress_[index].step == Step::inspect;
-    const bool is_unchanged = is_inspecting ? std::holds_alternative<Claim>(operation) : !was_sent;
+    const bool is_unchanged =
+        is_inspecting ? std::holds_alternative<Claim>(operation) || std::holds_alternative<Delete>(operation)
+                      : !was_sent;
     if (is_unchanged || is_read(operation)) error.certainty = StoreError::Certainty::not_applied;
     results_[index] = std::move(error);
 }

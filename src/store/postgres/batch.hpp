@@ -43,9 +43,10 @@ class PgBatch {
     /// The next step of an operation.
     enum class Step : std::uint8_t {
         run,              ///< the operation's own statement
-        inspect,          ///< reads the record after the statement affected no row, or first in a retry storm
+        inspect,          ///< reads the record after the statement affected no row, or before it
         take_over,        ///< starts the next attempt of the record that `inspect` found
         replace_expired,  ///< deletes the record that `inspect` found, and claims its key
+        invalidate,       ///< writes only the invalidation of a Delete, because `inspect` found no record
     };
 
     /// The position of a step in a round. Steps of the first three stages share one statement per stage.
@@ -72,6 +73,7 @@ class PgBatch {
     std::vector<const Op*> operations(const Job& job) const;
     void add_queries(Job& job, std::vector<PgQuery>& queries) const;
     std::size_t add_claim_queries(std::size_t index, std::vector<PgQuery>& queries) const;
+    void add_delete_queries(std::size_t index, std::vector<PgQuery>& queries) const;
 
     void handle_rows(const Job& job, const PgResult& rows);
     void handle_row(std::size_t index, PgRow* row);

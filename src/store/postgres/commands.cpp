@@ -29,7 +29,9 @@ DeliveryStatus read_status(PgRow row) {
     status.route = row.bytes();
     status.tries = row.count();
     status.dead_lettered = row.boolean();
-    status.due_ms = row.integer();
+    const auto due_ms = row.integer();
+    const auto expires_ms = row.integer();
+    status.due_ms = status.dead_lettered ? expires_ms : due_ms;
     status.reason = row.bytes();
     status.maybe_executed = row.boolean();
     status.missing_route_count = row.count();

@@ -147,7 +147,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
     ListRecords::Page page;
     if (has_more) page.next = fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
     if (ids.empty()) co_return page;
-    const auto found = co_await database.query(Sql::lookup, ids, false);
+    const auto found = co_await database.query(Sql::lookup_batch, ids, false);
     if (!found) co_return found.error();
     page.records = read_listed(command, ids, *found);
     co_return page;

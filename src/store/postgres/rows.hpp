@@ -44,7 +44,8 @@ std::string_view pg_state_name(core::State state);
 struct PgRecord {
     RecordId id{};
     std::int64_t now_ms = 0;
-    StoredRecord stored;  ///< `due_ms` holds the column expires_ms
+    StoredRecord stored;     ///< `due_ms` holds the column expires_ms
+    bool is_queued = false;  ///< the record is open and has a stored request that is not a dead letter
     std::uint32_t chunks = 0;
     std::uint64_t body_bytes = 0;
     std::string_view head;

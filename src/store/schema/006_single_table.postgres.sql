@@ -35,6 +35,17 @@ CREATE FUNCTION expiry_when_finished(created_ms bigint, completed_ms bigint, ttl
 LANGUAGE sql IMMUTABLE
 RETURN created_ms + ttl_ms + (completed_ms - created_ms) * (2 * (completed_ms - created_ms) >= ttl_ms)::integer;
 
+-- A stored request is waiting to be delivered for this use of the key.
+CREATE FUNCTION is_queued(state record_state, created_ms bigint, request_created_ms bigint, dead_letter boolean)
+RETURNS boolean LANGUAGE sql IMMUTABLE
+RETURN (is_open(state) AND request_created_ms = created_ms AND NOT dead_letter) IS TRUE;
+
+-- A stored request expires with its record, unless it was acknowledged and can still be delivered.
+CREATE FUNCTION is_request_live(state record_state, expires_ms bigint, acknowledged boolean, dead_letter boolean,
+                                now bigint)
+RETURNS boolean LANGUAGE sql IMMUTABLE
+RETURN ((expires_ms > now AND state <> 'tombstone') OR (acknowledged AND NOT dead_letter)) IS TRUE;
+
 -- An entity's sort key no longer rejects older messages once it has expired.
 CREATE FUNCTION current_sequence(sequence bytea, expires_ms bigint, now bigint) RETURNS bytea LANGUAGE sql IMMUTABLE
 RETURN CASE WHEN expires_ms > now THEN sequence ELSE '' END;
@@ -157,17 +168,17 @@ SELECT r.*, q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_deliver
        END AS effective_state
 FROM records r
 LEFT JOIN LATERAL (SELECT id, acknowledged FROM requests
-                   WHERE id = r.id AND created_ms = r.created_ms AND dead_letter IS FALSE AND is_open(r.state)
+                   WHERE id = r.id AND is_queued(r.state, r.created_ms, created_ms, dead_letter)
                    LIMIT 1) q ON true;
 
 -- The stored requests that have not expired.
 CREATE VIEW live_requests AS
-SELECT q.*, r.route, r.attempt, CASE WHEN q.dead_letter THEN r.expires_ms ELSE q.due_ms END AS next_event_ms
+SELECT q.*, r.route, r.attempt, r.expires_ms
 FROM requests q
 CROSS JOIN LATERAL (SELECT route, attempt, state, expires_ms FROM records
                     WHERE id = q.id AND (created_ms = q.created_ms) IS TRUE
                     LIMIT 1) r
-WHERE (r.expires_ms > now_ms() AND r.state <> 'tombstone') OR (q.acknowledged AND NOT q.dead_letter);
+WHERE is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());
 
 -- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md. They replace those of
 -- an older schema, so that existing grants remain valid.

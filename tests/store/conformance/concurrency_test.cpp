@@ -119,15 +119,9 @@ TEST_CASE("records stay consistent under concurrent claims and completions", "[R
                         ++failures;
                     }
                 };
-                const auto process_all_keys = [&]() -> Task<int> {
-                    for (int round = 0; round < rounds; ++round)
-                        for (std::uint32_t id = 0; id < ids; ++id) {
-                            if (static_cast<int>(id) % 4 != (round + number) % 4) continue;
-                            co_await process_key(id);
-                        }
-                    co_return 0;
-                };
-                run(client.io, process_all_keys());
+                for (int round = 0; round < rounds; ++round)
+                    for (std::uint32_t id = 0; id < ids; ++id)
+                        if (static_cast<int>(id) % 4 == (round + number) % 4) run(client.io, process_key(id));
             });
         }
     }

@@ -243,7 +243,7 @@ TEST_CASE("a claim replaces an expired record in one transaction, unless another
     run.next_round();
     run.handle_replies(make_replies(rows({expired_row(1)})));
     REQUIRE(describe(run.next_round()) ==
-            "delete_expired_record delete_orphaned_requests delete_orphaned_chunks claim");
+            "delete_record delete_orphaned_requests delete_orphaned_chunks claim");
     SECTION("this instance is first") {
         run.handle_replies(make_replies(committed({Rows(), Rows(), Rows(), Rows{claimed_row(1)}})));
         CHECK(std::get<Claimed>(std::get<ClaimOutcome>(run.results()[0])).after_expiry);

@@ -95,14 +95,11 @@ TEST_CASE("the SQL is unchanged since it was verified on Citus") {
     auto verified = read_snapshot();
     const auto version = verified.extract(version_key);
     const auto changes = differences(verified, current_hashes());
-    if (version && changes.empty()) return;
-    FAIL(
-        fmt::format("The SQL differs from tests/data/citus-verified.txt (Citus {}):\n{}"
-                    "Set ONCEGATE_TEST_STORE_URL to a Citus cluster and run the test suites on it, as described in "
-                    "tests/README.md. "
-                    "If this is the only test that fails, regenerate the file:\n"
-                    "{}=1 tests/run.sh -R 'verified on Citus'",
-                    version ? version.mapped() : "version missing", changes, update_variable));
+    INFO("The SQL differs from tests/data/citus-verified.txt:\n" << changes);
+    INFO("Run the test suites on a Citus cluster, as described in tests/README.md.");
+    INFO("If no other test fails, keep ONCEGATE_TEST_STORE_URL set and regenerate the file:");
+    INFO(update_variable << "=1 tests/run.sh -R 'verified on Citus'");
+    CHECK((version && changes.empty()));
 }
 
 }  // namespace

@@ -1,5 +1,7 @@
--- Reads the delivery status of a request.
+-- Reads the delivery status of a request. It does not use the view live_requests, which Citus would read on all shards.
 --   $1 id
-SELECT id, created_ms, route, tries, dead_letter, next_event_ms, reason, maybe_executed, missing_route_count
-FROM live_requests
-WHERE id = $1;
+SELECT q.id, q.created_ms, r.route, q.tries, q.dead_letter, q.due_ms, r.expires_ms, q.reason, q.maybe_executed,
+       q.missing_route_count
+FROM requests q
+JOIN records r ON r.id = q.id AND (r.created_ms = q.created_ms) IS TRUE
+WHERE q.id = $1 AND is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());

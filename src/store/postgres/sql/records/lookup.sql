@@ -1,7 +1,8 @@
--- Reads records, including expired ones.
---   $1 array of IDs   $2 include the inline bodies
-SELECT id, now_ms(), route, state, attempt, owner, fingerprint, created_ms, lease_until_ms, expires_ms, ttl_ms,
-       tombstone_ms, completed_ms, reason, upstream_committed, trace_id, awaits_delivery, chunks, body_bytes, head,
-       CASE WHEN $2 THEN body END
-FROM record_status
-WHERE id = ANY ($1);
+-- Reads a record, even if it has expired. It does not use the view record_status, which Citus would read on all shards.
+--   $1 id
+SELECT r.id, now_ms(), r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_ms, r.lease_until_ms,
+       r.expires_ms, r.ttl_ms, r.tombstone_ms, r.completed_ms, r.reason, r.upstream_committed, r.trace_id,
+       q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery, r.chunks, r.body_bytes, r.head, r.body
+FROM records r
+LEFT JOIN requests q ON q.id = r.id AND is_queued(r.state, r.created_ms, q.created_ms, q.dead_letter)
+WHERE r.id = $1;
