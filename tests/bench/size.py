@@ -20,7 +20,8 @@ PRIMARY_KEY_FILLFACTOR = 70  # Random inserts leave B-tree pages about 70% full.
 
 # The columns in which record number n differs from the template. An ID begins with 8 bytes that identify the scope.
 OVERRIDES = {
-    "id": "substr(id, 1, 8) || substr(sha256(int8send(n)), 1, 24)",
+    "full_id": "substr(full_id, 1, 8) || substr(sha256(int8send(n)), 1, 24)",
+    "id": "oncegate.short_id(substr(full_id, 1, 8) || sha256(int8send(n)))",
     "owner": "overlay(owner PLACING int8send(n) FROM 1)",
     "body": f"substr(body, 1, {BODY_BYTES})",
     "body_bytes": str(BODY_BYTES),
@@ -43,9 +44,9 @@ FROM template, (SELECT n, {span_ms} - {span_ms} * n / {records} AS age_ms
                 FROM (SELECT generate_series(1::int8, {records}) AS n) AS numbers) AS series;
 {create_indexes};
 """
-SCOPES = """SELECT count(DISTINCT substr(id, 1, 8))
-FROM ((SELECT id FROM oncegate.records ORDER BY id LIMIT 1)
-      UNION ALL (SELECT id FROM oncegate.records ORDER BY id DESC LIMIT 1)) AS extremes"""
+SCOPES = """SELECT count(DISTINCT substr(full_id, 1, 8))
+FROM ((SELECT full_id FROM oncegate.records ORDER BY id LIMIT 1)
+      UNION ALL (SELECT full_id FROM oncegate.records ORDER BY id DESC LIMIT 1)) AS extremes"""
 
 
 @contextlib.contextmanager

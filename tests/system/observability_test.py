@@ -29,10 +29,12 @@ SECRET = "secret-key-3141592653"
 
 # 50,000 completed records and two with an unknown outcome: one is marked unknown, and one has an expired lease.
 MANY_RECORDS = """
-INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, state, id, owner, fingerprint, route)
+INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, state, id, full_id, owner,
+    fingerprint, route)
 SELECT hour_ago, hour_ago + 60000, hour_ago + 86400000, 86400000, 0,
     CASE n WHEN 20000 THEN 'in_flight' WHEN 30000 THEN 'unknown' ELSE 'completed' END::record_state,
-    sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16), sha256('request'), 'pay'
+    short_id(sha256(n::text::bytea)), sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16),
+    sha256('request'), 'pay'
 FROM generate_series(1, 50002) n, (SELECT now_ms() - 3600000 AS hour_ago) clock
 """
 

@@ -85,6 +85,7 @@ PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
         const bool is_likely_retry =
             strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]);
         if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
+        progress_[index].id = masked_id(operation_id(batch[index]));
         pending_.push_back(index);
     }
 }
@@ -169,7 +170,7 @@ void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& querie
             make_query(Sql::delete_record, operation.id, progress.found_owner, progress.found_expires_ms));
         add_cleanup(operation.id, queries);
     }
-    queries.push_back(make_query(Sql::invalidate, operation.id, PgText(operation.reason)));
+    queries.push_back(make_query(Sql::invalidate, operation.id, PgText(operation.reason), full_id(operation.id)));
 }
 
 /// Appends the statements of a claim that needs more than an insert. Returns the offset of the one that claims the key.
@@ -251,6 +252,10 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
 /// Decides an operation from its current record, which is null if there is none.
 void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     const auto& operation = (*batch_)[index];
+    if (record != nullptr && record->id != operation_id(operation)) {
+        results_[index] = not_applied(StoreError::Kind::unreadable, "another key has the same short ID");
+        return;
+    }
     if (record != nullptr) {
         progress_[index].found_owner = record->stored.owner;
         progress_[index].found_expires_ms = record->stored.due_ms;

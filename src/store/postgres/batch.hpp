@@ -53,6 +53,7 @@ class PgBatch {
     enum class Stage : std::uint8_t { claims, completions, lookups, other_reads, other_claims, other_writes };
 
     struct Progress {
+        RecordId id{};  ///< from masked_id(), so that it sorts as in the database
         Step step = Step::run;
         OwnerToken found_owner{};  ///< of the record that `inspect` found
         std::int64_t found_expires_ms = 0;
@@ -68,7 +69,7 @@ class PgBatch {
     };
 
     Stage stage(std::size_t index) const;
-    const RecordId& id(std::size_t index) const { return operation_id((*batch_)[index]); }
+    const RecordId& id(std::size_t index) const { return progress_[index].id; }
     template <class Op>
     std::vector<const Op*> operations(const Job& job) const;
     void add_queries(Job& job, std::vector<PgQuery>& queries) const;

@@ -24,7 +24,7 @@ WriteResult applied_if_any_row(const PgResult& rows) {
 
 DeliveryStatus read_status(PgRow row) {
     DeliveryStatus status;
-    status.id = row.id();
+    status.id = row.full_id();
     status.created_ms = row.integer();
     status.route = row.bytes();
     status.tries = row.count();
@@ -62,7 +62,7 @@ struct DueCandidate {
     std::string route;
 };
 
-DueCandidate read_candidate(PgRow row) { return {row.id(), row.integer(), row.count(), std::string(row.bytes())}; }
+DueCandidate read_candidate(PgRow row) { return {row.full_id(), row.integer(), row.count(), std::string(row.bytes())}; }
 
 DueRequest read_due(const DueCandidate& candidate, PgRow row) {
     DueRequest due;
@@ -124,7 +124,8 @@ class PgCommand {
     }
 
     Reply run(const ListDeadLetters& command) {
-        const auto after = command.after ? std::string(command.after->begin(), command.after->end()) : std::string();
+        std::string after;
+        if (command.after) append_short_id(after, *command.after);
         return convert(database_.query(Sql::list_dead_letters, after, command.limit),
                        all_rows<DeliveryStatus, read_status>);
     }
@@ -140,7 +141,7 @@ class PgCommand {
             const auto sequence = row.bytes();
             const auto holder = row.id();
             expires_ms = row.integer();
-            if (holder != command.id) {
+            if (holder != masked_id(command.id)) {
                 const auto running = co_await database_.query(Sql::is_holder_running, holder);
                 if (!running) co_return running.error();
                 if (row_count(*running) > 0) co_return CommandResult(LockEntity::Status::busy);
@@ -187,7 +188,7 @@ class PgCommand {
         invalidations.schema_version = clock.integer();
         invalidations.too_many = row_count(results->back()) > invalidations_listed_max;
         if (!invalidations.too_many)
-            for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.id(), row.integer()});
+            for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.full_id(), row.integer()});
         co_return CommandResult(std::move(invalidations));
     }
 
@@ -205,7 +206,7 @@ class PgCommand {
         for (std::size_t start = 0; start < candidates.size(); start += group_size) {
             std::vector<std::size_t> order(group_size);
             std::iota(order.begin(), order.end(), start);
-            std::ranges::sort(order, {}, [&](std::size_t index) { return candidates[index].id; });
+            std::ranges::sort(order, {}, [&](std::size_t index) { return masked_id(candidates[index].id); });
             PgTransaction transaction;
             for (const auto index : order) {
                 const auto& candidate = candidates[index];

@@ -20,7 +20,7 @@ constexpr milliseconds scan_time_max{50};
 constexpr std::size_t scan_rows_min = 128;
 constexpr std::size_t scan_rows_max = 8192;
 
-/// The last record scanned. It is encoded as `CREATED_MS/ID`, with the ID in hexadecimal.
+/// The last record scanned. It is encoded as `CREATED_MS/ID`, with the masked ID in hexadecimal.
 struct ListPosition {
     std::int64_t created_ms = std::numeric_limits<std::int64_t>::max();
     RecordId id{};
@@ -38,17 +38,15 @@ RecordId pad_id(const std::vector<std::uint8_t>& prefix, std::uint8_t filler) {
 /// Returns the position in the command's cursor, or the start of the listing if the cursor is empty or malformed.
 ListPosition start_position(const ListRecords& command) {
     ListPosition position;
-    position.id = pad_id(command.id_prefix, 0);
     const std::string_view cursor = command.cursor;
     const auto slash = cursor.find('/');
     if (slash == std::string_view::npos || cursor.size() - slash - 1 != 2 * position.id.size()) return position;
     std::from_chars(cursor.data(), cursor.data() + slash, position.created_ms);
-    RecordId id{};
+    auto& id = position.id;
     for (std::size_t index = 0; index < id.size(); ++index) {
         const char* digits = cursor.data() + slash + 1 + 2 * index;
         std::from_chars(digits, digits + 2, id[index], 16);
     }
-    position.id = std::max(position.id, id);
     return position;
 }
 
@@ -62,7 +60,8 @@ bool may_match(const ListRecords& command, core::State stored) {
 /// Returns the statements that each scan up to `rows` records after `position`.
 PgTransaction scan_queries(const ListRecords& command, const ListPosition& position, std::size_t rows) {
     if (!command.id_prefix.empty())
-        return make_transaction(make_query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0xFF), rows));
+        return make_transaction(make_query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0),
+                                           pad_id(command.id_prefix, 0xFF), rows));
     using core::State;
     PgTransaction scans;
     for (const auto state :
@@ -110,6 +109,8 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
         const auto row = read_pg_record(found->second);
         const auto state = effective_state(row.stored, row.now_ms);
         if (!matches_filters(command, row.stored.route, state)) continue;
+        // The scan compared only the bytes of the short ID.
+        if (std::ranges::mismatch(command.id_prefix, row.id).in1 != command.id_prefix.end()) continue;
         auto record = decode_record(row, *state, command.with_response_heads);
         if (!record) record = decode_record(row, *state, false);  // The operator must be able to find a corrupt record.
         if (record) records.push_back(std::move(*record));

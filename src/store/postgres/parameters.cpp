@@ -13,7 +13,7 @@ namespace {
 
 auto parameter_values(const Claim& claim) {
     return std::tuple(claim.id, claim.owner, PgText(claim.route), encode_fingerprint(claim.fingerprint),
-                      PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone);
+                      PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone, full_id(claim.id));
 }
 
 auto parameter_values(const Complete& operation) {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "store/postgres/client/binary.hpp"
+#include "store/postgres/client/short_id.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -29,7 +30,8 @@ Array to_array(std::string_view bytes) {
 }  // namespace
 
 std::int64_t PgRow::integer() { return read_pg_integer(bytes()); }
-RecordId PgRow::id() { return to_array<RecordId>(bytes()); }
+RecordId PgRow::id() { return expand_short_id(bytes()); }
+RecordId PgRow::full_id() { return to_array<RecordId>(bytes()); }
 OwnerToken PgRow::owner() { return to_array<OwnerToken>(bytes()); }
 
 std::optional<core::State> PgRow::state() {
@@ -53,7 +55,8 @@ std::string_view pg_state_name(core::State state) {
 PgRecord read_pg_record(PgRow row) {
     PgRecord record;
     auto& stored = record.stored;
-    record.id = row.id();
+    row.id();
+    record.id = row.full_id();
     record.now_ms = row.integer();
     stored.route = row.bytes();
     // A state that a later release added must block its key.

@@ -22,7 +22,9 @@ class PgRow {
     std::int64_t integer();
     std::uint32_t count() { return static_cast<std::uint32_t>(integer()); }
     bool boolean() { return integer() != 0; }
+    /// Reads a short ID in the form of masked_id().
     RecordId id();
+    RecordId full_id();
     OwnerToken owner();
     std::optional<core::State> state();
 

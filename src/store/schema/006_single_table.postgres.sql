@@ -11,6 +11,10 @@ CREATE TYPE record_state AS ENUM ('in_flight', 'unknown', 'completed', 'not_repl
 CREATE FUNCTION now_ms() RETURNS bigint LANGUAGE sql STABLE
 RETURN floor(date_part('epoch', statement_timestamp()) * 1000);
 
+-- The indexed part of a 32-byte record or entity ID. store/postgres/client/short_id.hpp explains the choice of bytes.
+CREATE FUNCTION short_id(full_id bytea) RETURNS bytea LANGUAGE sql IMMUTABLE
+RETURN substr(full_id, 1, 3) || substr(full_id, 9, 12);
+
 -- The record can still be completed or released.
 CREATE FUNCTION is_open(state record_state) RETURNS boolean LANGUAGE sql IMMUTABLE
 RETURN state IN ('in_flight', 'unknown');
@@ -65,6 +69,7 @@ CREATE TABLE records (
     state              record_state NOT NULL DEFAULT 'in_flight',
     upstream_committed boolean      NOT NULL DEFAULT false,
     id                 bytea        PRIMARY KEY,
+    full_id            bytea        NOT NULL,
     owner              bytea        NOT NULL,
     fingerprint        bytea        NOT NULL,
     route              text         NOT NULL,
@@ -79,7 +84,8 @@ ALTER TABLE records ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTE
 CREATE INDEX records_by_expiry ON records (expires_ms);
 CREATE INDEX records_by_state ON records (state, created_ms);
 COMMENT ON TABLE records IS 'one row per idempotency key; see the view record_status for the effective state';
-COMMENT ON COLUMN records.id IS '8 bytes of a hash of the scope, then 24 bytes of a hash of the scope and the key';
+COMMENT ON COLUMN records.id IS 'short_id(full_id)';
+COMMENT ON COLUMN records.full_id IS '8 bytes of a hash of the scope, then 24 bytes of a hash of the scope and key';
 COMMENT ON COLUMN records.owner IS 'secret token of the latest attempt';
 COMMENT ON COLUMN records.expires_ms IS 'when the record expires; for a tombstone, the end of the tombstone period';
 COMMENT ON COLUMN records.tombstone_ms IS 'how long the key is retained as a tombstone after the record expires';
@@ -133,6 +139,7 @@ COMMENT ON COLUMN entity_locks.holder IS 'ID of the record that holds the lock w
 CREATE TABLE invalidations (
     deleted_ms bigint NOT NULL,
     id         bytea  PRIMARY KEY,
+    full_id    bytea  NOT NULL,
     reason     text   NOT NULL
 );
 CREATE INDEX invalidations_by_time ON invalidations (deleted_ms);
@@ -173,9 +180,9 @@ LEFT JOIN LATERAL (SELECT id, acknowledged FROM requests
 
 -- The stored requests that have not expired.
 CREATE VIEW live_requests AS
-SELECT q.*, r.route, r.attempt, r.expires_ms
+SELECT q.*, r.full_id, r.route, r.attempt, r.expires_ms
 FROM requests q
-CROSS JOIN LATERAL (SELECT route, attempt, state, expires_ms FROM records
+CROSS JOIN LATERAL (SELECT full_id, route, attempt, state, expires_ms FROM records
                     WHERE id = q.id AND (created_ms = q.created_ms) IS TRUE
                     LIMIT 1) r
 WHERE is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());
@@ -236,8 +243,8 @@ BEGIN
         SELECT r.id, r.owner, r.attempt, r.created_ms, r.checkpoint_name, r.checkpoint_state
         INTO id, owner, attempt, created_ms, checkpoint_name, checkpoint_state
         FROM records r
-        WHERE r.id = given.id AND sha256(r.owner) = sha256(given.owner) AND r.attempt = given.attempt
-          AND is_open(r.state);
+        WHERE r.id = short_id(given.id) AND r.full_id = given.id AND sha256(r.owner) = sha256(given.owner)
+          AND r.attempt = given.attempt AND is_open(r.state) IS TRUE;
     END IF;
     IF id IS NULL THEN
         PERFORM reject_attempt();
@@ -333,8 +340,8 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 DECLARE
     digest bytea;
 BEGIN
-    SELECT sha256(convert_to('oncegate derived key 1', 'UTF8') || a.id || int8send(a.created_ms) ||
-                  convert_to(name, 'UTF8'))
+    SELECT sha256(convert_to('oncegate derived key 1', 'UTF8') || (read_token(token)).id ||
+                  int8send(a.created_ms) || convert_to(name, 'UTF8'))
     INTO digest FROM current_attempt(token) a;
     digest := set_byte(digest, 6, (get_byte(digest, 6) & 15) | 128);
     digest := set_byte(digest, 8, (get_byte(digest, 8) & 63) | 128);
@@ -358,7 +365,7 @@ BEGIN
     DELETE FROM maintenance_leader WHERE NOT one;
 
     PERFORM FROM records r
-    WHERE r.id = NEW.id AND matches_token(r.owner, r.attempt, NEW.owner, NEW.attempt) AND is_open(r.state)
+    WHERE r.id = NEW.id AND matches_token(r.owner, r.attempt, NEW.owner, NEW.attempt) AND is_open(r.state) IS TRUE
     FOR UPDATE;
     IF NOT FOUND THEN
         PERFORM reject_attempt();

@@ -25,7 +25,8 @@ RecordId make_id(std::uint8_t number) {
     return id;
 }
 
-std::string id_bytes(std::uint8_t number) { return std::string(RecordId().size(), static_cast<char>(number)); }
+/// Returns the short ID of make_id(number).
+std::string id_bytes(std::uint8_t number) { return std::string(15, static_cast<char>(number)); }
 
 Claim make_claim(std::uint8_t number) {
     Claim claim;
@@ -109,7 +110,7 @@ bool is_claimed(const OperationResult& result) {
 TEST_CASE("a batch combines its claims, its completions and its lookups into one statement each") {
     const Batch batch = {make_claim(1),      Renew{fencing_token(2)}, make_claim(3),      Lookup{make_id(4)},
                          make_completion(5), make_completion(6),      Lookup{make_id(7)}, Renew{fencing_token(8)}};
-    CHECK(describe(PgBatch(batch).next_round()) == "claim_batch complete_batch | lookup | renew renew");
+    CHECK(describe(PgBatch(batch).next_round()) == "claim_batch complete_batch | lookup_batch | renew renew");
 }
 
 TEST_CASE("a single claim or completion uses the single-row statement") {
@@ -161,6 +162,16 @@ TEST_CASE("a batch of successful claims needs one database round trip") {
     for (const auto& result : run.results()) CHECK(is_claimed(result));
 }
 
+TEST_CASE("a claim fails instead of replaying the record of another key with the same short ID") {
+    auto claim = make_claim(1);
+    claim.id.back() = 2;
+    const Batch batch = {claim};
+    PgBatch run(batch, ClaimStrategy::lookup_first);
+    run.next_round();
+    run.handle_replies(make_replies(rows({record_row(1)})));
+    CHECK(require_error(run.results(), 0).kind == StoreError::Kind::unreadable);
+}
+
 TEST_CASE("a claim that inserts no row looks up the existing record") {
     const Batch batch = {make_claim(2), make_claim(1)};
     PgBatch run(batch);
@@ -185,7 +196,7 @@ TEST_CASE("after a batch of already used keys, the next batch looks keys up firs
     REQUIRE(next_strategy(retries.results(), ClaimStrategy::insert_first) == ClaimStrategy::lookup_first);
 
     PgBatch mixed(batch, ClaimStrategy::lookup_first);
-    REQUIRE(describe(mixed.next_round()) == "lookup");
+    REQUIRE(describe(mixed.next_round()) == "lookup_batch");
     mixed.handle_replies(make_replies(rows({record_row(1), record_row(3)})));
     REQUIRE(describe(mixed.next_round()) == "claim_batch");
     mixed.handle_replies(make_replies(rows({claimed_row(2), claimed_row(4)})));
@@ -242,8 +253,7 @@ TEST_CASE("a claim replaces an expired record in one transaction, unless another
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({expired_row(1)})));
-    REQUIRE(describe(run.next_round()) ==
-            "delete_record delete_orphaned_requests delete_orphaned_chunks claim");
+    REQUIRE(describe(run.next_round()) == "delete_record delete_orphaned_requests delete_orphaned_chunks claim");
     SECTION("this instance is first") {
         run.handle_replies(make_replies(committed({Rows(), Rows(), Rows(), Rows{claimed_row(1)}})));
         CHECK(std::get<Claimed>(std::get<ClaimOutcome>(run.results()[0])).after_expiry);
@@ -263,7 +273,7 @@ TEST_CASE("if a write matches no row, the record is read to decide whether the w
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "complete_batch | release delete_orphaned_requests delete_orphaned_chunks");
     run.handle_replies(make_replies(rows({}), committed({Rows(), Rows(), Rows()})));
-    REQUIRE(describe(run.next_round()) == "lookup");
+    REQUIRE(describe(run.next_round()) == "lookup_batch");
     run.handle_replies(make_replies(rows({record_row(1, State::completed, 1), record_row(2, State::completed, 9)})));
     CHECK_FALSE(run.has_work());
     const auto results = run.results();

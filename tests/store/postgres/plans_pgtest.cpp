@@ -29,8 +29,8 @@ struct Expectation {
 constexpr const char* sample = "Sample Scan";
 
 const std::map<Sql, Expectation> expectations = {
-    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8"}},
-    {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[]"}},
+    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea"}},
+    {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[]"}},
     {Sql::complete, {"bytea, bytea, int8, text, text, bool, bytea, bytea, int8, int8"}},
     {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], bytea[], bytea[], int8[], int8[]"}},
     {Sql::lookup, {"bytea"}},
@@ -42,7 +42,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::put_chunk, {"bytea, bytea, int8, int8, bytea"}},
     {Sql::get_chunk, {"bytea, int8, int8, int8"}},
     {Sql::delete_record, {"bytea, bytea, int8"}},
-    {Sql::invalidate, {"bytea, text"}},
+    {Sql::invalidate, {"bytea, text, bytea"}},
     {Sql::delete_orphaned_chunks, {"bytea"}},
     {Sql::put_checkpoint, {"bytea, bytea, int8, text, text"}},
     {Sql::get_checkpoint, {"bytea, int8"}},
@@ -76,7 +76,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::sample_records, {"int8", {sample}}},
 
     {Sql::list_newest, {"text, int8, bytea, int8", {"records_by_state"}}},
-    {Sql::list_by_id, {"bytea, bytea, int8", {"records_pkey"}}},
+    {Sql::list_by_id, {"bytea, bytea, bytea, int8", {"records_pkey"}}},
 };
 
 /// A session with the store's settings, in a new schema on the local server. Citus has its own plan format.
@@ -158,16 +158,16 @@ std::string plan_error(const std::string& plan, std::vector<std::string> expecte
 void fill(Planner& planner, int count, int open_interval) {
     planner.execute(fmt::format(R"(
         INSERT INTO records (id, owner, fingerprint, route, state, created_ms, lease_until_ms, expires_ms, ttl_ms,
-                             tombstone_ms, head, body)
+                             tombstone_ms, head, body, full_id)
         SELECT sha256(int4send(n)), int4send(n), sha256('request'), 'payments',
                CASE n % {1} WHEN 0 THEN 'in_flight' ELSE 'completed' END::record_state,
-               n, n, now_ms() + n, 1000, 0, sha256('head'), convert_to(repeat('x', 200), 'UTF8')
+               n, n, now_ms() + n, 1000, 0, sha256('head'), convert_to(repeat('x', 200), 'UTF8'), ''
         FROM generate_series(1, {0}) n;
         INSERT INTO chunks SELECT id, owner, 0, body FROM records;
         INSERT INTO requests (id, created_ms, due_ms, acknowledged, dead_letter, entity, sequence, head, body)
         SELECT id, created_ms, expires_ms, true, (created_ms + 1) % {1} = 0, id, '', head, body FROM records;
         INSERT INTO entity_locks (entity, holder, sequence, expires_ms) SELECT id, id, '', expires_ms FROM records;
-        INSERT INTO invalidations (id, deleted_ms, reason) SELECT id, created_ms, '' FROM records;
+        INSERT INTO invalidations (id, full_id, deleted_ms, reason) SELECT id, full_id, created_ms, '' FROM records;
     )",
                                 count, open_interval));
 }

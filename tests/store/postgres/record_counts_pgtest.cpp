@@ -20,10 +20,10 @@ void fill(const StoreUnderTest& sut) {
     store_query(fmt::format(R"(
         SET search_path TO {};
         INSERT INTO records (id, owner, fingerprint, route, state, created_ms, lease_until_ms, expires_ms, ttl_ms,
-                             tombstone_ms)
+                             tombstone_ms, full_id)
         SELECT sha256(int4send(n)), int4send(n), sha256('request'), 'payments',
                CASE n WHEN 20000 THEN 'in_flight' WHEN 30000 THEN 'unknown' ELSE 'completed' END::record_state,
-               now_ms() - 2000, now_ms() - 1000, now_ms() + 86400000, 86400000, 0
+               now_ms() - 2000, now_ms() - 1000, now_ms() + 86400000, 86400000, 0, ''
         FROM generate_series(1, {}) n
     )",
                             sut.schema(), completed_count + 2));

@@ -60,13 +60,13 @@ std::string expiry_sql(const store::StoredRecord& record) {
 std::string insert_sql(const std::vector<store::StoredRecord>& records) {
     std::vector<std::string> rows;
     for (const auto& record : records) {
-        rows.push_back(fmt::format("(int4send({}), '{}', {}, {}, {}, {}, {}, '', '', '')", rows.size(),
+        rows.push_back(fmt::format("(int4send({}), '{}', {}, {}, {}, {}, {}, '', '', '', '')", rows.size(),
                                    store::pg_state_name(record.state), record.created_ms, record.lease_until_ms,
                                    expiry_sql(record), ttl_ms, record.tombstone_until_ms - record.expires_ms));
     }
     return fmt::format(
         "INSERT INTO records (id, state, created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, owner,"
-        " fingerprint, route) VALUES {}",
+        " fingerprint, route, full_id) VALUES {}",
         fmt::join(rows, ", "));
 }
 

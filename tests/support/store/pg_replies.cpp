@@ -2,7 +2,7 @@
 
 #include <stdexcept>
 
-#include "store/postgres/client/binary.hpp"
+#include "store/postgres/client/query.hpp"
 #include "store/postgres/rows.hpp"
 #include "store/record_codec.hpp"
 
@@ -36,7 +36,8 @@ std::string int8(std::int64_t value) {
 PgValues record_row(std::int64_t now_ms, const store::RecordId& id, const store::StoredRecord& stored) {
     core::StoredResponse response;
     response.status = 200;
-    return {{id.begin(), id.end()},
+    return {*store::pg_parameter(id).bytes,
+            {id.begin(), id.end()},
             int8(now_ms),
             stored.route,
             std::string(store::pg_state_name(stored.state)),

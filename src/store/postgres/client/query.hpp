@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "store/postgres/client/binary.hpp"
+#include "store/postgres/client/short_id.hpp"
 #include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::store {
@@ -28,6 +29,12 @@ struct PgFormat {
     static void append(std::string& out, const T& bytes) {
         out.append(reinterpret_cast<const char*>(bytes.data()), bytes.size());
     }
+};
+/// A record or entity ID is sent as its short ID. Use full_id() to send all of it.
+template <>
+struct PgFormat<core::RecordId> {
+    static constexpr PgType type = PgType::bytea;
+    static void append(std::string& out, const core::RecordId& id) { append_short_id(out, id); }
 };
 template <>
 struct PgFormat<PgText> {

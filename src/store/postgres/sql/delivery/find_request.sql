@@ -1,6 +1,6 @@
 -- Reads the delivery status of a request. It does not use the view live_requests, which Citus would read on all shards.
 --   $1 id
-SELECT q.id, q.created_ms, r.route, q.tries, q.dead_letter, q.due_ms, r.expires_ms, q.reason, q.maybe_executed,
+SELECT r.full_id, q.created_ms, r.route, q.tries, q.dead_letter, q.due_ms, r.expires_ms, q.reason, q.maybe_executed,
        q.missing_route_count
 FROM requests q
 JOIN records r ON r.id = q.id AND (r.created_ms = q.created_ms) IS TRUE

@@ -10,8 +10,8 @@ BEGIN
     FOR slot IN SELECT g.slot FROM generations g ORDER BY g.number LOOP
         EXECUTE format($sql$
             INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, completed_ms, body_bytes,
-                                 chunks, attempt, state, upstream_committed, id, owner, fingerprint, route, trace_id,
-                                 reason, head, body, checkpoint_name, checkpoint_state)
+                                 chunks, attempt, state, upstream_committed, id, full_id, owner, fingerprint, route,
+                                 trace_id, reason, head, body, checkpoint_name, checkpoint_state)
             SELECT n.created_ms, to_ms(r.lease_until),
                    CASE
                        WHEN is_open(n.state) THEN expiry_while_open(to_ms(r.lease_until), n.ttl_ms)
@@ -21,7 +21,8 @@ BEGIN
                    n.ttl_ms, to_ms(r.remembered_until) - to_ms(r.expires_at), to_ms(r.completed_at), r.body_bytes,
                    r.chunks, r.attempt, n.state,
                    n.state = 'completed' AND (r.committed_owner = r.owner OR r.reason = 'committed by the upstream'),
-                   r.id, r.owner, r.fingerprint, r.route, r.trace_id, r.reason, p.head, p.body, k.name, k.state
+                   short_id(r.id), r.id, r.owner, r.fingerprint, r.route, r.trace_id, r.reason,
+                   p.head, p.body, k.name, k.state
             FROM records_%1$s r
             CROSS JOIN LATERAL (SELECT (enum_range(NULL::record_state))[r.state + 1] AS state,
                                        to_ms(r.created_at) AS created_ms,
@@ -34,19 +35,20 @@ END
 $$;
 
 INSERT INTO chunks (id, owner, position, bytes)
-SELECT id, owner, c.piece, c.bytes FROM old_chunks c JOIN records USING (id, owner);
+SELECT r.id, r.owner, c.piece, c.bytes FROM old_chunks c JOIN records r ON r.id = short_id(c.id) AND r.owner = c.owner;
 
 INSERT INTO requests (created_ms, due_ms, tries, missing_route_count, acknowledged, dead_letter, maybe_executed, id,
                       reason, entity, sequence, head, body)
 SELECT r.created_ms, to_ms(q.due_at), q.tries, q.missing_route_count, q.acknowledged, q.given_up,
-       q.maybe_executed OR q.reason LIKE 'perhaps executed: %', q.id, q.reason, q.entity, q.sequence, q.head, q.body
+       q.maybe_executed OR q.reason LIKE 'perhaps executed: %', r.id, q.reason, q.entity, q.sequence, q.head, q.body
 FROM old_requests q
-JOIN records r ON r.id = q.id AND r.created_ms = to_ms(q.created_at);
+JOIN records r ON r.id = short_id(q.id) AND r.created_ms = to_ms(q.created_at);
 
 INSERT INTO entity_locks (expires_ms, entity, sequence, holder)
-SELECT to_ms(expires_at), entity, sequence, holder FROM turns;
+SELECT to_ms(expires_at), short_id(entity), sequence, short_id(holder) FROM turns;
 
-INSERT INTO invalidations (deleted_ms, id, reason) SELECT to_ms(at), id, reason FROM withdrawn;
+INSERT INTO invalidations (deleted_ms, id, full_id, reason)
+SELECT to_ms(at), short_id(id), id, reason FROM withdrawn;
 
 -- A role that could use the old record table can use all new ones, and a reader of the old view can read the records.
 DO $$
