@@ -13,7 +13,7 @@ from proxies import Proxy
 
 BASELINE_RECORDS = 100_000
 ROUNDS = 2
-CHECKPOINTS = 5  # Minimum number of checkpoints during the load on each database.
+CHECKPOINT_SECONDS = 120  # The WAL volume of a large database depends on this interval.
 SPAN_MS = 22 * 3600 * 1000  # The age of the oldest record. With a ttl of one day, no record expires during the load.
 BODY_BYTES = 256
 PRIMARY_KEY_FILLFACTOR = 70  # Random inserts leave B-tree pages about 70% full.
@@ -101,7 +101,7 @@ class SizeCase:
     def __init__(self, options, upstream, directory, records):
         self.records, self._options = records, options
         self._upstream, self._directory = upstream, directory
-        self.cluster = Cluster(directory, [f"checkpoint_timeout={max(30, int(options.minutes * 60 / CHECKPOINTS))}", "max_wal_size=16GB"])
+        self.cluster = Cluster(directory, [f"checkpoint_timeout={CHECKPOINT_SECONDS}", "max_wal_size=16GB"])
         self.proxy = self._database = None
         self.totals = collections.Counter()
         self.p99 = []

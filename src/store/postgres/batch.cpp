@@ -127,7 +127,10 @@ std::vector<PgTransaction> PgBatch::next_round() {
 
     std::vector<PgTransaction> transactions(sent_.size());
     for (std::size_t position = 0; position < sent_.size(); ++position)
-        for (auto& job : sent_[position]) add_queries(job, transactions[position].queries);
+        for (auto& job : sent_[position]) {
+            add_queries(job, transactions[position].queries);
+            job.end_query = transactions[position].queries.size();
+        }
     return transactions;
 }
 
@@ -205,7 +208,7 @@ void PgBatch::handle_replies(const PgReplies& replies) {
             for (const auto& job : jobs)
                 for (const auto index : job.indexes) fail(index, *replies.connection_error, true);
         } else if (const auto& reply = replies.received[position]; reply.error) {
-            handle_error(jobs, *reply.error);
+            handle_error(jobs, reply);
         } else {
             for (const auto& job : jobs) handle_rows(job, reply.rows[job.result_query]);
         }
@@ -301,15 +304,19 @@ void PgBatch::restart(std::size_t index, Step step) {
     pending_.push_back(index);
 }
 
-void PgBatch::handle_error(std::span<const Job> jobs, const PgError& error) {
+void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
+    const auto& error = *reply.error;
+    const auto failed = std::ranges::find_if(jobs, [&](const Job& job) { return job.end_query > reply.failed_query; });
     const auto action = recovery_action(error);
     const bool is_shared = jobs.size() > 1 || jobs.front().indexes.size() > 1;
     for (const auto& job : jobs) {
+        // A response should still be recorded if, for example, a claim in its transaction timed out on a lock.
+        const bool is_unaffected = action == RecoveryAction::fail && failed != jobs.end() && &job != &*failed;
         for (const auto index : job.indexes) {
             auto& progress = progress_[index];
             if (action == RecoveryAction::retry && progress.retries++ < transaction_retries_max) {
                 pending_.push_back(index);
-            } else if (action == RecoveryAction::run_individually && is_shared) {
+            } else if (is_unaffected || (action == RecoveryAction::run_individually && is_shared)) {
                 progress.isolated = true;
                 pending_.push_back(index);
             } else {

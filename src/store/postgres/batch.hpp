@@ -66,6 +66,7 @@ class PgBatch {
     struct Job {
         std::vector<std::size_t> indexes;  ///< sorted by record ID
         std::size_t result_query = 0;      ///< the position in the transaction of the query that returns their rows
+        std::size_t end_query = 0;         ///< the position after their last query
     };
 
     Stage stage(std::size_t index) const;
@@ -80,7 +81,7 @@ class PgBatch {
     void handle_row(std::size_t index, PgRow* row);
     void inspect(std::size_t index, const PgRecord* record);
     void resolve_claim(std::size_t index, const PgRecord& record);
-    void handle_error(std::span<const Job> jobs, const PgError& error);
+    void handle_error(std::span<const Job> jobs, const PgReply& reply);
     void restart(std::size_t index, Step step);
     void fail(std::size_t index, StoreError error, bool was_sent);
 

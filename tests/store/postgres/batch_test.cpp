@@ -162,6 +162,18 @@ TEST_CASE("a batch of successful claims needs one database round trip") {
     for (const auto& result : run.results()) CHECK(is_claimed(result));
 }
 
+TEST_CASE("a completion is repeated alone if a claim in its transaction fails for another reason than its data") {
+    const Batch batch = {make_claim(1), make_completion(2)};
+    PgBatch run(batch);
+    REQUIRE(describe(run.next_round()) == "claim complete");
+    run.handle_replies(make_replies(error_reply(GENERATE("XX000", "55P03"))));
+    REQUIRE(describe(run.next_round()) == "complete");
+    run.handle_replies(make_replies(rows({id_row(2)})));
+    const auto results = run.results();
+    CHECK(require_error(results, 0).certainty == Certainty::not_applied);
+    CHECK(std::get<WriteResult>(results[1]) == WriteResult::applied);
+}
+
 TEST_CASE("a claim fails instead of replaying the record of another key with the same short ID") {
     auto claim = make_claim(1);
     claim.id.back() = 2;

@@ -226,7 +226,7 @@ StoreResult<void> PgConnection::finish_transaction(PgReply& reply) {
     // Citus relays a worker's warning without its source, and reports some failed commits as warnings.
     if (is_distributed_ && !notices.warning.empty() && !reply.error)
         reply.error = PgError{"01000", std::move(notices.warning), true};
-    if (reply.error) reply.rows.clear();
+    if (reply.error) reply.failed_query = std::exchange(reply.rows, {}).size();
     return {};
 }
 

@@ -26,6 +26,7 @@ using PgDeadline = std::chrono::steady_clock::time_point;
 struct PgReply {
     std::vector<PgResult> rows;
     std::optional<PgError> error;
+    std::size_t failed_query = 0;  ///< the number of queries that succeeded before the error
 };
 
 /// The results of a pipeline. `received` has one reply, in order, for each transaction that has ended. If
