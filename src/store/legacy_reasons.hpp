@@ -1,13 +1,9 @@
 #pragma once
 // Compatibility with schema version 4, which encoded state in the `reason` column.
 //
-// During a rolling upgrade, version 4 instances read and write only that column. The store therefore writes these
-// markers in addition to the state columns, and accepts either when it reads. The markers are a storage format and must
-// not be reworded. The next schema version can stop writing them. All other text in `reason` is informational.
-//
-// A version 4 instance does not reset `maybe_executed` or `missing_route_count`. An outdated value can make a
-// redelivery require confirmation, or change when a request without a route is dead-lettered, but it never causes a
-// request to be executed twice.
+// A SQLite database can still have rows from that version. The store therefore accepts these markers as well as the
+// state columns when it reads, and writes both. The markers are a storage format and must not be reworded. All other
+// text in `reason` is informational.
 
 #include <string>
 #include <string_view>

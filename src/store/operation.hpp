@@ -36,7 +36,7 @@ struct FencingToken {
     /// The record's creation time, from Claimed::created_ms. The encryption layer uses it to bind a response to its
     /// record in complete() and put_chunk(). Database backends ignore it.
     std::int64_t created_ms = 0;
-    /// Whether the record has a StoredRequest, which must be deleted when the record is completed or released.
+    /// Whether the record has a StoredRequest, which must be deleted when the record is completed.
     bool stores_request = false;
 };
 

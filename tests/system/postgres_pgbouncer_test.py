@@ -54,6 +54,8 @@ class Pooled(SystemCase):
         errors = {kind: sum(proxy.metric("oncegate_store_errors_total", kind=kind) for proxy in proxies)
                   for kind in ("unreachable", "timeout", "refused", "overloaded")}
         self.assertEqual(errors, dict.fromkeys(errors, 0))
+        # A warning for each transaction would fill the server's log, and on Citus would fail the transaction.
+        self.assertNotIn("WARNING", self.postgres.log_text())
 
     def test_concurrent_duplicates_across_instances_execute_once(self):
         """[R56] Each of 20 keys is sent by 30 clients at the same time."""

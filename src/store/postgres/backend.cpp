@@ -134,6 +134,8 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
     Task<StoreResult<void>> ensure_connected(PgDeadline deadline) {
+        if (setup_->has_unsafe_workers)
+            co_return not_applied(StoreError::Kind::unreachable, "a Citus worker does not commit synchronously");
         const bool server_changed = connection_ && connection_->server() != setup_->server;
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();

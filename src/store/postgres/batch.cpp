@@ -169,8 +169,8 @@ void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& querie
     const auto& operation = std::get<Delete>((*batch_)[index]);
     const auto& progress = progress_[index];
     if (progress.step == Step::run) {
-        queries.push_back(
-            make_query(Sql::delete_record, operation.id, progress.found_owner, progress.found_expires_ms));
+        queries.push_back(make_query(Sql::delete_record, operation.id, progress.found_owner, progress.found_expires_ms,
+                                     operation.unless_delivery_pending));
         add_cleanup(operation.id, queries);
     }
     queries.push_back(make_query(Sql::invalidate, operation.id, PgText(operation.reason), full_id(operation.id)));
@@ -182,14 +182,14 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     const auto& progress = progress_[index];
     const auto start = queries.size();
     if (progress.step == Step::replace_expired) {
-        queries.push_back(make_query(Sql::delete_record, claim.id, progress.found_owner, progress.found_expires_ms));
+        queries.push_back(
+            make_query(Sql::delete_record, claim.id, progress.found_owner, progress.found_expires_ms, false));
         add_cleanup(claim.id, queries);
     }
     const auto offset = queries.size() - start;
     if (progress.step == Step::take_over) {
         queries.push_back(make_query(Sql::take_over, claim.id, progress.found_owner, claim.owner,
                                      PgText(claim.trace.trace()), claim.lease));
-        queries.push_back(make_query(Sql::delete_orphaned_chunks, claim.id));
     } else {
         queries.push_back(claim_query({&claim}));
     }

@@ -174,10 +174,11 @@ int read_version(BlockingPg& database, const std::string& schema) {
 }
 
 /// Rejects a Citus cluster with a worker that acknowledges commits before they are durable.
-Result<void, Error> check_workers(BlockingPg& database) {
+Result<void, Error> check_workers(BlockingPg& database, PgSetup& setup) {
     if (database.query_int("SELECT count(*) FROM pg_catalog.pg_extension WHERE extname = $1", "citus") < 1)
         return database.status();
     const auto workers = database.query_text(sql_text(Sql::find_unsafe_workers));
+    if (database.status()) setup.has_unsafe_workers = !workers.empty();
     if (workers.empty()) return database.status();
     return Error{fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers)};
 }
@@ -237,7 +238,7 @@ class PgDatabase final : public Database {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, options_.schema);
-            if (result) return check_workers(database);
+            if (result) return check_workers(database, *setup_);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
                 return Error{result.error().message +
@@ -261,7 +262,7 @@ class PgDatabase final : public Database {
         if (!database.status()) return database.status();
         if (auto result = check_schema_version(found, static_cast<int>(postgres_migrations().size())); !result)
             return result;
-        return check_workers(database);
+        return check_workers(database, *setup_);
     }
 
     std::string log_secret() override {

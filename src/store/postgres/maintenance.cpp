@@ -57,8 +57,10 @@ Task<StoreResult<Reaped>> reap_records(QueryRunner& database, std::size_t limit,
     Reaped reaped;
     reaped.more = row_count(*found) == limit || ids.size() < row_count(*found);
     if (!with_chunks.empty()) {
-        const auto removed =
-            co_await database.query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, reap_chunks_max);
+        auto removal =
+            make_transaction(make_query(Sql::revoke_expired_attempts, with_chunks, cutoff_ms),
+                             make_query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, reap_chunks_max));
+        const auto removed = co_await database.execute(std::move(removal));
         if (!removed) co_return removed.error();
     }
     if (ids.empty()) co_return reaped;

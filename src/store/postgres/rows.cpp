@@ -66,6 +66,7 @@ PgRecord read_pg_record(PgRow row) {
     stored.fingerprint = row.bytes();
     stored.created_ms = row.integer();
     stored.lease_until_ms = row.integer();
+    // The column holds the effective expiry time. StoredRecord holds the original one, from which that is derived.
     stored.due_ms = row.integer();
     stored.expires_ms = stored.created_ms + row.integer();
     stored.tombstone_until_ms = stored.expires_ms + row.integer();

@@ -57,7 +57,8 @@ StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const 
                             key);
     };
     if (!previous) return write(sql_.insert, id);
-    if (auto replaced = write(sql_.replace, previous->rowid); !replaced) return replaced;
+    // A takeover keeps the chunks, because the earlier attempt can own the record again (MarkUnknown::restore_attempt).
+    if (auto replaced = write(sql_.replace, previous->rowid); !replaced || row.attempt > 1) return replaced;
     return db_->execute(sql_.remove_other_chunks, id, row.owner);
 }
 

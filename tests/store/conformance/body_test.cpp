@@ -178,7 +178,29 @@ TEST_CASE("only the body chunks of the completed attempt can be read", "[R68]") 
     CHECK_FALSE(chunk_data(client.get_chunk(record, 1)));
     record.attempt = 1;
     CHECK_FALSE(chunk_data(client.get_chunk(record, 0)));
-    CHECK(sut->chunks() == 1);
+    sut->advance(48h);
+    reap_all(client);
+    CHECK(sut->chunks() == 0);
+}
+
+TEST_CASE("an attempt that owns its record again after a takeover still has the chunks that it wrote", "[R74]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto first = make_claim(make_id(1));
+    require_claimed(client.claim(first));
+    REQUIRE(write_status(client.put_chunk(make_token(first), 0, "start")) == WriteResult::applied);
+    sut->advance(60s);
+    auto probe = make_claim(make_id(1));
+    probe.take_over_unknown = true;
+    require_claimed(client.claim(probe));
+    const store::MarkUnknown inconclusive{make_token(probe, 2), "the probe was inconclusive", make_token(first)};
+    REQUIRE(write_status(run(client.io, client.store->mark_unknown(inconclusive))) == WriteResult::applied);
+
+    REQUIRE(write_status(client.put_chunk(make_token(first), 1, "end")) == WriteResult::applied);
+    REQUIRE(write_status(client.complete(make_completion(make_token(first), ""))) == WriteResult::applied);
+    const auto record = require_record(client.lookup(make_id(1)));
+    CHECK(chunk_data(client.get_chunk(record, 0)) == std::optional<std::string>("start"));
+    CHECK(chunk_data(client.get_chunk(record, 1)) == std::optional<std::string>("end"));
 }
 
 TEST_CASE("reusing an expired key deletes its old body chunks", "[R106]") {

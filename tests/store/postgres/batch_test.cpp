@@ -245,14 +245,14 @@ TEST_CASE("a claim fails eventually if its record is repeatedly created and dele
     CHECK(require_error(results, 0).certainty == Certainty::not_applied);
 }
 
-TEST_CASE("a takeover deletes the old body chunks in the same transaction") {
+TEST_CASE("a claim takes over a record whose lease has expired") {
     Batch batch = {make_claim(1)};
     std::get<Claim>(batch[0]).take_over_unknown = true;
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({record_row(1)})));
-    REQUIRE(describe(run.next_round()) == "take_over delete_orphaned_chunks");
-    run.handle_replies(make_replies(committed({Rows{claimed_row(1, 2)}, Rows()})));
+    REQUIRE(describe(run.next_round()) == "take_over");
+    run.handle_replies(make_replies(rows({claimed_row(1, 2)})));
     REQUIRE_FALSE(run.has_work());
     const auto claimed = std::get<Claimed>(std::get<ClaimOutcome>(run.results()[0]));
     CHECK(claimed.attempt == 2);

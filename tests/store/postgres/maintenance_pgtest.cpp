@@ -52,13 +52,15 @@ TEST_CASE("no chunks or stored requests remain after their record ends", "[R92][
 
     SECTION("release") { CHECK(write_status(client.release(make_token(claim))) == WriteResult::applied); }
     SECTION("deletion") { CHECK(write_status(client.delete_record(claim.id)) == WriteResult::applied); }
-    SECTION("takeover and completion") {
+    SECTION("takeover, completion and expiry") {
         auto next = with_request(make_claim(claim.id));
         next.take_over_unknown = true;
         REQUIRE(require_claimed(client.claim(next)).attempt == 2);
-        CHECK(db.count("chunks") == 2);
         CHECK(db.count("requests") == 2);
         CHECK(write_status(client.complete(make_completion(make_token(next, 2), "done"))) == WriteResult::applied);
+        CHECK(db.count("requests") == 1);
+        db.sut->advance(1h);
+        CHECK(reap_all(client) == 1);
     }
     SECTION("reuse of the key") {
         db.sut->advance(GENERATE(1h, 3h));
@@ -86,8 +88,17 @@ TEST_CASE("a superseded attempt cannot delete the chunks or the stored request o
     CHECK(write_status(db.client.complete(make_completion(make_token(first), "late"))) == WriteResult::stale);
     CHECK(write_status(db.client.put_chunk(make_token(first), 2, "late")) == WriteResult::stale);
     CHECK(write_status(db.client.delete_record(first.id)) == WriteResult::stale);
-    CHECK(db.count("chunks") == 1);
+    CHECK(db.count("chunks") == 3);  // two of the first attempt and one of the second
     CHECK(db.count("requests") == 1);
+}
+
+TEST_CASE("a late completion is stale once the reaper has deleted chunks of its expired record", "[R74][R107]") {
+    Fixture db;
+    const auto claim = db.add_unknown(1);
+    db.sut->advance(2h);
+    REQUIRE(reaped_count(db.client.reap(100)) == 0);
+    REQUIRE(db.count("chunks") == 0);
+    CHECK(write_status(db.client.complete(make_completion(make_token(claim), ""))) == WriteResult::stale);
 }
 
 TEST_CASE("regular cleanup keeps the number of rows bounded", "[R107]") {

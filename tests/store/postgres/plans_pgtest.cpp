@@ -41,7 +41,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::renew, {"bytea, bytea, int8, int8"}},
     {Sql::put_chunk, {"bytea, bytea, int8, int8, bytea"}},
     {Sql::get_chunk, {"bytea, int8, int8, int8"}},
-    {Sql::delete_record, {"bytea, bytea, int8"}},
+    {Sql::delete_record, {"bytea, bytea, int8, bool"}},
     {Sql::invalidate, {"bytea, text, bytea"}},
     {Sql::delete_orphaned_chunks, {"bytea"}},
     {Sql::put_checkpoint, {"bytea, bytea, int8, text, text"}},
@@ -65,6 +65,7 @@ const std::map<Sql, Expectation> expectations = {
 
     {Sql::become_leader, {"text"}},
     {Sql::find_expired_records, {"int8, int8", {"records_by_expiry"}}},
+    {Sql::revoke_expired_attempts, {"bytea[], int8"}},
     {Sql::delete_expired_chunks, {"bytea[], int8, int8"}},
     {Sql::make_tombstones, {"bytea[], int8"}},
     {Sql::delete_expired_records, {"bytea[], int8"}},

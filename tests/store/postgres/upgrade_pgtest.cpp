@@ -1,6 +1,8 @@
 // Upgrades databases that the migrations of earlier releases created, with rows in the formats of those releases.
 #include <fmt/format.h>
 
+#include <future>
+
 #include "core/record/attempt_token.hpp"
 #include "core/record/derived_key.hpp"
 #include "store/record_codec.hpp"
@@ -380,6 +382,16 @@ TEST_CASE("an upgraded schema equals a new one") {
     const auto expected = describe(fresh);
     REQUIRE(expected.find("records_by_expiry") != std::string::npos);
     CHECK(describe(old.schema) == expected);
+}
+
+TEST_CASE("an upgrade is refused while an instance of the previous version renews the maintenance lease") {
+    const OldDatabase old(5);
+    const std::string renew = "UPDATE keeper SET until = clock_timestamp() + interval '10 seconds'";
+    old.schema.query(renew);
+    auto migration = std::async(std::launch::async, [&] { return error_message(old.database->migrate()); });
+    while (migration.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) old.schema.query(renew);
+    CHECK(migration.get().find("stop all of them") != std::string::npos);
+    old.upgrade();  // The lease is still valid, but no instance renews it.
 }
 
 TEST_CASE("a failed upgrade leaves the old schema unchanged") {

@@ -215,7 +215,7 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
         next.record.awaits_delivery = !next.delivery->dead_lettered;
     }
     const auto claimed = store::make_claimed(decision, next.record);
-    std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
+    if (!claimed.took_over) std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
     rows_[operation.id] = std::move(next);
     return store::ClaimOutcome(claimed);
 }

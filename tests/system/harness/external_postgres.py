@@ -9,14 +9,23 @@ from .postgres import psql
 EXTERNAL_URL = os.environ.get("ONCEGATE_TEST_STORE_URL")
 
 
+def drop_schema(name, tries=5):
+    """On Citus, DROP SCHEMA can deadlock with the DDL of a test that uses another schema, and is then repeated."""
+    try:
+        psql(EXTERNAL_URL, "SELECT pg_advisory_lock(hashtext('oncegate_test'))",
+             f"DROP SCHEMA IF EXISTS {name} CASCADE")
+    except AssertionError as error:
+        if tries == 1 or "40P01" not in str(error):
+            raise
+        drop_schema(name, tries - 1)
+
+
 def new_external_schema(add_cleanup):
     """Returns an unused schema name, and passes a function that drops the schema to `add_cleanup`.
 
     Stores are isolated by schema, because CREATE DATABASE does not create a database on the workers of a cluster."""
     name = f"oncegate_test_{secrets.token_hex(6)}"
-    # On Citus, concurrent DROP SCHEMA commands can deadlock, even for different schemas.
-    add_cleanup(lambda: psql(EXTERNAL_URL, "SELECT pg_advisory_lock(hashtext('oncegate_test'))",
-                             f"DROP SCHEMA IF EXISTS {name} CASCADE"))
+    add_cleanup(lambda: drop_schema(name))
     return name
 
 

@@ -55,6 +55,7 @@ enum class Sql : std::uint8_t {
     // maintenance/
     become_leader,
     find_expired_records,
+    revoke_expired_attempts,
     delete_expired_chunks,
     make_tombstones,
     delete_expired_records,

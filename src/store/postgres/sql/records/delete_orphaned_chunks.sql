@@ -1,5 +1,5 @@
--- Deletes the chunks of attempts that no longer own the record. It follows the statement that changes the owner or
--- deletes the record, so that it also sees a chunk for which that statement had to wait.
+-- Deletes the chunks of a record that no longer exists. It follows the statement that deletes the record, so that it
+-- also sees a chunk for which that statement had to wait. A takeover keeps the chunks, because the earlier attempt can
+-- own the record again.
 --   $1 id
-DELETE FROM chunks c
-WHERE c.id = $1 AND NOT EXISTS (SELECT FROM records r WHERE r.id = $1 AND r.owner = c.owner);
+DELETE FROM chunks WHERE id = $1 AND NOT EXISTS (SELECT FROM records WHERE id = $1);

@@ -2,9 +2,21 @@
 DO $$
 DECLARE
     name text;
+    lease_end timestamptz;
 BEGIN
+    -- Running instances cannot use the new schema. One of them renews the maintenance lease every second.
+    IF to_regclass('keeper') IS NOT NULL THEN
+        SELECT until INTO lease_end FROM keeper WHERE until > clock_timestamp();
+        IF FOUND THEN
+            PERFORM pg_sleep(2.5);
+            IF (SELECT until FROM keeper) <> lease_end THEN
+                RAISE EXCEPTION 'instances of the previous version are running; stop all of them for this upgrade';
+            END IF;
+        END IF;
+    END IF;
+
     -- The locks wait for running writes and prevent later ones, so the copy misses nothing.
-    LOCK TABLE generations;
+    LOCK TABLE generations, turns, withdrawn, checkpoints;
     FOR name IN SELECT format('records_%1$s, responses_%1$s', slot) FROM generations ORDER BY slot LOOP
         EXECUTE 'LOCK TABLE ' || name;
     END LOOP;
