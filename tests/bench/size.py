@@ -23,7 +23,6 @@ OVERRIDES = {
     "full_id": "substr(full_id, 1, 8) || substr(sha256(int8send(n)), 1, 24)",
     "id": "oncegate.short_id(substr(full_id, 1, 8) || sha256(int8send(n)))",
     "owner": "overlay(owner PLACING int8send(n) FROM 1)",
-    "body": f"substr(body, 1, {BODY_BYTES})",
     "body_bytes": str(BODY_BYTES),
     **{column: f"{column} - age_ms" for column in ("created_ms", "lease_until_ms", "completed_ms", "expires_ms")},
 }
@@ -31,17 +30,20 @@ COLUMNS = ("SELECT attname FROM pg_attribute WHERE attrelid = 'oncegate.records'
            "AND NOT attisdropped ORDER BY attnum")
 INDEXES = ("SELECT indexrelid::regclass, pg_get_indexdef(indexrelid), indisprimary FROM pg_index "
            "WHERE indrelid = 'oncegate.records'::regclass")
-# This is one transaction. With wal_level = minimal, it writes no WAL for the table that it has truncated.
+# This is one transaction. With wal_level = minimal, it writes no WAL for the tables that it has truncated.
 FILL = """
 SET maintenance_work_mem = '1GB';
 CREATE TEMPORARY TABLE template AS SELECT * FROM oncegate.records WHERE state = 'completed';
 ANALYZE template;
-TRUNCATE oncegate.records;
+CREATE TEMPORARY TABLE response AS SELECT head, substr(body, 1, {body_bytes}) AS body FROM oncegate.responses;
+ANALYZE response;
+TRUNCATE oncegate.records, oncegate.responses;
 {drop_indexes};
 INSERT INTO oncegate.records
 SELECT {values}
 FROM template, (SELECT n, {span_ms} - {span_ms} * n / {records} AS age_ms
                 FROM (SELECT generate_series(1::int8, {records}) AS n) AS numbers) AS series;
+INSERT INTO oncegate.responses SELECT created_ms, id, head, body FROM oncegate.records, response;
 {create_indexes};
 """
 SCOPES = """SELECT count(DISTINCT substr(full_id, 1, 8))
@@ -90,7 +92,7 @@ def fill(server, database, records):
     drop, create = index_statements(server, database)
     with minimal_wal(server):
         server.sql(database, FILL.format(drop_indexes=drop, create_indexes=create, values=values, records=records,
-                                         span_ms=SPAN_MS))
+                                         span_ms=SPAN_MS, body_bytes=BODY_BYTES))
         server.sql(database, "VACUUM ANALYZE")
     print(f"inserted {records} records in {time.monotonic() - start:.0f} s", file=sys.stderr)
 

@@ -182,6 +182,12 @@ std::string with_fault(Sql statement, std::string text) {
         return replace_all(std::move(text), "attempt + 1", "attempt");
     if (active_fault != "stale-response-overwrites") return text;
     // Remove the fencing conditions, so the last writer overwrites the record.
+    const std::string overwrite =
+        "ON CONFLICT (created_ms, id) DO UPDATE SET head = excluded.head, body = excluded.body";
+    text = replace_all(std::move(text), "ON CONFLICT (created_ms, id) DO NOTHING", overwrite);
+    text = replace_all(std::move(text), "WHERE head IS NOT NULL", "WHERE head IS NOT NULL " + overwrite);
+    if (statement == Sql::put_response)
+        return replace_all(std::move(text), "matches_token(owner, attempt, $2, $3)", "true");
     if (statement == Sql::complete)
         return replace_all(std::move(text), "matches_token(owner, attempt, $2, $3) AND is_open(state) IS TRUE", "true");
     return replace_all(std::move(text),

@@ -16,7 +16,7 @@ from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 HAS_CITUS = bool(EXTERNAL_URL and psql(EXTERNAL_URL, "SELECT extversion FROM pg_extension WHERE extname = 'citus'"))
-DISTRIBUTED_TABLES = ("records", "chunks", "requests", "entity_locks", "invalidations")
+DISTRIBUTED_TABLES = ("records", "responses", "chunks", "requests", "entity_locks", "invalidations")
 SHARD_NAME = re.compile(rf"\b(?:{'|'.join(DISTRIBUTED_TABLES)})_(\d+)\b")
 WRITE = re.compile(r"\b(INSERT INTO|UPDATE|DELETE FROM) ")
 CLIENTS = 16

@@ -67,13 +67,18 @@ class PgBackend final : public Backend, private QueryRunner {
     /// Whether a statement timeout counts as a failure of the server.
     enum class OnTimeout : std::uint8_t { fail_over, keep_server };
 
-    /// Runs the real claim statement and rolls it back.
+    /// Runs the statements of a claim and its completion, and rolls them back.
     Task<StoreResult<CommandResult>> probe() {
         const auto deadline = steady_clock::now() + setup_->timeout;
         for (int tries = 1;; ++tries) {
             Claim claim;
             claim.id = probe_id_;
             auto transaction = make_transaction(claim_query({&claim}));
+            Complete completion;
+            completion.token = {claim.id, claim.owner, 1};
+            completion.state = core::State::completed;
+            completion.response = std::make_shared<core::StoredResponse>();
+            add_complete_queries({&completion}, transaction.queries);
             transaction.rolls_back = true;
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
             if (result) co_return CommandResult(std::monostate());

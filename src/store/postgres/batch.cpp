@@ -34,7 +34,7 @@ struct AddQueries {
     }
 
     void operator()(const Complete& op) const {
-        queries.push_back(complete_query({&op}));
+        add_complete_queries({&op}, queries);
         queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.token.id}));
     }
     void operator()(const Release& op) const {
@@ -149,7 +149,7 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     if (job_stage == Stage::claims) {
         queries.push_back(claim_query(operations<Claim>(job)));
     } else if (job_stage == Stage::completions) {
-        queries.push_back(complete_query(operations<Complete>(job)));
+        add_complete_queries(operations<Complete>(job), queries);
     } else if (job_stage == Stage::lookups) {
         std::vector<RecordId> ids;
         for (const auto index : job.indexes) ids.push_back(id(index));

@@ -47,10 +47,12 @@ Task<StoreResult<Reaped>> reap_records(QueryRunner& database, std::size_t limit,
     if (!found) co_return found.error();
     std::vector<RecordId> ids;
     std::vector<RecordId> with_chunks;
+    std::vector<std::int64_t> creation_times;
     std::size_t bytes = 0;
     for (auto row : pg_rows(*found)) {
         if (bytes >= reap_bytes_max) break;
         const auto id = row.id();
+        creation_times.push_back(row.integer());
         bytes += static_cast<std::size_t>(row.integer());
         (row.boolean() ? with_chunks : ids).push_back(id);
     }
@@ -64,9 +66,9 @@ Task<StoreResult<Reaped>> reap_records(QueryRunner& database, std::size_t limit,
         if (!removed) co_return removed.error();
     }
     if (ids.empty()) co_return reaped;
-    auto transaction = make_transaction(make_query(Sql::make_tombstones, ids, cutoff_ms),
-                                        make_query(Sql::delete_expired_records, ids, cutoff_ms),
-                                        make_query(Sql::delete_orphaned_requests, ids));
+    auto transaction = make_transaction(
+        make_query(Sql::make_tombstones, ids, cutoff_ms), make_query(Sql::delete_expired_records, ids, cutoff_ms),
+        make_query(Sql::delete_orphaned_responses, creation_times), make_query(Sql::delete_orphaned_requests, ids));
     const auto results = co_await database.execute(std::move(transaction));
     if (!results) co_return results.error();
     reaped.records = row_count((*results)[0]) + row_count((*results)[1]);

@@ -16,22 +16,31 @@ auto parameter_values(const Claim& claim) {
                       PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone, full_id(claim.id));
 }
 
-auto parameter_values(const Complete& operation) {
-    const auto* response = operation.state == core::State::completed ? operation.response.get() : nullptr;
+const core::StoredResponse* response_of(const Complete& operation) {
+    return operation.state == core::State::completed ? operation.response.get() : nullptr;
+}
+
+auto record_values(const Complete& operation) {
+    const auto* response = response_of(operation);
     const auto& token = operation.token;
     return std::tuple(token.id, token.owner, token.attempt, PgText(pg_state_name(operation.state)),
                       PgText(stored_reason(operation)), operation.by == Complete::By::upstream,
-                      response ? std::optional(encode_head(*response)) : std::nullopt,
-                      response ? std::optional<std::string_view>(response->body) : std::nullopt,
                       response ? response->chunks : 0, response ? response->body_bytes : 0);
 }
 
+auto parameter_values(const Complete& operation) {
+    const auto* response = response_of(operation);
+    return std::tuple_cat(record_values(operation),
+                          std::tuple(response ? std::optional(encode_head(*response)) : std::nullopt,
+                                     response ? std::optional<std::string_view>(response->body) : std::nullopt));
+}
+
+PgQuery bind_tuple(Sql statement, const auto& tuple) {
+    return std::apply([&](const auto&... values) { return make_query(statement, values...); }, tuple);
+}
+
 template <class Op>
-PgQuery bind_operations(Sql single, Sql batch, const std::vector<const Op*>& operations) {
-    if (operations.size() == 1) {
-        const auto bind = [&](const auto&... values) { return make_query(single, values...); };
-        return std::apply(bind, parameter_values(*operations.front()));
-    }
+PgQuery bind_batch(Sql batch, const std::vector<const Op*>& operations) {
     std::array<PgArray, std::tuple_size_v<decltype(parameter_values(*operations.front()))>> columns;
     for (const auto* operation : operations) {
         auto column = columns.begin();
@@ -46,11 +55,19 @@ PgQuery bind_operations(Sql single, Sql batch, const std::vector<const Op*>& ope
 }  // namespace
 
 PgQuery claim_query(const std::vector<const Claim*>& claims) {
-    return bind_operations(Sql::claim, Sql::claim_batch, claims);
+    if (claims.size() > 1) return bind_batch(Sql::claim_batch, claims);
+    return bind_tuple(Sql::claim, parameter_values(*claims.front()));
 }
 
-PgQuery complete_query(const std::vector<const Complete*>& completions) {
-    return bind_operations(Sql::complete, Sql::complete_batch, completions);
+void add_complete_queries(const std::vector<const Complete*>& completions, std::vector<PgQuery>& queries) {
+    if (completions.size() > 1) return queries.push_back(bind_batch(Sql::complete_batch, completions));
+    const auto& operation = *completions.front();
+    queries.push_back(bind_tuple(Sql::complete, record_values(operation)));
+    const auto* response = response_of(operation);
+    if (response == nullptr) return;
+    const auto& token = operation.token;
+    queries.push_back(
+        make_query(Sql::put_response, token.id, token.owner, token.attempt, encode_head(*response), response->body));
 }
 
 }  // namespace oncegate::store

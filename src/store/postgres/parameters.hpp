@@ -10,6 +10,7 @@
 namespace oncegate::store {
 
 PgQuery claim_query(const std::vector<const Claim*>& claims);
-PgQuery complete_query(const std::vector<const Complete*>& completions);
+/// Appends the statements that apply `completions`. The first one returns the IDs of the records that it finished.
+void add_complete_queries(const std::vector<const Complete*>& completions, std::vector<PgQuery>& queries);
 
 }  // namespace oncegate::store

@@ -75,12 +75,9 @@ CREATE TABLE records (
     route              text         NOT NULL,
     trace_id           text         NOT NULL DEFAULT '',
     reason             text         NOT NULL DEFAULT '',
-    head               bytea,
-    body               bytea,
     checkpoint_name    text,
     checkpoint_state   jsonb
 );
-ALTER TABLE records ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
 CREATE INDEX records_by_expiry ON records (expires_ms);
 CREATE INDEX records_by_state ON records (state, created_ms);
 COMMENT ON TABLE records IS 'one row per idempotency key; see the view record_status for the effective state';
@@ -90,6 +87,18 @@ COMMENT ON COLUMN records.owner IS 'secret token of the latest attempt';
 COMMENT ON COLUMN records.expires_ms IS 'when the record expires; for a tombstone, the end of the tombstone period';
 COMMENT ON COLUMN records.tombstone_ms IS 'how long the key is retained as a tombstone after the record expires';
 COMMENT ON COLUMN records.chunks IS 'number of rows in the table chunks that hold the body, or 0 if it is inline';
+
+-- Responses are not stored in `records`, because large rows leave gaps that small claims would fill. Each claim would
+-- then read an old page and write all of it to the WAL. The key starts with the time, so inserts append to the index.
+CREATE TABLE responses (
+    created_ms bigint NOT NULL,
+    id         bytea  NOT NULL,
+    head       bytea  NOT NULL,
+    body       bytea  NOT NULL,
+    PRIMARY KEY (created_ms, id)
+);
+ALTER TABLE responses ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
+COMMENT ON TABLE responses IS 'one row per completed record; the body is empty if it is stored in chunks';
 
 CREATE TABLE chunks (
     id       bytea   NOT NULL,
@@ -392,8 +401,10 @@ BEGIN
     UPDATE records
     SET state = 'completed', upstream_committed = true, reason = 'committed by the upstream',
         completed_ms = commit_ms, expires_ms = expiry_when_finished(created_ms, commit_ms, ttl_ms),
-        head = NEW.head, body = inline_body, chunks = chunk_count, body_bytes = length(NEW.body)
+        chunks = chunk_count, body_bytes = length(NEW.body)
     WHERE id = NEW.id;
+    INSERT INTO responses (created_ms, id, head, body)
+    SELECT created_ms, id, NEW.head, inline_body FROM records WHERE id = NEW.id;
     DELETE FROM requests WHERE id = NEW.id;
     RETURN NULL;
 END

@@ -338,6 +338,19 @@ TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[
     CHECK(schema.query("SELECT count(*) FROM records") == "0");
 }
 
+TEST_CASE("a probe fails if a key can be claimed but its response cannot be recorded", "[R70]") {
+    const TemporaryRole proxy;
+    const TemporarySchema schema;
+    REQUIRE(error_message(schema.open()->migrate()) == "");
+    schema.query("GRANT USAGE ON SCHEMA " + schema.name() + " TO " + proxy.name());
+    schema.query("GRANT ALL ON ALL TABLES IN SCHEMA " + schema.name() + " TO " + proxy.name());
+    const auto database = schema.open(proxy.url());
+    Client client(*database);
+    REQUIRE(client.probe().has_value());
+    schema.query("REVOKE INSERT ON responses FROM " + proxy.name());
+    CHECK(client.probe().has_error());
+}
+
 TEST_CASE("claims use read committed even if the default isolation level is higher", "[R56]") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
@@ -370,7 +383,7 @@ TEST_CASE("an operation that the database rejects does not fail the rest of its 
     const auto schema = new_schema();
     const auto database = open(server, 20s, schema);
     REQUIRE(database->migrate().has_value());
-    server.query("ALTER TABLE " + schema + ".records ADD CHECK (length(body) < 1000)");
+    server.query("ALTER TABLE " + schema + ".responses ADD CHECK (length(body) < 1000)");
     Client client(*database);
     std::vector<store::Claim> claims;
     for (std::uint32_t number = 0; number < 8; ++number) {

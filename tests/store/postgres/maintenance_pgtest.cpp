@@ -76,6 +76,29 @@ TEST_CASE("no chunks or stored requests remain after their record ends", "[R92][
     CHECK(client.execute(store::FindRequest{make_id(2)}));
 }
 
+TEST_CASE("a response is deleted with its record, and other responses remain", "[R92][R107]") {
+    Fixture db;
+    auto claim = make_claim(make_id(1));
+    claim.ttl = 10min;
+    claim.tombstone = GENERATE(0h, 2h);
+    require_claimed(db.client.claim(claim));
+    REQUIRE(write_status(db.client.complete(make_completion(make_token(claim), "secret"))) == WriteResult::applied);
+    db.add_completed(2);
+    REQUIRE(db.count("responses") == 2);
+
+    SECTION("deletion") { CHECK(write_status(db.client.delete_record(claim.id)) == WriteResult::applied); }
+    SECTION("reuse of the key") {
+        db.sut->advance(20min);
+        CHECK(require_claimed(db.client.claim(make_claim(claim.id))).after_expiry);
+    }
+    SECTION("expiry") {
+        db.sut->advance(20min);
+        CHECK(reap_all(db.client) == 1);
+    }
+    CHECK(db.count("responses") == 1);
+    CHECK(require_record(db.client.lookup(make_id(2))).response->body == "done");
+}
+
 TEST_CASE("a superseded attempt cannot delete the chunks or the stored request of the current attempt", "[R68]") {
     Fixture db;
     const auto first = db.add_unknown(1);

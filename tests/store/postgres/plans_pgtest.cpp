@@ -31,8 +31,9 @@ constexpr const char* sample = "Sample Scan";
 const std::map<Sql, Expectation> expectations = {
     {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea"}},
     {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[]"}},
-    {Sql::complete, {"bytea, bytea, int8, text, text, bool, bytea, bytea, int8, int8"}},
-    {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], bytea[], bytea[], int8[], int8[]"}},
+    {Sql::complete, {"bytea, bytea, int8, text, text, bool, int8, int8"}},
+    {Sql::put_response, {"bytea, bytea, int8, bytea, bytea"}},
+    {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::lookup, {"bytea"}},
     {Sql::lookup_batch, {"bytea[], bool"}},
     {Sql::take_over, {"bytea, bytea, bytea, text, int8"}},
@@ -69,6 +70,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::delete_expired_chunks, {"bytea[], int8, int8"}},
     {Sql::make_tombstones, {"bytea[], int8"}},
     {Sql::delete_expired_records, {"bytea[], int8"}},
+    {Sql::delete_orphaned_responses, {"int8[]", {"responses_pkey"}}},
     {Sql::find_expired_locks, {"int8, int8", {"entity_locks_by_expiry", "records_by_state"}}},
     {Sql::delete_expired_locks, {"bytea[], int8"}},
     {Sql::find_old_invalidations, {"int8, int8", {"invalidations_by_time"}}},
@@ -123,7 +125,7 @@ struct Scan {
 /// Returns the scans of the tables that grow with the number of requests.
 std::vector<Scan> find_scans(const std::string& plan) {
     static const RE2 scan_pattern(R"(([A-Z][A-Za-z ]* Scan)(?: Backward)?(?: using (\S+))? )"
-                                  R"(on (?:records|chunks|requests|entity_locks|invalidations)\b)");
+                                  R"(on (?:records|responses|chunks|requests|entity_locks|invalidations)\b)");
     std::vector<Scan> scans;
     std::istringstream lines(plan);
     bool follows_scan = false;
@@ -141,6 +143,7 @@ std::vector<Scan> find_scans(const std::string& plan) {
 std::string plan_error(const std::string& plan, std::vector<std::string> expected) {
     static const RE2 one_key(R"(\((id|entity) = |\(id >= c\.id\) AND \(id <= c\.id\))");
     for (const auto& [name, condition] : find_scans(plan)) {
+        if (name == "responses_pkey" && condition.find("(created_ms = ") == std::string::npos) return "scans all times";
         if (name.ends_with("_pkey") && RE2::PartialMatch(condition, one_key)) continue;
         const auto found = std::ranges::find(expected, name);
         if (found == expected.end()) return "unexpected scan: " + name;
@@ -159,14 +162,16 @@ std::string plan_error(const std::string& plan, std::vector<std::string> expecte
 void fill(Planner& planner, int count, int open_interval) {
     planner.execute(fmt::format(R"(
         INSERT INTO records (id, owner, fingerprint, route, state, created_ms, lease_until_ms, expires_ms, ttl_ms,
-                             tombstone_ms, head, body, full_id)
+                             tombstone_ms, full_id)
         SELECT sha256(int4send(n)), int4send(n), sha256('request'), 'payments',
                CASE n % {1} WHEN 0 THEN 'in_flight' ELSE 'completed' END::record_state,
-               n, n, now_ms() + n, 1000, 0, sha256('head'), convert_to(repeat('x', 200), 'UTF8'), ''
+               n, n, now_ms() + n, 1000, 0, ''
         FROM generate_series(1, {0}) n;
-        INSERT INTO chunks SELECT id, owner, 0, body FROM records;
+        INSERT INTO responses SELECT created_ms, id, sha256('head'), convert_to(repeat('x', 200), 'UTF8') FROM records;
+        INSERT INTO chunks SELECT id, id, 0, body FROM responses;
         INSERT INTO requests (id, created_ms, due_ms, acknowledged, dead_letter, entity, sequence, head, body)
-        SELECT id, created_ms, expires_ms, true, (created_ms + 1) % {1} = 0, id, '', head, body FROM records;
+        SELECT id, created_ms, now_ms() + created_ms, true, (created_ms + 1) % {1} = 0, id, '', head, body
+        FROM responses;
         INSERT INTO entity_locks (entity, holder, sequence, expires_ms) SELECT id, id, '', expires_ms FROM records;
         INSERT INTO invalidations (id, full_id, deleted_ms, reason) SELECT id, full_id, created_ms, '' FROM records;
     )",
@@ -186,7 +191,8 @@ TEST_CASE("every statement uses its intended indexes, whatever the tables held w
         {20'000, 1, true},          // All records are open, and the index of due requests is empty.
     }));
     fill(planner, count, open_interval);
-    if (is_analyzed) planner.execute("VACUUM ANALYZE records, chunks, requests, entity_locks, invalidations");
+    if (is_analyzed)
+        planner.execute("VACUUM ANALYZE records, responses, chunks, requests, entity_locks, invalidations");
     for (const auto& file : store::sql_files()) {
         if (file.path.starts_with("session/") || file.path.starts_with("setup/")) continue;
         INFO(fmt::format("{} with {} rows, open interval {}, analyzed: {}", file.path, count, open_interval,

@@ -300,6 +300,19 @@ TEST_CASE("an upgrade preserves stored requests, checkpoints, entity locks, inva
     CHECK(client.execute(store::LockEntity{entity, "6", make_id(acknowledged)}) == Status::acquired);
 }
 
+TEST_CASE("after an upgrade, a role can read the same data as before, and no more", "[R39]") {
+    const TemporaryRole reader;
+    const OldDatabase old(5);
+    const std::string granted = GENERATE("records", "responses", "requests", "chunks");
+    old.schema.query(fmt::format("GRANT SELECT ON {} TO {}", granted, reader.name()));
+    old.upgrade();
+    for (const std::string table : {"records", "responses", "requests", "chunks"}) {
+        CAPTURE(granted, table);
+        CHECK(old.schema.query(fmt::format("SELECT has_table_privilege('{}', '{}', 'SELECT')", reader.name(), table)) ==
+              (table == granted ? "t" : "f"));
+    }
+}
+
 TEST_CASE("an upgrade preserves the privileges of the proxy's role and of an upstream's role", "[R39]") {
     const TemporaryRole proxy;
     const TemporaryRole upstream;
@@ -320,7 +333,7 @@ TEST_CASE("an upgrade preserves the privileges of the proxy's role and of an ups
     CHECK(as_upstream(fmt::format("SELECT name FROM recovery_point('{}')", attempt_token(running))) == "CHARGED");
     as_upstream(fmt::format("SELECT checkpoint('{}', 'SHIPPED', '1')", attempt_token(running)));
     as_upstream(fmt::format("SELECT complete('{}', 201, '[]', 'paid')", attempt_token(running)));
-    for (const std::string table : {"records", "record_status", "requests", "live_requests", "chunks"})
+    for (const std::string table : {"records", "responses", "record_status", "requests", "live_requests", "chunks"})
         CHECK_THROWS_WITH(as_upstream("SELECT FROM " + table),
                           Catch::Matchers::StartsWith("ERROR:  permission denied"));
 

@@ -1,13 +1,20 @@
--- complete.sql for several records. Each parameter is an array, sorted by ID so that concurrent batches cannot
--- deadlock.
-UPDATE records r
-SET state = c.state::record_state, reason = c.reason, upstream_committed = c.upstream_committed,
-    head = c.head, body = c.body, chunks = c.chunks, body_bytes = c.body_bytes,
-    completed_ms = c.now, expires_ms = expiry_when_finished(r.created_ms, c.now, r.ttl_ms)
-FROM (SELECT unnest($1) AS id, unnest($2) AS owner, unnest($3) AS attempt, unnest($4) AS state, unnest($5) AS reason,
-             unnest($6) AS upstream_committed, unnest($7) AS head, unnest($8) AS body, unnest($9) AS chunks,
-             unnest($10) AS body_bytes, (SELECT now_ms()) AS now) AS c
--- BETWEEN and IS TRUE force a primary key lookup for each ID. Otherwise, a plan that was made while the table was
--- nearly empty scans a whole index.
-WHERE r.id BETWEEN c.id AND c.id AND matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE
-RETURNING r.id;
+-- complete.sql and put_response.sql for several records. Each parameter is an array, sorted by ID so that concurrent
+-- batches cannot deadlock. $9 and $10 are the heads and inline bodies, which are null for a record without a response.
+WITH finished AS (
+    UPDATE records r
+    SET state = c.state::record_state, reason = c.reason, upstream_committed = c.upstream_committed,
+        chunks = c.chunks, body_bytes = c.body_bytes,
+        completed_ms = c.now, expires_ms = expiry_when_finished(r.created_ms, c.now, r.ttl_ms)
+    FROM (SELECT unnest($1) AS id, unnest($2) AS owner, unnest($3) AS attempt, unnest($4) AS state,
+                 unnest($5) AS reason, unnest($6) AS upstream_committed, unnest($7) AS chunks, unnest($8) AS body_bytes,
+                 unnest($9) AS head, unnest($10) AS body, (SELECT now_ms()) AS now) AS c
+    -- BETWEEN and IS TRUE force a primary key lookup for each ID. Otherwise, a plan that was made while the table was
+    -- nearly empty scans a whole index.
+    WHERE r.id BETWEEN c.id AND c.id
+      AND matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE
+    RETURNING r.created_ms, r.id, c.head, c.body
+), stored AS (
+    INSERT INTO responses (created_ms, id, head, body)
+    SELECT created_ms, id, head, body FROM finished WHERE head IS NOT NULL
+)
+SELECT id FROM finished;

@@ -2,7 +2,8 @@
 --   $1 id
 SELECT r.id, r.full_id, now_ms(), r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_ms, r.lease_until_ms,
        r.expires_ms, r.ttl_ms, r.tombstone_ms, r.completed_ms, r.reason, r.upstream_committed, r.trace_id,
-       q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery, r.chunks, r.body_bytes, r.head, r.body
+       q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery, r.chunks, r.body_bytes, p.head, p.body
 FROM records r
 LEFT JOIN requests q ON q.id = r.id AND is_queued(r.state, r.created_ms, q.created_ms, q.dead_letter)
+LEFT JOIN LATERAL (SELECT head, body FROM responses WHERE created_ms = r.created_ms AND id = $1 LIMIT 1) p ON true
 WHERE r.id = $1;

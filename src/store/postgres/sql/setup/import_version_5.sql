@@ -11,7 +11,7 @@ BEGIN
         EXECUTE format($sql$
             INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, completed_ms, body_bytes,
                                  chunks, attempt, state, upstream_committed, id, full_id, owner, fingerprint, route,
-                                 trace_id, reason, head, body, checkpoint_name, checkpoint_state)
+                                 trace_id, reason, checkpoint_name, checkpoint_state)
             SELECT n.created_ms, to_ms(r.lease_until),
                    CASE
                        WHEN is_open(n.state) THEN expiry_while_open(to_ms(r.lease_until), n.ttl_ms)
@@ -21,14 +21,18 @@ BEGIN
                    n.ttl_ms, to_ms(r.remembered_until) - to_ms(r.expires_at), to_ms(r.completed_at), r.body_bytes,
                    r.chunks, r.attempt, n.state,
                    n.state = 'completed' AND (r.committed_owner = r.owner OR r.reason = 'committed by the upstream'),
-                   short_id(r.id), r.id, r.owner, r.fingerprint, r.route, r.trace_id, r.reason,
-                   p.head, p.body, k.name, k.state
+                   short_id(r.id), r.id, r.owner, r.fingerprint, r.route, r.trace_id, r.reason, k.name, k.state
             FROM records_%1$s r
             CROSS JOIN LATERAL (SELECT (enum_range(NULL::record_state))[r.state + 1] AS state,
                                        to_ms(r.created_at) AS created_ms,
                                        to_ms(r.expires_at) - to_ms(r.created_at) AS ttl_ms) n
-            LEFT JOIN responses_%1$s p ON n.state = 'completed' AND p.owner = r.owner AND p.id = r.id
-            LEFT JOIN checkpoints k ON k.id = r.id AND k.created_at = r.created_at
+            LEFT JOIN checkpoints k ON k.id = r.id AND k.created_at = r.created_at;
+
+            INSERT INTO responses (created_ms, id, head, body)
+            SELECT to_ms(r.created_at), short_id(r.id), p.head, p.body
+            FROM records_%1$s r
+            JOIN responses_%1$s p ON p.owner = r.owner AND p.id = r.id
+            WHERE (enum_range(NULL::record_state))[r.state + 1] = 'completed'
         $sql$, slot);
     END LOOP;
 END
@@ -50,25 +54,30 @@ SELECT to_ms(expires_at), short_id(entity), sequence, short_id(holder) FROM turn
 INSERT INTO invalidations (deleted_ms, id, full_id, reason)
 SELECT to_ms(at), short_id(id), id, reason FROM withdrawn;
 
--- A role that could use the old record table can use all new ones, and a reader of the old view can read the records.
+-- Each new table or view gets the privileges of the old one that held the same data.
 DO $$
 DECLARE
     item record;
 BEGIN
     FOR item IN
         SELECT a.privilege_type, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS grantee,
-               CASE c.relkind
-                   WHEN 'v' THEN 'records, record_status'
-                   ELSE 'records, chunks, requests, entity_locks, invalidations, maintenance_leader, pending,
-                         record_status, live_requests'
-               END AS tables
-        FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
-        WHERE c.oid = 'records_0'::regclass OR (c.oid = to_regclass('old_records') AND a.privilege_type = 'SELECT')
+               successor.tables
+        FROM (VALUES ('records_0', 'records, record_status, maintenance_leader, pending'),
+                     ('old_records', 'records, record_status'),
+                     ('responses_0', 'responses'),
+                     ('old_responses', 'responses'),
+                     ('old_chunks', 'chunks'),
+                     ('old_requests', 'requests, live_requests'),
+                     ('turns', 'entity_locks'),
+                     ('withdrawn', 'invalidations')) AS successor (old_name, tables)
+        JOIN pg_class c ON c.oid = to_regclass(successor.old_name)
+        CROSS JOIN aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
+        WHERE c.relkind = 'r' OR a.privilege_type = 'SELECT'
     LOOP
         EXECUTE format('GRANT %s ON %s TO %s', item.privilege_type, item.tables, item.grantee);
     END LOOP;
 
-    DROP VIEW IF EXISTS old_records;
+    DROP VIEW IF EXISTS old_records, old_responses;
     FOR item IN SELECT slot FROM generations LOOP
         EXECUTE format('DROP TABLE records_%1$s, responses_%1$s', item.slot);
     END LOOP;
@@ -76,4 +85,4 @@ END
 $$;
 DROP TABLE generations, old_chunks, old_requests, checkpoints, turns, withdrawn;
 DROP FUNCTION to_ms;
-ANALYZE records, chunks, requests;
+ANALYZE records, responses, chunks, requests;

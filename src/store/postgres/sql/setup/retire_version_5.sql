@@ -22,7 +22,7 @@ BEGIN
     END LOOP;
 END
 $$;
-DROP VIEW IF EXISTS responses;
+ALTER VIEW IF EXISTS responses RENAME TO old_responses;
 ALTER VIEW IF EXISTS records RENAME TO old_records;
 DROP TABLE IF EXISTS keeper, pending;
 DROP FUNCTION IF EXISTS turn_generation, empty_generation, settle_pending, standing_attempt, refuse_attempt;
