@@ -9,6 +9,10 @@ server:
   listeners:                                   # required; at least one
     - bind: 0.0.0.0:8080                       # ADDRESS:PORT; "[::]:8080" for IPv6, ":8080" for all addresses
       proxy_protocol: false                    # true requires a PROXY header (v1 or v2) on each connection
+      protocols: [http1, http2]                # without TLS, HTTP/2 clients need prior knowledge
+      https_redirect: false                    # true, or a port other than 443, redirects cleartext requests
+    # - bind: unix:/run/oncegate/proxy.sock
+    #   socket_mode: "0660"
     # - bind: 0.0.0.0:8443
     #   tls:                                   # disabled by default; the files must exist
     #     certificate: /etc/oncegate/tls.crt   # use a list of these blocks to serve several host names
@@ -16,7 +20,7 @@ server:
     #     client_ca: /etc/oncegate/clients.crt
     #     client_auth: required                # none (default) | optional | required
   threads: 0                                   # 0: one per usable CPU; with PostgreSQL, at most 8 by default
-  trusted_proxies: []                          # trust forwarding headers from, for example, [10.0.0.0/8, "fd00::/8"]
+  trusted_proxies: []                          # whose forwarding headers to trust: [10.0.0.0/8, "fd00::/8", unix]
   limits:
     request_head: 64KiB                        # a larger request line and headers get 431
     request_body: 64MiB                        # a larger body gets 413
@@ -57,6 +61,8 @@ store:
 upstreams:                                     # required; at least one
   payments:
     servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT] or unix:/run/app.sock
+    protocol: http1                            # http1 | http2 | auto (negotiated with ALPN)
+    max_keyed_streams: 16                      # concurrent keyed requests per HTTP/2 connection
     balance: round_robin                       # round_robin | least_requests
     handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | expect | reuse
     timeouts:
@@ -82,10 +88,14 @@ routes:                                        # required; the first matching ro
       host: api.example.com                    # or "*.example.com"; without a port
       methods: [POST]
       path: /v1/payments                       # /exact, /prefix/**, /v1/orders/{id}/refunds
+      # headers: { X-Api-Version: "2" }        # exact values
       # By default, a request that would bypass this route through another host or path spelling gets 400.
       exact: false                             # false | host | path | true (both)
     upstream: payments                         # required
     host: preserve                             # Host header for the upstream: preserve | upstream | a host name
+    # rewrite: { prefix: /v1, to: /api }       # forwards /v1/payments as /api/payments
+    # timeouts: { response: 2m, body_idle: 1h }  # override the upstream's and the server's timeouts
+    # limits: { request_body: 1MiB }           # overrides server.limits.request_body
     # headers: { request: { set: { X-From: edge }, remove: [Cookie] }, response: { remove: [Server] } }
     # `true` allows WebSocket and other protocol upgrades. The route must then have no active idempotency policy.
     upgrade: false
@@ -108,7 +118,8 @@ routes:                                        # required; the first matching ro
     # jwt: { issuer: "https://login.example.com", audience: [me], refresh: 5m, ca: /etc/oncegate/login.crt }
     idempotency:                               # omit this block for a pass-through route
       policy: money                            # inherits settings from a named policy; no default
-      # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook, cloudevents
+      # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook,
+      #                                        # cloudevents, grpc
       # `enforce` deduplicates requests. `shadow` forwards every request and only reports what `enforce` would have
       # done. `off` disables the policy.
       mode: enforce

@@ -84,7 +84,7 @@ install_dependencies() {
         install_missing systemd man-db adduser file
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
-        python3 python3-psycopg python3-yaml gunicorn python3-uvicorn zstd
+        python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn zstd
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
     if [ "$tier" = full ]; then install_missing libhttp-parser-dev; fi
     install_postgresql

@@ -23,6 +23,17 @@ struct Endpoint {
 /// in round-robin order.
 enum class Balance : std::uint8_t { round_robin, least_requests };
 
+/// The HTTP version for an upstream. `automatic` negotiates it with ALPN, and uses HTTP/1.1 without TLS.
+enum class Protocol : std::uint8_t { http1, http2, automatic };
+
+/// The HTTP versions that a listener accepts.
+struct Protocols {
+    bool http1 = true;
+    bool http2 = true;
+
+    friend bool operator==(const Protocols&, const Protocols&) = default;
+};
+
 /// Passive health check settings. After `failures` consecutive failed requests, a server is ejected (removed from load
 /// balancing) for the duration `time`.
 struct Ejection {

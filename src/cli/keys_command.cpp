@@ -60,6 +60,7 @@ struct KeysOptions {
     // The HTTP response that `keys resolve` stores in the record, to be replayed when the client retries.
     int status = 0;
     std::vector<std::string> headers;  ///< response headers, each in the form "Name: value"
+    std::vector<std::string> trailers;
     std::string body;
     std::string body_file;
 };
@@ -152,15 +153,24 @@ json::object change_body(const KeysOptions& options, json::object body = {}) {
     return body;
 }
 
-json::object supplied_response(const KeysOptions& options) {
-    json::array headers;
-    for (const std::string_view line : options.headers) {
+json::array field_pairs(const std::vector<std::string>& lines, const std::string& option) {
+    json::array pairs;
+    for (const std::string_view line : lines) {
         const auto colon = line.find(':');
-        if (colon == std::string_view::npos) throw BadInput("--header must have the form 'Name: value'");
-        headers.push_back(json::array{line.substr(0, colon), base::trim_ows(line.substr(colon + 1))});
+        if (colon == std::string_view::npos) throw BadInput(option + " must have the form 'Name: value'");
+        pairs.push_back(json::array{line.substr(0, colon), base::trim_ows(line.substr(colon + 1))});
     }
+    return pairs;
+}
+
+json::object supplied_response(const KeysOptions& options) {
+    auto headers = field_pairs(options.headers, "--header");
+    auto trailers = field_pairs(options.trailers, "--trailer");
     const auto body = options.body_file.empty() ? options.body : read_file(options.body_file);
-    return {{"status", options.status}, {"headers", std::move(headers)}, {"body", base::encode_base64(body)}};
+    return {{"status", options.status},
+            {"headers", std::move(headers)},
+            {"trailers", std::move(trailers)},
+            {"body", base::encode_base64(body)}};
 }
 
 AdminReply fetch_page(const AdminClient& admin, const KeysOptions& query, std::size_t limit) {
@@ -369,6 +379,9 @@ void add_keys_command(CLI::App& program, int& exit_code) {
     auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome");
     resolve.add_option("--status", options.status, "Response status code")->required();
     resolve.add_option("--header", options.headers, "Response header as 'Name: value' (repeatable)")
+        ->type_name("LINE")
+        ->allow_extra_args(false);
+    resolve.add_option("--trailer", options.trailers, "Response trailer as 'Name: value' (repeatable)")
         ->type_name("LINE")
         ->allow_extra_args(false);
     auto* body = resolve.add_option("--body", options.body, "Response body")->type_name("TEXT");

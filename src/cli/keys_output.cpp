@@ -53,9 +53,9 @@ void append_line(std::string& out, std::string_view name, const std::string& val
 }
 
 void append_response(std::string& out, const json::object& record) {
-    const auto* headers = record.if_contains("headers");
-    if (headers != nullptr && headers->is_array()) {
-        for (const auto& pair : headers->get_array()) {
+    for (const auto* fields : {record.if_contains("headers"), record.if_contains("trailers")}) {
+        if (fields == nullptr || !fields->is_array()) continue;
+        for (const auto& pair : fields->get_array()) {
             if (!pair.is_array() || pair.get_array().size() != 2) continue;
             out += fmt::format("  {}: {}\n", display_text(pair.at(0)), display_text(pair.at(1)));
         }

@@ -30,7 +30,7 @@ class ServerStream : public Stream {
     virtual void reset() = 0;
     /// Stops accepting further requests on the connection.
     virtual void close_after_response() = 0;
-    /// Waits until the client abandons the request or the caller is cancelled. No read may be in progress.
+    /// Waits until the client abandons the request or the caller is cancelled. In HTTP/1, no read may be pending.
     virtual Task<void> wait_disconnect() = 0;
 };
 
@@ -40,6 +40,7 @@ struct ServerLimits {
     Timeout keep_alive{60'000};         ///< The idle timeout between requests.
     Timeout body_idle{10'000};          ///< The idle timeout for discarding a body that the handler did not read.
     std::uint64_t min_body_rate = 256;  ///< The minimum bytes per second of a request body, or 0 (see MinimumRate).
+    Timeout write_idle{30'000};         ///< The time for which the client may stop reading from an HTTP/2 connection.
 };
 
 /// Produces the responses to the requests that a server connection receives.

@@ -100,12 +100,13 @@ Result<BindAddress, Error> parse_bind(std::string_view text) {
         if (is_dns_name(parts->host))
             return invalid(" contains a host name; use an IP address, such as 127.0.0.1:8080");
     }
-    if (text.starts_with("unix:")) return invalid(": listening on a unix socket is not supported; use ADDRESS:PORT");
+    if (text.starts_with("unix:")) return invalid(": only server.listeners can use a unix socket; use ADDRESS:PORT");
     if (has_invalid_port(text)) return invalid(" has an invalid port; use a port between 0 and 65535");
     return invalid(" is not a valid address; use ADDRESS:PORT, such as 0.0.0.0:8080 or \"[::1]:8080\"");
 }
 
 bool binds_overlap(std::string_view a, std::string_view b) {
+    if (a.starts_with("unix:")) return a == b;
     const auto first = parse_bind(a);
     const auto second = parse_bind(b);
     if (!first || !second || first->port != second->port || first->port == 0) return false;

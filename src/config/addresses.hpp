@@ -27,7 +27,7 @@ Result<BindAddress, Error> parse_bind(std::string_view text);
 
 /// Returns true if two bind addresses conflict: they have the same port, and the IP addresses are equal or one is a
 /// wildcard that covers the other. `*` and an empty host cover IPv4 and IPv6; `0.0.0.0` and `[::]` cover only their own
-/// family. Returns false for port 0 or a malformed address.
+/// family. Returns false for port 0 or a malformed address. Unix sockets conflict if their paths are equal.
 bool binds_overlap(std::string_view a, std::string_view b);
 
 /// Returns true if the address ends in a numeric port that is 0, exceeds 65535 or has a leading zero.

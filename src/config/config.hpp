@@ -17,6 +17,7 @@
 #include "core/signature/rule.hpp"
 #include "http/handoff.hpp"
 #include "http/routing/header_edits.hpp"
+#include "http/routing/prefix_rewrite.hpp"
 #include "http/routing/route_table.hpp"
 
 namespace oncegate::config {
@@ -43,10 +44,15 @@ struct ListenerTls {
 };
 
 struct Listener {
-    std::string bind;  ///< The address and port to listen on, such as "0.0.0.0:8080".
+    std::string bind;  ///< The address and port to listen on, such as "0.0.0.0:8080", or "unix:/PATH".
     std::optional<ListenerTls> tls;
     bool proxy_protocol = false;  ///< Requires a PROXY protocol header (v1 or v2) on each connection.
+    base::Protocols protocols = {};
+    unsigned socket_mode = 0660;       ///< The permissions of a unix socket.
+    std::uint16_t https_redirect = 0;  ///< The HTTPS port to which cleartext requests are redirected, or 0.
 
+    /// Returns the path of the unix socket, or an empty view for a TCP listener.
+    std::string_view unix_path() const { return bind.starts_with("unix:") ? std::string_view(bind).substr(5) : ""; }
     friend bool operator==(const Listener&, const Listener&) = default;
 };
 
@@ -76,6 +82,7 @@ struct Server {
     std::vector<Listener> listeners;
     std::size_t threads = 0;                  ///< Number of worker threads. 0 selects it automatically.
     std::vector<base::Cidr> trusted_proxies;  ///< Peers whose X-Forwarded-* and Forwarded headers are trusted.
+    bool trust_unix_peers = false;            ///< `trusted_proxies` contains `unix`.
     Limits limits;
     Timeouts timeouts;
 
@@ -141,6 +148,9 @@ struct Upstream {
         friend bool operator==(const Timeouts&, const Timeouts&) = default;
     } timeouts;
     std::size_t max_connections = 256;
+    base::Protocol protocol = base::Protocol::http1;
+    /// The maximum number of keyed requests on one HTTP/2 connection. Losing it makes all their outcomes unknown.
+    std::size_t max_keyed_streams = 16;
     base::Balance balance = base::Balance::round_robin;
     http::Handoff handoff = http::Handoff::automatic;
     std::optional<Health> health;
@@ -220,6 +230,11 @@ struct Route {
     http::RouteMatch match;
     std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
+    /// Changes the path that is sent to the upstream. Keys, scopes and fingerprints use the client's path.
+    http::PrefixRewrite rewrite;
+    std::optional<milliseconds> response_timeout;     ///< Overrides the upstream's `timeouts.response`.
+    std::optional<milliseconds> body_idle;            ///< Overrides `server.timeouts.body_idle`.
+    std::optional<std::uint64_t> request_body_limit;  ///< Overrides `server.limits.request_body`.
     /// Changes to the request headers. They do not affect the request fingerprint, which is computed first.
     http::HeaderEdits request_headers;
     /// Changes to the headers of upstream responses, including stored responses that are replayed.

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "config/format.hpp"
 #include "config/load/forwarding.hpp"
 #include "config/policy/settings.hpp"
 #include "config/record_identity.hpp"
@@ -19,11 +20,6 @@ namespace {
 bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head) {
     const auto is_absent = [&](const core::KeyLocation& part) { return core::extract(part, head, {}).is_absent(); };
     return std::ranges::any_of(rule.from, [&](const auto& parts) { return std::ranges::none_of(parts, is_absent); });
-}
-
-bool share_a_server(const Config& config, const Route& a, const Route& b) {
-    const auto& servers = config.upstreams[a.upstream].servers;
-    return std::ranges::find_first_of(servers, config.upstreams[b.upstream].servers) != servers.end();
 }
 
 /// Compares one request with the routes that it did not select.
@@ -46,12 +42,18 @@ class BypassCheck {
             if (!(same_host && skips_authorization(route)) && !skips_signature(route, same_host) &&
                 !skips_policy(route, method, same_host))
                 continue;
-            if (!resembles_path(route)) continue;
-            const auto first = table_.find(method, same_host ? host_ : route.match.host, http::normalise_path(path_));
+            if (!route.match.resembles_headers(head_.fields) || !resembles_path(route)) continue;
+            const auto first =
+                table_.find(method, same_host ? host_ : route.match.host, http::normalise_path(path_), head_.fields);
             if (first && *first < index && is_exception(config_.routes[*first], route)) continue;
             if (overridden)
                 return fmt::format("A method override is not allowed here. Send the request as {}.", method);
             if (!same_host) return fmt::format("This request must be sent to the host {}.", route.match.host);
+            if (!route.match.matches_headers(head_.fields)) {
+                const auto name = [](const http::FieldView& field) { return std::string(field.name); };
+                return fmt::format("Send {} exactly once and in the documented form, and do not list it in Connection.",
+                                   comma_separated(route.match.headers, name));
+            }
             return fmt::format(
                 "The path is a variant of {}. Send it in exactly that form, with the same case and slashes and without "
                 "a suffix.",
@@ -138,6 +140,11 @@ class BypassCheck {
 
 }  // namespace
 
+bool share_a_server(const Config& config, const Route& a, const Route& b) {
+    const auto& servers = config.upstreams[a.upstream].servers;
+    return std::ranges::find_first_of(servers, config.upstreams[b.upstream].servers) != servers.end();
+}
+
 http::RouteTable make_route_table(const Config& config) {
     std::vector<http::RouteMatch> matches;
     for (const auto& route : config.routes) matches.push_back(route.match);
@@ -146,6 +153,9 @@ http::RouteTable make_route_table(const Config& config) {
 
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
                                        const http::RequestHead& head) {
+    if (config.routes[selected].rewrite.changes_paths() &&
+        !http::PrefixRewrite::is_safe_path(http::split_target(head.target).path))
+        return "The path must not contain a '.' or '..' segment, or a segment that starts with a backslash.";
     BypassCheck check(config, table, selected, head);
     for (const auto method : http::method_overrides(head, table.methods())) {
         if (auto reason = check.find(method)) return reason;

@@ -13,8 +13,12 @@ namespace oncegate::config {
 /// Builds the table that maps a request to an index into Config::routes.
 http::RouteTable make_route_table(const Config& config);
 
+/// Returns true if the upstreams of both routes have a server in common.
+bool share_a_server(const Config& config, const Route& a, const Route& b);
+
 /// Returns an explanation for the client if the request must be rejected, because it is a variant that would bypass a
 /// route's policy or authorization (see http/routing/variants). `selected` is the route that `table` found for `head`.
+/// A path that could leave the selected route's `rewrite.to` is also rejected.
 ///
 /// A variant is never moved to the route that it resembles, because that would skip the selected route's authorization.
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,

@@ -50,6 +50,9 @@ std::string listener_text(const Listener& listener) {
     if (auth == base::ClientAuth::optional) options.emplace_back("client certificates optional");
     if (auth == base::ClientAuth::required) options.emplace_back("client certificates required");
     if (listener.proxy_protocol) options.emplace_back("PROXY protocol");
+    if (!listener.protocols.http2) options.emplace_back("http1 only");
+    if (!listener.protocols.http1) options.emplace_back("http2 only");
+    if (listener.https_redirect != 0) options.emplace_back("redirects to HTTPS");
     return options.empty() ? listener.bind : fmt::format("{} ({})", listener.bind, fmt::join(options, ", "));
 }
 
@@ -123,19 +126,38 @@ std::string tls_text(const UpstreamTls& tls) {
     return out;
 }
 
-std::string forwarding_text(const Route& route) {
+std::string forwarding_text(const Config& config, const Route& route, const http::RequestHead& head) {
+    const auto& upstream = config.upstreams[route.upstream];
     const auto* keyword = route.host.kind == HostRule::Kind::preserve ? "preserve" : "upstream";
     Rows rows{{"host", route.host.kind == HostRule::Kind::name ? yaml_text(route.host.name) : keyword},
               {"headers.request", edits_text(route.request_headers)},
               {"headers.response", edits_text(route.response_headers)},
+              {"timeouts", fmt::format("{{ response: {}, body_idle: {} }}",
+                                       duration_text(route.response_timeout.value_or(upstream.timeouts.response)),
+                                       duration_text(route.body_idle.value_or(config.server.timeouts.body_idle)))},
+              {"limits", fmt::format("{{ request_body: {} }}",
+                                     size_text(route.request_body_limit.value_or(config.server.limits.request_body)))},
               {"upgrade", yaml_text(route.upgrade)},
               {"retries", yaml_text(route.retries)}};
+    if (route.rewrite.changes_paths()) {
+        rows.emplace_back("upstream target", route.rewrite.apply(head.target).value_or(head.target));
+        if (route.policy && route.policy->unknown_outcome == core::UnknownOutcome::ask)
+            rows.emplace_back("outcome probe",
+                              route.rewrite.apply(route.policy->ask.get).value_or(route.policy->ask.get));
+    }
     if (route.cors) rows.emplace_back("cors", cors_text(*route.cors));
     return table("forwarding:", rows);
 }
 
+std::string protocol_text(const Upstream& upstream) {
+    if (upstream.protocol == base::Protocol::http1) return "http1";
+    return fmt::format("{}, with at most {} keyed streams per connection",
+                       upstream.protocol == base::Protocol::http2 ? "http2" : "auto", upstream.max_keyed_streams);
+}
+
 std::string upstream_text(const Upstream& upstream) {
     Rows rows{{"servers", fmt::format("[{}]", comma_separated(upstream.servers, server_text))},
+              {"protocol", protocol_text(upstream)},
               {"balance", upstream.balance == base::Balance::least_requests ? "least_requests" : "round_robin"},
               {"health", health_text(upstream)},
               {"ejection", ejection_text(upstream.ejection)}};
@@ -150,6 +172,8 @@ std::string route_text(const Config& config, std::size_t index) {
               {"methods", list_or(route.match.methods, "any")},
               {"path", route.match.path ? route.match.path->text() : "any"},
               {"upstream", fmt::format("{} [{}]", upstream.name, comma_separated(upstream.servers, server_text))}};
+    for (const auto field : route.match.headers)
+        rows.emplace_back("header", fmt::format("{}: {}", field.name, field.value));
     if (route.match.exact_host) rows.emplace_back("exact", "host");
     if (route.match.exact_path) rows.emplace_back("exact", "path");
     if (route.id() != route.name) rows.emplace_back("id", route.id());
@@ -313,7 +337,8 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     if (const auto bypass = find_bypass(config, table, *found, head))
         return fmt::format("{}route: rejected (400 bad-request): {}\n", out, *bypass);
     const Route& route = config.routes[*found];
-    out += route_text(config, *found) + forwarding_text(route) + upstream_text(config.upstreams[route.upstream]);
+    out += route_text(config, *found) + forwarding_text(config, route, head) +
+           upstream_text(config.upstreams[route.upstream]);
     if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);
     if (route.jwt) out += jwt_text(*route.jwt);
     if (route.signature) out += signature_text(route);

@@ -10,7 +10,8 @@
 namespace oncegate::config {
 
 /// Returns the index of the route that handles a CORS preflight request. Routes are matched against the method in
-/// Access-Control-Request-Method instead of OPTIONS.
+/// Access-Control-Request-Method instead of OPTIONS, and `match.headers` against the names in
+/// Access-Control-Request-Headers.
 ///
 /// Returns nullopt if `head` is not a preflight, no route matches, or the route has no `cors` block. The caller then
 /// treats `head` as an ordinary request.

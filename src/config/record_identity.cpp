@@ -41,9 +41,10 @@ std::optional<std::string> describe_move(const Route& previous, const Route* nex
                        setting == "id" ? fmt::format(" (set id: {} to keep the keys)", previous.id()) : "");
 }
 
-const Route* first_route(const Config& config, std::string_view method, std::string_view host, std::string_view path) {
+const Route* first_route(const Config& config, std::string_view method, std::string_view host, std::string_view path,
+                         const http::Fields& fields) {
     const auto found = std::ranges::find_if(
-        config.routes, [&](const Route& route) { return route.match.matches(method, host, path); });
+        config.routes, [&](const Route& route) { return route.match.matches(method, host, path, fields); });
     return found == config.routes.end() ? nullptr : &*found;
 }
 
@@ -52,11 +53,14 @@ const Route* first_route(const Config& config, std::string_view method, std::str
 std::optional<std::string> find_move(const Config& previous, const Config& next, const Route& route,
                                      const http::RouteMatch& other) {
     const auto& host = other.matches_host(route.match.host) ? route.match.host : other.host;
+    auto fields = other.headers;
+    for (const auto field : route.match.headers) fields.set(field.name, field.value);
     const http::PathPattern any;
     for (const auto& path : route.match.path.value_or(any).common_examples(other.path.value_or(any))) {
         for (const auto& method : route.enforced_methods) {
-            if (first_route(previous, method, host, path) != &route) continue;
-            if (auto reason = describe_move(route, first_route(next, method, host, path), method, path)) return reason;
+            if (first_route(previous, method, host, path, fields) != &route) continue;
+            const auto* successor = first_route(next, method, host, path, fields);
+            if (auto reason = describe_move(route, successor, method, path)) return reason;
         }
     }
     return std::nullopt;

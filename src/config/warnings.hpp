@@ -1,5 +1,5 @@
 #pragma once
-// Finds settings that are valid but unsafe in most deployments. `oncegate check` reports them.
+// Finds settings that are valid but ineffective, or unsafe in most deployments. `oncegate check` reports them.
 
 #include <string>
 #include <vector>
@@ -8,7 +8,7 @@
 
 namespace oncegate::config {
 
-/// Returns one message for each finding, in route order.
+/// Returns one message for each finding.
 std::vector<std::string> warnings(const Config& config);
 
 }  // namespace oncegate::config

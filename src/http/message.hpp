@@ -123,7 +123,12 @@ class Fields {
     std::uint64_t name_bits_ = 0;
 };
 
-enum class HttpVersion : std::uint8_t { http10, http11 };
+enum class HttpVersion : std::uint8_t { http10, http11, http2 };
+
+/// Returns the version number as it appears in Via, such as "1.1" or "2".
+constexpr std::string_view version_number(HttpVersion version) {
+    return version == HttpVersion::http2 ? "2" : version == HttpVersion::http11 ? "1.1" : "1.0";
+}
 
 struct RequestHead {
     std::string method;

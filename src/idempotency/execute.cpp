@@ -3,7 +3,9 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
+#include "core/policy/grpc.hpp"
 #include "core/record/attempt_token.hpp"
+#include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
 #include "idempotency/response/late_reader.hpp"
 #include "idempotency/store_call.hpp"
@@ -36,21 +38,22 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
     // Shadow mode must not change how a request is sent, and stored requests have their own retry schedule.
     const auto on_refused = transparent_ || policy_.stores_requests() ? OnRefused::fail : OnRefused::retry;
     upstream_.prepare(std::move(head), body.length, transparent_ ? http::Handoff::reuse : request_.upstream().handoff);
-    do {
+    for (;;) {
         const auto connected = co_await upstream_.connect(on_refused);
         if (!connected) co_return co_await record_failure(connected.error());
         // Check the lease immediately before sending. If this process was paused or could not reach the store, the
         // lease may have expired and another instance may now own the key.
         const bool owns_claim = co_await confirm_lease();
         // With `handoff: expect`, the upstream may already have responded to the head alone.
-        const bool unsent = upstream_.stream().send_state() == http::SendState::not_sent;
+        const bool unsent = upstream_.stream().send_state() != http::SendState::maybe_processed;
         const auto* cause = recorder_.claim().before_send ? "cannot store the start of the delivery"
                                                           : "lease expired before forwarding";
         if (!owns_claim && unsent) co_return co_await record_unsent(cause);
-    } while (upstream_.needs_new_connection());
-    const auto response = co_await upstream_.send(std::move(body), proxy::UpstreamRequest::OnDisconnect::proceed);
-    if (!response) co_return co_await record_failure(response.error());
-    co_return co_await receive(*response);
+        if (upstream_.needs_new_connection()) continue;
+        const auto response = co_await upstream_.send(body, proxy::UpstreamRequest::OnDisconnect::proceed);
+        if (response) co_return co_await receive(*response);
+        if (!upstream_.was_refused()) co_return co_await record_failure(response.error());
+    }
 }
 
 Task<bool> Execution::confirm_lease() {
@@ -113,7 +116,7 @@ Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
 }
 
 Task<Reply> Execution::receive(const http::ResponseHead& received) {
-    const ResponseOutcome outcome(policy_, received);
+    ResponseOutcome outcome(request_, received);
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
     std::optional<std::chrono::steady_clock::time_point> buffer_until;
@@ -124,9 +127,11 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
         body.append(part->data);
         if (streaming || body.size() > max_buffered_bytes()) break;
         if (part->last) {
+            auto trailers = outcome.finish(policy_, upstream_.stream().trailers(), body.size());
             co_await upstream_.finish();
             const core::UpstreamOutcome complete = outcome.get();
-            co_return co_await record_buffered(classify(complete), complete, std::move(head), std::move(body));
+            co_return co_await record_buffered(classify(complete), complete, std::move(head), std::move(body),
+                                               std::move(trailers));
         }
         auto wait = codec::Timeout::max();
         if (buffer_until) wait = std::chrono::ceil<codec::Timeout>(*buffer_until - std::chrono::steady_clock::now());
@@ -141,8 +146,9 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
 }
 
 Task<Reply> Execution::record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome,
-                                       http::ResponseHead head, std::string body) {
+                                       http::ResponseHead head, std::string body, http::Fields trailers) {
     auto response = stored_head(request_, head);
+    response->trailers = stored_fields(policy_, trailers);
     response->body_bytes = body.size();
     response->body = std::move(body);
     co_await recorder_.record(disposition, outcome, response);
@@ -152,7 +158,7 @@ Task<Reply> Execution::record_buffered(core::Disposition disposition, core::Upst
     if (upstream_committed()) co_return co_await committed_reply(received);
     if (recorder_.result().write != AttemptResult::Write::applied && !transparent_)
         request_.response_fields.add("Idempotency-Recorded", "false");
-    FirstResponse reply{std::move(head), std::move(response)};
+    FirstResponse reply{std::move(head), std::move(trailers), std::move(response)};
     if (failure != nullptr) reply.outcome = proxy::outcome_of(proxy::problem_kind(*failure));
     if (is_superseded()) co_return co_await prefer_recorded(std::move(reply));
     co_return std::move(reply);
@@ -192,7 +198,9 @@ Task<Reply> Execution::relay_and_record(http::ResponseHead head, codec::BodyPart
     const bool may_replay = !transparent_ && length.value_or(0) <= policy_.record.body_limit;
     request_.edit_response(head);
     request_.info.outcome = telemetry::Outcome::forwarded;
-    request_.client.start_response(std::move(head), length);
+    // HTTP/1.1 can carry the trailers of a gRPC call only if the response has no length.
+    const bool is_grpc = http::is_grpc(request_.head().fields) && http::is_grpc(head.fields);
+    request_.client.start_response(std::move(head), is_grpc ? codec::BodyLength() : length);
     if (!part.last) relay_ = std::make_unique<ResponseRelay>(recorder_.engine().executor, request_);
     for (;;) {
         co_await body.add(request_, part.data);
@@ -205,15 +213,21 @@ Task<Reply> Execution::relay_and_record(http::ResponseHead head, codec::BodyPart
         if (may_be_endless && body.is_discarded() && request_.client.disconnected()) break;
         const auto next = co_await upstream_.read();
         if (!next) {
-            request_.client.stream().reset();  // Abort the response now, because the store write may be slow.
+            // Abort the response now, because the store write may be slow. A gRPC call ends with a status instead.
+            if (!is_grpc) request_.client.stream().reset();
             request_.info.outcome = proxy::outcome_of(proxy::problem_kind(next.error()));
             co_await record_failure(next.error());
             co_await relay_->close();
-            co_return StreamEnd();
+            if (!is_grpc) co_return StreamEnd();
+            const auto error = proxy::rejection(proxy::problem_kind(next.error()));
+            request_.client.set_trailers(core::grpc_trailers(error.problem));
+            co_return StreamEnd{std::string()};
         }
         part = *next;
     }
     StreamEnd end{std::string(part.data)};
+    recording_->set_trailers(policy_, upstream_.stream().trailers());
+    request_.client.set_trailers(recording_->trailers());
     co_await upstream_.finish();
     co_await recording_->finish(recorder_);
 

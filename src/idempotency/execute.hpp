@@ -42,7 +42,7 @@ class Execution {
     Task<void> abort_relay();
     Task<Reply> prefer_recorded(Reply own);
     Task<Reply> record_buffered(core::Disposition disposition, core::UpstreamOutcome outcome, http::ResponseHead head,
-                                std::string body);
+                                std::string body, http::Fields trailers = http::Fields());
     Task<Reply> committed_reply(const core::StoredResponse* received);
     bool matches_committed(const core::StoredResponse& received, const core::Record* committed) const;
 

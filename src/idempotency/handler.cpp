@@ -5,9 +5,11 @@
 #include "base/assert.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
+#include "core/policy/grpc.hpp"
 #include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope_limit.hpp"
+#include "http/grpc.hpp"
 #include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/payload_binding.hpp"
@@ -466,6 +468,8 @@ class Handler {
         head.fields.remove("Upgrade");
         if (policy_.record.accept_encoding == core::AcceptEncoding::identity && !shadow_)
             head.fields.set("Accept-Encoding", "identity");
+        if (http::is_grpc(request_.head().fields) && !shadow_)
+            core::prepare_keyed_grpc_call(policy_.record, head.fields);
         return head;
     }
 

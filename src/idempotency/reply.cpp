@@ -10,7 +10,7 @@ namespace oncegate::idempotency {
 namespace {
 
 Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, const core::Record& record,
-                       http::ResponseHead head) {
+                       http::ResponseHead head, http::Fields trailers) {
     store::GetChunk next;
     next.id = record.id;
     next.attempt = record.attempt;
@@ -18,7 +18,7 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
     // The first chunk is read before the head is sent, so that a store error can still become a 503.
     auto chunk = co_await timed(request, "get_chunk", store.get_chunk(next));
     if (!chunk || !*chunk) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
-    request.client.start_response(std::move(head), record.response->body_bytes);
+    request.client.start_response(std::move(head), record.response->body_bytes, std::move(trailers));
     while (++next.index < record.response->chunks) {
         co_await request.client.write(**chunk);
         if (request.client.disconnected()) co_return;
@@ -33,8 +33,12 @@ Task<void> send_stored(proxy::RequestContext& request, store::Store& store, cons
     http::ResponseHead head{http::HttpVersion::http11, record.response->status,
                             std::string(core::recorded_reason(record)), std::move(fields)};
     request.edit_response(head);
-    if (record.response->chunks > 0) return send_chunks(request, store, record, std::move(head));
-    return request.client.send(std::move(head), record.response->body);
+    auto trailers = record.response->trailers;
+    if (request.info.replayed) {
+        for (const auto& name : request.route.policy->replay.exclude_headers) trailers.remove(name);
+    }
+    if (record.response->chunks > 0) return send_chunks(request, store, record, std::move(head), std::move(trailers));
+    return request.client.send(std::move(head), record.response->body, std::move(trailers));
 }
 
 http::Fields replay_fields(const proxy::RequestContext& request, const http::Fields& fields) {
@@ -61,7 +65,7 @@ struct ReplySender {
     Task<void> operator()(FirstResponse& reply) const {
         request.info.outcome = reply.outcome;
         request.edit_response(reply.head);
-        return request.client.send(std::move(reply.head), reply.stored->body);
+        return request.client.send(std::move(reply.head), reply.stored->body, std::move(reply.trailers));
     }
 
     Task<void> operator()(const StreamEnd& reply) const {

@@ -10,8 +10,9 @@ namespace oncegate::idempotency {
 
 /// A response that the current attempt produced, as opposed to a replay of an earlier response.
 struct FirstResponse {
-    /// The head to send. Unlike `stored`, it includes the headers listed in `record.exclude_headers`.
+    /// The head and trailers to send. Unlike `stored`, they include the fields listed in `record.exclude_headers`.
     http::ResponseHead head;
+    http::Fields trailers;
     std::shared_ptr<const core::StoredResponse> stored;  ///< Owns the response body.
     telemetry::Outcome outcome = telemetry::Outcome::forwarded;
 };

@@ -25,6 +25,8 @@ class BufferedStream {
         : stream_(std::move(stream)), guard_(std::move(guard)) {}
 
     Stream& stream() { return *stream_; }
+    /// Stops counting a connection that has been closed but is not yet destroyed.
+    void stop_counting() { guard_ = {}; }
 
     /// Detach and reattach the underlying stream, for example to wrap it in TLS. The buffer must be empty.
     std::unique_ptr<Stream> release_stream() { return std::move(stream_); }

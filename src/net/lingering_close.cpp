@@ -19,4 +19,20 @@ Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& tim
     connection.stream().close();
 }
 
+Task<void> wait_until_delivered(BufferedStream& connection, milliseconds idle) {
+    using clock = std::chrono::steady_clock;
+    constexpr std::size_t read_bytes = 16U << 10;
+    constexpr milliseconds poll_interval{50};  // The kernel has no event for an empty send queue.
+    auto& transport = connection.stream().transport();
+    auto deadline = clock::now() + idle;
+    for (int unsent = transport.unsent_bytes(); unsent > 0 && clock::now() < deadline;) {
+        connection.consume(connection.buffered().size());
+        connection.stream().deadline(poll_interval);
+        const IoResult read = co_await connection.fill(read_bytes);
+        if (read.error && read.error != asio::error::timed_out) break;
+        const int before = std::exchange(unsent, transport.unsent_bytes());
+        if (unsent < before) deadline = clock::now() + idle;
+    }
+}
+
 }  // namespace oncegate::net

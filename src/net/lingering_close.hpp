@@ -18,4 +18,8 @@ struct LingerTimeouts {
 /// connection. The caller may shorten `timeouts` while the task is running.
 Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& timeouts);
 
+/// Discards input until the peer has received everything that was written, has closed the connection, or has received
+/// nothing for `idle`.
+Task<void> wait_until_delivered(BufferedStream& connection, milliseconds idle);
+
 }  // namespace oncegate::net

@@ -1,11 +1,13 @@
 #include "net/listener.hpp"
 
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/v6_only.hpp>
+#include <boost/asio/local/stream_protocol.hpp>
 #include <charconv>
 
 namespace oncegate::net {
@@ -66,6 +68,23 @@ bool is_transient(const error_code& error) {
            error == asio::error::no_memory;
 }
 
+/// Returns the result of a system call, or throws boost::system::system_error if the call failed.
+int check_system_call(int result) {
+    if (result < 0) throw boost::system::system_error(errno, boost::system::system_category());
+    return result;
+}
+
+/// Returns true for a socket file that refuses connections, which remains if a process is killed.
+bool is_stale_socket(const asio::local::stream_protocol::endpoint& endpoint) {
+    struct stat file {};
+    if (::lstat(endpoint.path().c_str(), &file) != 0 || !S_ISSOCK(file.st_mode)) return false;
+    const int probe = check_system_call(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+    const bool refused =
+        ::connect(probe, endpoint.data(), static_cast<socklen_t>(endpoint.size())) != 0 && errno == ECONNREFUSED;
+    ::close(probe);
+    return refused;
+}
+
 }  // namespace
 
 std::optional<BindAddress> parse_bind(std::string_view text) {
@@ -100,12 +119,42 @@ error_code probe_bind(const BindAddress& address) {
     return {};
 }
 
-Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_timer_(executor) {
-    open_and_bind(acceptor_, address, Port::shared);
-    acceptor_.listen(backlog);
+UnixSocket::UnixSocket(std::string path, std::filesystem::perms mode) : path_(std::move(path)) {
+    const asio::local::stream_protocol::endpoint endpoint(path_);
+    if (is_stale_socket(endpoint)) check_system_call(::unlink(path_.c_str()));
+    descriptor_ = check_system_call(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    try {
+        check_system_call(::bind(descriptor_, endpoint.data(), static_cast<socklen_t>(endpoint.size())));
+        check_system_call(::lstat(path_.c_str(), &file_.emplace()));
+        // No client can connect before listen(), so the permissions that bind() chose are never used.
+        check_system_call(::chmod(path_.c_str(), static_cast<mode_t>(mode)));
+        check_system_call(::listen(descriptor_, backlog));
+    } catch (...) {
+        close();
+        throw;
+    }
 }
 
-std::uint16_t Listener::port() const { return acceptor_.local_endpoint().port(); }
+void UnixSocket::close() {
+    struct stat now {};
+    if (file_ && ::lstat(path_.c_str(), &now) == 0 && now.st_dev == file_->st_dev && now.st_ino == file_->st_ino)
+        ::unlink(path_.c_str());
+    ::close(descriptor_);
+}
+
+Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_timer_(executor) {
+    TcpAcceptor bound(executor);
+    open_and_bind(bound, address, Port::shared);
+    bound.listen(backlog);
+    const auto endpoint = bound.local_endpoint();
+    port_ = endpoint.port();
+    acceptor_.assign(endpoint.protocol(), bound.release());
+}
+
+Listener::Listener(Executor executor, const UnixSocket& socket) : acceptor_(executor), pause_timer_(executor) {
+    const int duplicate = check_system_call(::fcntl(socket.descriptor(), F_DUPFD_CLOEXEC, 0));
+    acceptor_.assign(asio::local::stream_protocol(), duplicate);
+}
 
 Task<void> Listener::pause(milliseconds duration) {
     pause_timer_.expires_after(duration);

@@ -1,7 +1,11 @@
 #pragma once
-// A listening TCP socket. Each worker thread has its own, and SO_REUSEPORT lets them share a port.
+// Listening sockets. Each worker thread has its own TCP socket, and SO_REUSEPORT lets them share a port. Unix sockets
+// do not support that option, so all threads accept from the same one.
+
+#include <sys/stat.h>
 
 #include <boost/asio/ip/tcp.hpp>
+#include <filesystem>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -26,13 +30,38 @@ std::optional<BindAddress> parse_bind(std::string_view text);
 /// would silently share the port with another process of the same user.
 error_code probe_bind(const BindAddress& address);
 
+/// Owns a listening unix socket and its file.
+class UnixSocket {
+ public:
+    /// Creates the socket file `path` with the permissions `mode` and listens. Replaces a socket file on which no
+    /// process listens. Throws boost::system::system_error on failure, also if `path` is in use or is not a socket.
+    UnixSocket(std::string path, std::filesystem::perms mode);
+    UnixSocket(const UnixSocket&) = delete;
+    UnixSocket& operator=(const UnixSocket&) = delete;
+    /// Removes the file unless another process has replaced it. Listeners keep the connections in the listen backlog.
+    ~UnixSocket() { close(); }
+
+    int descriptor() const { return descriptor_; }
+
+ private:
+    void close();
+
+    std::string path_;
+    int descriptor_ = -1;
+    std::optional<struct stat> file_;  ///< Identifies the file that this object created.
+};
+
 class Listener {
  public:
     /// Binds `address` and listens. Throws boost::system::system_error on failure.
     /// Port 0 selects a free port. Pass the result of port() to further listeners that should share it.
     Listener(Executor executor, const BindAddress& address);
 
-    std::uint16_t port() const;
+    /// Accepts from a duplicate of `socket`, which may be destroyed first. Throws boost::system::system_error.
+    Listener(Executor executor, const UnixSocket& socket);
+
+    /// Returns the TCP port, or 0 for a unix socket.
+    std::uint16_t port() const { return port_; }
 
     /// Accepts connections and passes them to `on_accept` until close() is called. Accepting pauses while the process
     /// is out of file descriptors or the optional `is_full` returns true. Clients then wait in the listen backlog.
@@ -45,7 +74,8 @@ class Listener {
  private:
     Task<void> pause(milliseconds duration);
 
-    TcpAcceptor acceptor_;
+    asio::basic_socket_acceptor<asio::generic::stream_protocol, Executor> acceptor_;
+    std::uint16_t port_ = 0;
     std::function<void(std::unique_ptr<Stream>)>* on_accept_ = nullptr;  ///< The callback of the active run() call.
     Timer pause_timer_;
 };

@@ -211,8 +211,7 @@ class SocketStream final : public Stream {
         return unsent_ < before;
     }
 
-    /// Returns the number of bytes that the peer has not acknowledged.
-    int unsent_bytes() {
+    int unsent_bytes() override {
         int bytes = 0;
         return ::ioctl(socket_.native_handle(), SIOCOUTQ, &bytes) == 0 ? bytes : 0;
     }

@@ -78,6 +78,9 @@ class Stream {
     /// Returns the number of bytes passed to the kernel since the stream was opened.
     virtual std::uint64_t bytes_written() const = 0;
 
+    /// Returns the number of written bytes that the peer has not received yet. Call it on transport().
+    virtual int unsent_bytes() { return 0; }
+
     /// Returns the peer's IP address without a port or brackets, or an empty string for a unix socket.
     virtual const std::string& peer_address() const = 0;
 
@@ -95,6 +98,9 @@ class Stream {
 
     /// Returns true if the stream uses TLS.
     virtual bool encrypted() const { return false; }
+
+    /// Returns true if the TLS handshake selected HTTP/2 through ALPN (RFC 9113, section 3.2).
+    virtual bool negotiated_http2() const { return false; }
 
     /// Returns the peer's verified TLS certificate, or null if there is no such certificate.
     virtual const PeerCertificate* peer_certificate() const { return nullptr; }

@@ -55,6 +55,8 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.tls = shared.tls;
     options.tls_server_name = upstream.tls.server_name;
     options.health = shared.health;
+    options.protocol = upstream.protocol;
+    options.max_keyed_streams = upstream.max_keyed_streams;
     options.balance = upstream.balance;
     options.connect = upstream.timeouts.connect;
     options.idle = upstream.timeouts.idle;
@@ -248,6 +250,7 @@ std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const 
         check.health = upstreams_[i].health;
         check.tls = upstreams_[i].tls;
         check.tls_server_name = upstream.tls.server_name;
+        check.protocol = upstream.protocol;
         check.path = upstream.health->path;
         check.interval = upstream.health->interval;
         check.timeout = upstream.timeouts.connect + upstream.timeouts.response;

@@ -2,28 +2,47 @@
 
 #include <fmt/format.h>
 
+#include "core/policy/grpc.hpp"
+#include "http/grpc.hpp"
 #include "http/target.hpp"
 #include "proxy/date.hpp"
 
 namespace oncegate::proxy {
 
-Downstream::Downstream(codec::ServerStream& stream, const config::Server& server)
+namespace {
+
+/// A gRPC error has the status 200, which a cache could store for a GET. The method of a malformed request is empty.
+bool wants_grpc_error(const http::RequestHead& head) {
+    return (head.method == "POST" || head.method.empty()) && http::is_grpc(head.fields);
+}
+
+}  // namespace
+
+Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener* listener)
     : stream_(stream), request_(stream.request()), server_(server) {
     const auto peer = stream.peer();
     peer_.address = peer.address;
     peer_.scheme = peer.encrypted ? "https" : "http";
-    if (base::contains_address(peer_.address, server.trusted_proxies)) peer_.trust = http::Peer::Trust::trusted;
+    // A missing address alone proves nothing, because a TCP peer that has reset the connection also has none.
+    const bool is_unix_peer = peer_.address.empty() && listener != nullptr && !listener->unix_path().empty();
+    if (is_unix_peer ? server.trust_unix_peers : base::contains_address(peer_.address, server.trusted_proxies))
+        peer_.trust = http::Peer::Trust::trusted;
+}
+
+void Downstream::use_limits_of(const config::Route& route) {
+    body_limit_ = route.request_body_limit.value_or(server_.limits.request_body);
+    body_idle_ = route.body_idle.value_or(server_.timeouts.body_idle);
 }
 
 Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes) {
-    const auto limit = server_.limits.request_body;
-    if (stream_.declared_length().value_or(0) <= limit) {
+    if (stream_.declared_length().value_or(0) <= body_limit_) {
         auto part = stream_.try_read(min_bytes);
-        if (!part) part = co_await stream_.read(server_.timeouts.body_idle, min_bytes);
+        if (!part && min_bytes == 0) co_return codec::BodyPart();
+        if (!part) part = co_await stream_.read(body_idle_, min_bytes);
         if (part->has_error())
             co_return rejection(core::ProblemKind::bad_request, part->error().detail, part->error().status);
         bytes_received_ += (*part)->data.size();
-        if (bytes_received_ <= limit) co_return **part;
+        if (bytes_received_ <= body_limit_) co_return **part;
     }
     stream_.close_after_response();
     // An empty `detail` selects the default message, which says that the request was not processed. Use it only if no
@@ -32,22 +51,34 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
     co_return rejection(core::ProblemKind::body_too_large, detail);
 }
 
-void Downstream::start_response(http::ResponseHead head, codec::BodyLength length) {
+void Downstream::start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers) {
     status_ = head.status;
+    if (const auto code = head.fields.find("grpc-status")) grpc_status_ = base::parse_integer<unsigned>(*code);
     if (cors_ && status_ != 101) cors_->apply(head.fields);
-    stream_.start_response(std::move(head), length);
+    if (trailers.empty()) return stream_.start_response(std::move(head), length);
+    stream_.start_response(std::move(head), std::nullopt);
+    set_trailers(std::move(trailers));
 }
 
-Task<void> Downstream::send(http::ResponseHead head, std::string_view body) {
+void Downstream::set_trailers(http::Fields trailers) {
+    if (const auto code = trailers.find("grpc-status")) grpc_status_ = base::parse_integer<unsigned>(*code);
+    stream_.set_trailers(std::move(trailers));
+}
+
+Task<void> Downstream::send(http::ResponseHead head, std::string_view body, http::Fields trailers) {
     if (!head.fields.contains("Date")) head.fields.add("Date", http_date_now());
     // Do not send Content-Length: 0 with a 304. In that response, the header would state the size of the cached
     // resource (RFC 9110, section 8.6).
     const auto length = head.status == 304 ? codec::BodyLength() : body.size();
-    start_response(std::move(head), length);
+    start_response(std::move(head), length, std::move(trailers));
     return finish(body);
 }
 
 Task<void> Downstream::reject(Rejection rejection, const config::Route* route) {
+    if (rejection.response && wants_grpc_error(request_)) {
+        rejection.problem.status = rejection.response->head.status;
+        rejection.response = nullptr;
+    }
     auto response = rejection.response ? std::move(*rejection.response) : render(rejection.problem, route, *this);
     co_await send(std::move(response.head), response.body);
 }
@@ -59,6 +90,7 @@ std::string built_in_policy_page(const Downstream& client) {
 }
 
 codec::BufferedResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client) {
+    if (wants_grpc_error(client.request())) return {core::grpc_error(problem), {}};
     const auto* policy = route != nullptr && route->policy ? &*route->policy : nullptr;
     const auto page =
         policy != nullptr && !policy->documentation.empty() ? policy->documentation : built_in_policy_page(client);

@@ -13,8 +13,8 @@ namespace oncegate::proxy {
 /// record the upstream response.
 class Downstream {
  public:
-    /// Both arguments must outlive the object.
-    Downstream(codec::ServerStream& stream, const config::Server& server);
+    /// The arguments must outlive the object. `listener` is null for a request that the proxy sends by itself.
+    Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener* listener = nullptr);
 
     codec::ServerStream& stream() const { return stream_; }
     const http::RequestHead& request() const { return request_; }
@@ -25,21 +25,31 @@ class Downstream {
     /// Returns the scheme that the original client used: "http" or "https".
     std::string_view scheme() const { return http::client_scheme(peer_, request_.fields, server_.trusted_proxies); }
 
+    /// Makes read() use the body limit and idle timeout of `route` instead of the server's.
+    void use_limits_of(const config::Route& route);
     /// Reads the next part of the request body (see codec::Stream::read) and enforces `limits.request_body`.
+    /// If `min_bytes` is zero, returns an empty part instead of waiting.
     Task<Result<codec::BodyPart, Rejection>> read(std::size_t min_bytes = 1);
+    /// Exempts later reads from `timeouts.body_idle` and `limits.min_body_rate`. The caller must limit the idle time.
+    void disable_read_timeout() { body_idle_ = std::chrono::years(1); }
 
     void set_cors(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
     /// Sends a complete response, adding Date if it is missing. `body` must stay valid until the task ends.
-    Task<void> send(http::ResponseHead head, std::string_view body);
+    Task<void> send(http::ResponseHead head, std::string_view body, http::Fields trailers = http::Fields());
     /// Sends `rejection` in the error format of `route`, which may be null.
     Task<void> reject(Rejection rejection, const config::Route* route);
-    void start_response(http::ResponseHead head, codec::BodyLength length);
+    /// Sets the response head. With `trailers`, the length is not declared, so that HTTP/1.1 can carry them.
+    void start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers = http::Fields());
+    /// Sets the trailers of a response that has started.
+    void set_trailers(http::Fields trailers);
     Task<void> write(std::string_view data) { return stream_.write({data, false}, server_.timeouts.write_idle); }
     Task<void> finish(std::string_view data) { return stream_.write({data, true}, server_.timeouts.write_idle); }
     bool disconnected() const { return stream_.write_failed(); }
 
     /// Returns the status of the response, or zero if none was started.
     int status() const { return status_; }
+    /// Returns the `grpc-status` of the response, if it has one.
+    std::optional<unsigned> grpc_status() const { return grpc_status_; }
     std::uint64_t bytes_received() const { return bytes_received_; }
     void count_received(std::uint64_t bytes) { bytes_received_ += bytes; }
 
@@ -47,16 +57,20 @@ class Downstream {
     codec::ServerStream& stream_;
     const http::RequestHead& request_;
     const config::Server& server_;
+    std::uint64_t body_limit_ = server_.limits.request_body;
+    std::chrono::milliseconds body_idle_ = server_.timeouts.body_idle;
     http::Peer peer_;
     std::optional<http::CorsHeaders> cors_;
     std::uint64_t bytes_received_ = 0;
     int status_ = 0;
+    std::optional<unsigned> grpc_status_;
 };
 
 /// Returns the URL of the built-in policy page, using the scheme and host of the client's request.
 std::string built_in_policy_page(const Downstream& client);
 
-/// Renders a problem in the error format of `route`, or as an RFC 9457 document if `route` is null.
+/// Renders a problem in the error format of `route`, or as an RFC 9457 document if `route` is null. A gRPC client
+/// gets a gRPC status instead.
 codec::BufferedResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client);
 
 }  // namespace oncegate::proxy

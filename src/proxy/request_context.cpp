@@ -66,6 +66,7 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin or
         case config::HostRule::Kind::name: rule.host = route.host.name; break;
     }
     auto out = http::for_upstream(head(), client.peer(), process.pseudonym, rule);
+    rewrite_target(out.target);
     if (route.policy) restore_key_fields(out.fields, head().fields, route.policy->key);
     inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
     strip_managed_headers(route, out.fields);
@@ -78,6 +79,11 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin or
     const bool declares_body = !client.stream().declared_length() || head().fields.contains("Content-Length");
     if (declares_body) out.fields.add("Content-Length", "0");
     return out;
+}
+
+void RequestContext::rewrite_target(std::string& target) const {
+    if (!route.rewrite.changes_paths()) return;
+    if (auto rewritten = route.rewrite.apply(target)) target = std::move(*rewritten);
 }
 
 http::Fields RequestContext::upstream_trailers() const {

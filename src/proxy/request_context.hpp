@@ -25,6 +25,8 @@ struct RequestContext {
     const config::Config& config() const { return worker_config.config(); }
     const config::Server& server() const { return config().server; }
     const config::Upstream& upstream() const { return config().upstreams[route.upstream]; }
+    codec::Timeout response_timeout() const { return route.response_timeout.value_or(upstream().timeouts.response); }
+    codec::Timeout body_idle() const { return route.body_idle.value_or(server().timeouts.body_idle); }
     telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
 
     /// Sends the error response for `rejection` and sets the request's outcome for logs and metrics.
@@ -36,12 +38,15 @@ struct RequestContext {
 
     enum class Origin : std::uint8_t { client, subrequest };
     /// Returns the request head to send to the upstream. Adds forwarding, trace and authorization headers and applies
-    /// the route's `request_headers` settings. With `host: upstream`, Host is omitted until a server is selected.
+    /// the route's `rewrite` and `request_headers` settings. With `host: upstream`, Host is omitted until a server is
+    /// selected.
     ///
     /// With Origin::subrequest, also removes the client's values for headers that any route lists in
     /// `authorize.forward`. The subrequest may match another route, and the client must not be able to forge that
     /// route's identity headers.
     http::RequestHead upstream_head(http::Upgrade upgrade = http::Upgrade::drop, Origin origin = Origin::client) const;
+    /// Applies the route's `rewrite` setting to an origin-form target. A target outside `rewrite.prefix` is unchanged.
+    void rewrite_target(std::string& target) const;
     /// Returns the request trailers that may be forwarded. The body must have been read.
     http::Fields upstream_trailers() const;
     /// Replaces the headers listed in `authorize.forward` with the values that the authorization service returned.

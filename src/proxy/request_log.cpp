@@ -65,6 +65,7 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     info.method = head.method;
     info.path = http::split_target(head.target).path;
     info.status = client.status();
+    info.grpc_status = client.grpc_status();
     info.bytes_in = client.bytes_received();
     info.bytes_out = client.stream().bytes_sent();
     info.total = std::chrono::steady_clock::now() - start;

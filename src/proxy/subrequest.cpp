@@ -8,6 +8,7 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
     auto head = request.upstream_head(http::Upgrade::drop, RequestContext::Origin::subrequest);
     head.method = "GET";
     head.target = std::move(target);
+    request.rewrite_target(head.target);
     for (const std::string_view prefix : {"Content-", "If-", "X-HTTP-Method"}) {
         head.fields.remove_if(
             [&](const http::FieldView& field) { return base::iequals(field.name.substr(0, prefix.size()), prefix); });
@@ -44,7 +45,7 @@ Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t ups
 
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head) {
     const auto& server = request.server();
-    const codec::FetchLimits limits{server.timeouts.write_idle, request.upstream().timeouts.response,
+    const codec::FetchLimits limits{server.timeouts.write_idle, request.response_timeout(),
                                     static_cast<std::size_t>(server.limits.memory_body)};
     return subrequest(request, request.route.upstream, std::move(head), limits, request.info.upstream);
 }

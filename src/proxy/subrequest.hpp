@@ -10,7 +10,7 @@ namespace oncegate::proxy {
 using SubrequestResult = Result<codec::BufferedResponse, upstream::FetchError>;
 
 /// Builds a GET request for `target` from the client's end-to-end headers, including its credentials. Headers that
-/// describe the request body or make the request conditional are removed.
+/// describe the request body or make the request conditional are removed. The route's `rewrite` applies to `target`.
 http::RequestHead make_subrequest(const RequestContext& request, std::string target);
 
 /// Routes a GET of `target` as if the client had sent it, so that the same access rules apply to the subrequest.
@@ -20,7 +20,7 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
 /// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.
 Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
                                   codec::FetchLimits limits, telemetry::Timings& timings);
-/// Sends `head` to the route's upstream with that upstream's timeouts.
+/// Sends `head` to the route's upstream with the route's timeouts.
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head);
 
 }  // namespace oncegate::proxy

@@ -41,8 +41,11 @@ std::string_view span_error(std::optional<ErrorKind> kind) {
     return kind == ErrorKind::malformed ? "malformed" : "";
 }
 
-void UpstreamRequest::prepare(http::RequestHead head, codec::BodyLength length, http::Handoff handoff) {
+void UpstreamRequest::prepare(http::RequestHead head, codec::BodyLength length,
+                              std::optional<http::Handoff> keyed_handoff) {
     head_ = std::move(head);
+    purpose_ = upstream::purpose_of(head_, keyed_handoff.has_value());
+    const auto handoff = keyed_handoff.value_or(http::Handoff::reuse);
     has_host_ = head_.fields.contains("Host");
     length_ = length;
     // Without a body, the head is the whole request, so `expect` has nothing to withhold.
@@ -55,19 +58,19 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     auto reuse = upstream::reuse_for(handoff_);
     if (connection_) {
         const auto& server = connection_->server().authority;
-        if (!connection_->reused() && handoff_result_ != HandoffResult::unsupported) connection_->report_failure();
+        const auto* reason = was_refused_ ? "refused the stream" : "closed the connection before the request was sent";
+        const bool is_graceful = std::exchange(was_refused_, false) || handoff_result_ == HandoffResult::unsupported;
+        if (!connection_->reused() && !is_graceful) connection_->report_failure();
         connection_.reset();
         const bool retry = co_await back_off();
-        if (!retry)
-            co_return fail_unsent(
-                fmt::format("{}: the server closed the connection before the request was sent", server));
+        if (!retry) co_return fail_unsent(fmt::format("{}: the server {}", server, reason));
         head_.fields.remove("Connection");
         head_.fields.remove("Expect");
         reuse = upstream::Reuse::none;  // The other idle connections probably lead to the same process.
     }
-    connection_ = pool.try_acquire(reuse);
+    connection_ = pool.try_acquire(reuse, purpose_);
     while (!connection_) {
-        auto acquired = co_await pool.acquire(reuse);
+        auto acquired = co_await pool.acquire(reuse, purpose_);
         if (acquired) {
             connection_.emplace(std::move(*acquired));
             break;
@@ -81,9 +84,9 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     request_.info.upstream.current().server = &server;
     if (!has_host_) head_.fields.set("Host", server.authority);
     stream().start_request(head_, length_);
-    if (handoff_ == http::Handoff::reuse) co_return Result<void, core::Failure>();
+    if (handoff_ == http::Handoff::reuse || connection_->is_http2()) co_return Result<void, core::Failure>();
 
-    const upstream::HandoffTimeouts timeouts{request_.upstream().timeouts.response, handoff_wait};
+    const upstream::HandoffTimeouts timeouts{request_.response_timeout(), handoff_wait};
     handoff_result_ = co_await upstream::hand_off(*connection_, head_, handoff_, timeouts);
     if (handoff_result_ == HandoffResult::unsupported) handoff_ = http::Handoff::automatic;
     if (handoff_result_ != HandoffResult::not_accepted) co_return Result<void, core::Failure>();
@@ -92,9 +95,9 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
 }
 
 bool UpstreamRequest::needs_new_connection() {
-    if (handoff_ == http::Handoff::reuse) return false;
+    if (handoff_ == http::Handoff::reuse || connection_->is_http2()) return false;
     if (handoff_result_ == HandoffResult::stale || handoff_result_ == HandoffResult::unsupported) return true;
-    if (connection_->request().was_dropped()) return true;
+    if (connection_->http1_request().was_dropped()) return true;
     if (handoff_result_ == HandoffResult::unconfirmed)
         request_.warn("handoff on route", "cannot confirm that the upstream is reading; sending the request anyway");
     return false;
@@ -121,6 +124,7 @@ core::Failure UpstreamRequest::fail_unsent(std::string_view message) {
 
 Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBody body, OnDisconnect on_disconnect) {
     const auto write_idle = request_.server().timeouts.write_idle;
+    is_body_repeatable_ = body.first.last || body.spool != nullptr;
     if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
     if (body.first.last && body.first.data.size() <= max_inline_bytes) {
         co_await stream().write(body.first, write_idle);
@@ -131,7 +135,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         pump_.emplace(executor, async::on_exception(pump_body(std::move(body)), [this] { return abort_request(); }));
     }
 
-    const auto timeout = request_.upstream().timeouts.response;
+    const auto timeout = request_.response_timeout();
     const auto first_timeout = on_disconnect == OnDisconnect::cancel ? std::min(timeout, watch_client_after) : timeout;
     for (;;) {
         auto response = co_await stream().read_head(first_timeout);
@@ -160,7 +164,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
 Task<codec::HeadResult> UpstreamRequest::read_head_or_cancel() {
     using namespace asio::experimental::awaitable_operators;
     auto& client = request_.client.stream();
-    auto first = co_await (stream().read_head(request_.upstream().timeouts.response) || client.wait_disconnect());
+    auto first = co_await (stream().read_head(request_.response_timeout()) || client.wait_disconnect());
     if (first.index() == 0) co_return std::get<0>(std::move(first));
     cancelled_by_client_ = true;
     client.reset();
@@ -197,6 +201,13 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
 /// timeout does not start until the whole request has been sent.
 Task<void> UpstreamRequest::abort_request() { co_return stream().cancel(); }
 
+void UpstreamRequest::cancel(Rejection reason) {
+    client_error_ = std::move(reason);
+    cancelled_by_client_ = true;
+    sending_ = false;
+    if (connection_) stream().cancel();
+}
+
 Task<void> UpstreamRequest::stop_pump() {
     if (std::exchange(sending_, false)) stream().cancel();
     if (std::exchange(reads_client_, false)) request_.client.stream().cancel();
@@ -211,11 +222,16 @@ Task<void> UpstreamRequest::finish() {
 }
 
 Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError error) {
-    request_.info.upstream.current().error = span_error(error.kind);
-    timer_.reset();
     // Stop the body upload first. While a write is in progress, the stream cannot report reliably whether the upstream
     // may have received the request.
     if (pump_) co_await stop_pump();
+    was_refused_ = is_body_repeatable_ && !cancelled_by_client_ && stream().send_state() == http::SendState::refused;
+    if (was_refused_) {
+        pump_.reset();
+        co_return core::Failure{core::Failure::Cause::broken, http::SendState::refused};
+    }
+    request_.info.upstream.current().error = span_error(error.kind);
+    timer_.reset();
     if (error.kind == ErrorKind::malformed) response_started_ = true;
     // If the server closed a reused connection, the cause may just be its idle timeout, so do not count the error
     // against the server's health.
@@ -249,12 +265,23 @@ Result<codec::BodyPart, core::Failure> UpstreamRequest::read_available() {
 }
 
 Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read() {
-    const auto part = co_await stream().read(request_.server().timeouts.body_idle, 1);
+    const auto part = co_await stream().read(request_.body_idle(), 1);
     co_return checked(part);
 }
 
+Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_or_cancel() {
+    using namespace asio::experimental::awaitable_operators;
+    if (reads_client_) co_return co_await read();  // pump_body() detects the disconnect.
+    if (const auto part = stream().try_read(1)) co_return checked(*part);
+    auto& client = request_.client.stream();
+    auto first = co_await (stream().read(request_.body_idle(), 1) || client.wait_disconnect());
+    if (first.index() == 0) co_return checked(std::get<0>(first));
+    client.reset();
+    co_return codec::BodyPart();
+}
+
 Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_within(codec::Timeout wait) {
-    const auto idle = request_.server().timeouts.body_idle;
+    const auto idle = request_.body_idle();
     const auto part = co_await stream().read(std::min(wait, idle), 1);
     if (!part && part.error().kind == ErrorKind::timeout && wait < idle) co_return codec::BodyPart();
     co_return checked(part);

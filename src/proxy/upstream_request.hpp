@@ -24,7 +24,7 @@ core::ProblemKind problem_kind(const core::Failure& failure);
 /// large body while the response is read. Use the object only inside run(), which ensures that this task is joined.
 class UpstreamRequest {
  public:
-    /// A body up to this size fits in the socket buffer and is sent before the response is read.
+    /// A body up to this size usually needs no wait, and is sent before the response is read.
     static constexpr std::size_t max_inline_bytes = 64U << 10;
     enum class OnDisconnect : std::uint8_t { proceed, cancel };
     enum class OnRefused : std::uint8_t { fail, retry };
@@ -38,8 +38,9 @@ class UpstreamRequest {
         return async::on_exception(std::move(work), [this] { return finish(); });
     }
 
-    /// Sets the request to send. Call it once, before connect().
-    void prepare(http::RequestHead head, codec::BodyLength length, http::Handoff handoff = http::Handoff::reuse);
+    /// Sets the request to send. Call it once, before connect(). `keyed_handoff` is set for a keyed request.
+    void prepare(http::RequestHead head, codec::BodyLength length,
+                 std::optional<http::Handoff> keyed_handoff = std::nullopt);
     /// Acquires an upstream connection and performs the handoff. The request still counts as not sent afterwards. With
     /// OnRefused::retry, the call waits up to the connect timeout for an upstream that is restarting.
     Task<Result<void, core::Failure>> connect(OnRefused on_refused = OnRefused::fail);
@@ -49,8 +50,13 @@ class UpstreamRequest {
     /// Sends the request and returns the final response head, or a 101 if the request asked for an upgrade. Other 1xx
     /// responses are relayed to the client. The data of `body` must stay valid until finish().
     Task<Result<http::ResponseHead, core::Failure>> send(RequestBody body, OnDisconnect on_disconnect);
+    /// Returns true if send() failed because an HTTP/2 server refused the stream without processing it, and the body
+    /// can be sent again. The caller should then call connect() and send() again.
+    bool was_refused() const { return was_refused_; }
     /// Reads the next part of the response body. The data is valid until the next read or finish().
     Task<Result<codec::BodyPart, core::Failure>> read();
+    /// Like read(), but if the client disconnects first, resets the client's stream and returns an empty part.
+    Task<Result<codec::BodyPart, core::Failure>> read_or_cancel();
     /// Like read(), but returns an empty part instead of waiting.
     Result<codec::BodyPart, core::Failure> read_available();
     /// Like read(), but returns an empty part if no data arrives within `wait`.
@@ -58,12 +64,16 @@ class UpstreamRequest {
     /// Gives the connection to the caller, which can continue to read the response after a timeout. Returns nullopt if
     /// the request was not sent completely.
     Task<std::optional<upstream::PooledConnection>> detach();
+    /// Makes the operation in progress fail, without counting a failure of the upstream. Sets client_error().
+    void cancel(Rejection reason);
     /// Stops sending and returns the connection to the pool if it is reusable. Further calls do nothing.
     Task<void> finish();
 
     codec::ClientStream& stream() { return connection_->request(); }
     /// Returns the error if the request was aborted because its body could not be read from the client.
     const std::optional<Rejection>& client_error() const { return client_error_; }
+    /// Returns true while the request body is being streamed from the client.
+    bool reads_client() const { return reads_client_; }
     /// Returns true if any response head arrived, even an informational or malformed one.
     bool response_started() const { return response_started_; }
 
@@ -84,7 +94,10 @@ class UpstreamRequest {
     http::Handoff handoff_ = http::Handoff::reuse;
     upstream::HandoffResult handoff_result_ = upstream::HandoffResult::ready;
     std::optional<std::chrono::steady_clock::time_point> first_retry_;
+    upstream::Purpose purpose_ = upstream::Purpose::plain;
     bool has_host_ = false;
+    bool is_body_repeatable_ = false;
+    bool was_refused_ = false;
     std::optional<telemetry::ScopedTimer> timer_;
     std::optional<upstream::PooledConnection> connection_;
     std::optional<async::ChildTask> pump_;

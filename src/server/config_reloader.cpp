@@ -31,6 +31,9 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     const auto bind = &config::Listener::bind;
     if (!std::ranges::equal(a.server.listeners, b.server.listeners, {}, bind, bind))
         names.emplace_back("server.listeners[].bind");
+    const auto mode = &config::Listener::socket_mode;
+    if (names.empty() && !std::ranges::equal(a.server.listeners, b.server.listeners, {}, mode, mode))
+        names.emplace_back("server.listeners[].socket_mode");
     if (a.server.threads != b.server.threads) names.emplace_back("server.threads");
     if (a.admin.bind != b.admin.bind) names.emplace_back("admin.bind");
     if (!store::same_database(a.store.url, b.store.url) || store_settings(a.store) != store_settings(b.store))

@@ -4,6 +4,7 @@
 #include <boost/intrusive/list.hpp>
 
 #include "codec/http1/server_connection.hpp"
+#include "codec/http2/server_connection.hpp"
 #include "server/dispatcher.hpp"
 
 namespace oncegate::server {
@@ -12,22 +13,27 @@ namespace oncegate::server {
 class Connection : public boost::intrusive::list_base_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>> {
  public:
     /// `listener` is the index of the listener in the configuration.
-    Connection(Worker& worker, std::size_t listener) : worker_(worker), dispatcher_(worker), listener_(listener) {}
+    Connection(Worker& worker, std::size_t listener)
+        : worker_(worker), dispatcher_(worker, listener), listener_(listener) {}
 
-    /// Serves `stream` until it closes. A connection beyond `limits.connections` gets a 503.
+    /// Serves `stream` until it closes. A connection beyond `limits.connections` gets a 503 or a GOAWAY.
     Task<void> run(std::unique_ptr<net::Stream> stream);
-    /// Closes the connection after its current request.
+    /// Closes the connection after its current requests.
     void drain();
 
  private:
     Task<std::unique_ptr<net::Stream>> handshake(std::unique_ptr<net::Stream> stream);
+    Task<bool> has_http2_preface(net::BufferedStream& connection, codec::Timeout timeout);
+    codec::Timeout handshake_timeout() const;
+    base::Protocols protocols() const;
     void log_handshake_error(telemetry::Metrics::HandshakeStage stage, const error_code& error) const;
 
     Worker& worker_;
     Dispatcher dispatcher_;
     std::size_t listener_;
     net::Stream* handshaking_ = nullptr;
-    std::optional<codec::http1::ServerConnection> http_;
+    std::optional<codec::http1::ServerConnection> http1_;
+    std::optional<codec::http2::ServerConnection> http2_;
 };
 
 using ConnectionList = boost::intrusive::list<Connection, boost::intrusive::constant_time_size<false>>;

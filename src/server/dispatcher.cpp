@@ -6,6 +6,8 @@
 #include "config/coverage.hpp"
 #include "config/load/forwarding.hpp"
 #include "config/preflight.hpp"
+#include "http/authority.hpp"
+#include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
 #include "idempotency/discovery/key_status.hpp"
@@ -33,11 +35,12 @@ bool is_enforced(const config::Route& route, std::string_view method) {
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
-    ActiveRequest(Worker& worker, codec::ServerStream& stream)
+    ActiveRequest(Worker& worker, std::size_t listener, codec::ServerStream& stream)
         : engine_(worker.engine),
           process_(worker.process),
           worker_config_(worker.config),
-          client_(stream, config_.server) {
+          listener_(config_.server.listeners[listener]),
+          client_(stream, config_.server, &listener_) {
         info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
         info_.client = client_.address();
     }
@@ -46,6 +49,7 @@ class ActiveRequest {
     Task<void> dispatch() {
         if (auto admitted = admit(); !admitted) return reject(std::move(admitted).error());
         info_.outcome = telemetry::Outcome::passthrough;
+        if (listener_.https_redirect != 0 && client_.scheme() != "https") return redirect_to_https();
         if (proxy::max_forwards_exhausted(head_)) return proxy::respond_as_final_recipient(client_);
         if (idempotency::is_policy_page_request(head_)) return idempotency::send_policy_page(client_, config_);
 
@@ -55,6 +59,7 @@ class ActiveRequest {
         const auto& request =
             context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
         info_.route = request.route.name;
+        client_.use_limits_of(request.route);
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, request.route);
@@ -117,6 +122,21 @@ class ActiveRequest {
         return {};
     }
 
+    /// Responds with 308, after which a client repeats the same method and body (RFC 9110, section 15.4.9).
+    Task<void> redirect_to_https() {
+        const auto location = http::https_location(head_, listener_.https_redirect);
+        if (!location) return reject(rejection(ProblemKind::bad_request, "Send this request over HTTPS."));
+        const auto host = http::extract_host(http::effective_host(head_));
+        if (std::ranges::none_of(config_.routes, [&](const auto& route) { return route.match.matches_host(host); }))
+            return reject(rejection(ProblemKind::no_route));
+        if (head_.fields.find("X-Forwarded-Proto") == "https") {
+            process_.log.warn_throttled("listener " + listener_.bind,
+                                        "redirecting a request with X-Forwarded-Proto: https; if a load balancer "
+                                        "terminates TLS, add it to server.trusted_proxies");
+        }
+        return client_.send(http::response_head(308, {{"Location", *location}}), {});
+    }
+
     Result<std::size_t, proxy::Rejection> find_route() {
         is_key_status_ = idempotency::is_key_status_request(head_);
         if (is_key_status_) {
@@ -126,7 +146,8 @@ class ActiveRequest {
         const auto index = routes().find(head_);
         if (index) {
             if (auto bypass = config::find_bypass(config_, routes(), *index, head_)) {
-                process_.log.warn_throttled("rejected a request variant (see match.exact)", *bypass);
+                process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)",
+                                            *bypass);
                 return rejection(ProblemKind::bad_request, std::move(*bypass));
             }
             return *index;
@@ -174,6 +195,7 @@ class ActiveRequest {
     proxy::ProcessContext& process_;
     std::shared_ptr<proxy::WorkerConfig> worker_config_;
     const config::Config& config_ = worker_config_->config();
+    const config::Listener& listener_;
     proxy::Downstream client_;
     const http::RequestHead& head_ = client_.request();
     telemetry::RequestInfo info_;
@@ -187,12 +209,12 @@ class ActiveRequest {
 
 codec::ServerLimits Dispatcher::limits() const {
     const auto& server = worker_.config->config().server;
-    return {server.limits.request_head, server.timeouts.head, server.timeouts.keep_alive, server.timeouts.body_idle,
-            server.limits.min_body_rate};
+    return {server.limits.request_head, server.timeouts.head,        server.timeouts.keep_alive,
+            server.timeouts.body_idle,  server.limits.min_body_rate, server.timeouts.write_idle};
 }
 
 Task<void> Dispatcher::handle(codec::ServerStream& stream) {
-    ActiveRequest request(worker_, stream);
+    ActiveRequest request(worker_, listener_, stream);
     try {
         co_await request.dispatch();
     } catch (...) {
@@ -208,7 +230,7 @@ Task<void> Dispatcher::reject(codec::ServerStream& stream, codec::StreamError er
     auto kind = ProblemKind::bad_request;
     if (error.status == 431) kind = ProblemKind::head_too_large;
     if (error.status == 503) kind = ProblemKind::overloaded;
-    ActiveRequest request(worker_, stream);
+    ActiveRequest request(worker_, listener_, stream);
     co_await request.reject(rejection(kind, error.detail, error.status));
     request.log();
 }

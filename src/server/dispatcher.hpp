@@ -8,7 +8,8 @@ namespace oncegate::server {
 
 class Dispatcher final : public codec::RequestHandler {
  public:
-    explicit Dispatcher(Worker& worker) : worker_(worker) {}
+    /// `listener` is the index of the listener in the configuration.
+    Dispatcher(Worker& worker, std::size_t listener) : worker_(worker), listener_(listener) {}
 
     codec::ServerLimits limits() const override;
     Task<void> handle(codec::ServerStream& stream) override;
@@ -16,6 +17,7 @@ class Dispatcher final : public codec::RequestHandler {
 
  private:
     Worker& worker_;
+    std::size_t listener_;
 };
 
 }  // namespace oncegate::server

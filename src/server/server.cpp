@@ -95,14 +95,28 @@ void Server::make_workers() {
 
 void Server::bind_listeners() {
     for (const auto& listener : reloader_.snapshot()->config().server.listeners) {
-        listen_on(listener.bind, "", [this](net::BindAddress address) {
-            for (auto& thread : threads_) address.port = thread.listen(address);
-        });
+        if (listener.unix_path().empty()) {
+            listen_on(listener.bind, "", [this](net::BindAddress address) {
+                for (auto& thread : threads_) address.port = thread.listen(address);
+            });
+        } else {
+            bind_unix_socket(listener);
+        }
         log_.info(fmt::format("listening on {}", listener.bind));
     }
     listen_on(config()->admin.bind, " (admin)", [this](const net::BindAddress& address) {
         admin_listener_ = std::make_unique<net::Listener>(main_context_.get_executor(), address);
     });
+}
+
+void Server::bind_unix_socket(const config::Listener& listener) {
+    try {
+        const auto mode = static_cast<std::filesystem::perms>(listener.socket_mode);
+        const auto& socket = unix_sockets_.emplace_back(std::string(listener.unix_path()), mode);
+        for (auto& thread : threads_) thread.listen(socket);
+    } catch (const boost::system::system_error& error) {
+        throw StartupError(fmt::format("cannot listen on {}: {}", listener.bind, error.code().message()));
+    }
 }
 
 void Server::run() {
@@ -168,6 +182,7 @@ void Server::apply_config() {
 Task<void> Server::drain() {
     log_.info("draining");
     process_.draining = true;
+    unix_sockets_.clear();  // The next process can use the paths while this one drains.
     for (auto& thread : threads_) thread.drain(config()->server.timeouts.drain);
     async::BlockingThread join_thread("oncegate-drain");
     auto* threads = &threads_;

@@ -44,6 +44,7 @@ class Server final : public admin::Status {
  private:
     void make_workers();
     void bind_listeners();
+    void bind_unix_socket(const config::Listener& listener);
     void apply_config();
     Task<void> handle_signals();
     Task<void> drain();
@@ -59,6 +60,7 @@ class Server final : public admin::Status {
     boost::asio::io_context main_context_{1};
     ConfigReloader reloader_;
     std::list<WorkerThread> threads_;
+    std::list<net::UnixSocket> unix_sockets_;
     async::BlockingThread blocking_{"oncegate-store"};
     boost::asio::signal_set signals_;
     telemetry::SpanExporter exporter_;

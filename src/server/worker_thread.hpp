@@ -24,6 +24,8 @@ class WorkerThread {
     std::uint16_t listen(const net::BindAddress& address) {
         return listeners_.emplace_back(executor(), address).port();
     }
+    /// Accepts the connections of the next listener from `socket`. Throws boost::system::system_error.
+    void listen(const net::UnixSocket& socket) { listeners_.emplace_back(executor(), socket); }
     /// Adds a long-running background task, which is cancelled at the end of the drain.
     void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
     void start();

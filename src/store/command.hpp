@@ -163,7 +163,14 @@ struct ListRecords {
     std::string cursor;  ///< Page::next of the previous page, or empty for the first page
     std::size_t limit = 100;
     bool with_response_heads = true;  ///< If false, Record::response is null, so nothing needs to be decrypted.
+    bool with_expired = false;        ///< Lists expired records that are not yet deleted, as tombstones.
 
+    /// Returns the state under which a record is listed, or nullopt. `effective` is nullopt for an expired record.
+    std::optional<core::State> listed_state(std::optional<core::State> effective, std::string_view record_route) const {
+        if (!effective && with_expired) effective = core::State::tombstone;
+        const bool matches = effective && matches_state(*effective) && (route.empty() || record_route == route);
+        return matches ? effective : std::nullopt;
+    }
     bool matches_state(core::State state) const {
         return states.empty() || std::find(states.begin(), states.end(), state) != states.end();
     }

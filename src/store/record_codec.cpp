@@ -14,6 +14,8 @@ constexpr char encrypted_head_version = 2;
 constexpr char request_head_version = 1;
 /// The format of a response head with trace context: a trace ID and a span ID, followed by the fields of format 1.
 constexpr char traced_head_version = 3;
+/// The format of a response with trailers: at least one trailer field, followed by a whole head of format 1 or 3.
+constexpr char trailers_version = 4;
 constexpr char fingerprint_version = 1;
 /// The format of a fingerprint with a credential digest, which follows the fields of format 1.
 constexpr char bound_fingerprint_version = 2;
@@ -102,6 +104,10 @@ std::string encode_head(const core::StoredResponse& response) {
     if (!response.sealed_head.empty()) return std::string(1, encrypted_head_version).append(response.sealed_head);
     std::string out;
     out.reserve(1 + 2 + 4 + response.reason.size() + encoded_size(response.fields));
+    if (!response.trailers.empty()) {
+        out.push_back(trailers_version);
+        append_fields(out, response.trailers);
+    }
     out.push_back(head_version);
     if (!response.span.span().empty()) {
         out.back() = traced_head_version;
@@ -119,10 +125,15 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
         response.sealed_head = bytes.substr(1);
         return response;
     }
-    const bool traced = !bytes.empty() && bytes.front() == traced_head_version;
-    if (bytes.empty() || (bytes.front() != head_version && !traced)) return std::nullopt;
-    Reader reader(bytes.substr(1));
-    if (traced) {
+    Reader reader(bytes);
+    auto version = reader.read<std::uint8_t>();
+    if (version == trailers_version) {
+        read_fields(reader, response.trailers);
+        if (response.trailers.empty()) return std::nullopt;
+        version = reader.read<std::uint8_t>();
+    }
+    if (version != head_version && version != traced_head_version) return std::nullopt;
+    if (version == traced_head_version) {
         const auto trace = reader.read_bytes(http::SpanContext::trace_digits);
         const auto span = reader.read_bytes(http::SpanContext::span_digits);
         if (!http::is_lower_hex(trace) || !http::is_lower_hex(span)) return std::nullopt;

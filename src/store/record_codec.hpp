@@ -11,7 +11,7 @@
 
 namespace oncegate::store {
 
-/// Encodes the status, reason phrase and headers, or the encrypted head if there is one. The body is stored separately.
+/// Encodes the status line, headers and trailers, or the encrypted head if there is one. The body is stored separately.
 std::string encode_head(const core::StoredResponse& response);
 
 /// Decodes a response without its body. Returns nullopt if the input is truncated, corrupt or of an unknown version.

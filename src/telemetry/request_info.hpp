@@ -53,7 +53,8 @@ struct RequestInfo {
     std::string_view method;  ///< Points into the request head, as does `path`.
     std::string_view path;    ///< Excludes the query, which may contain secrets.
     Outcome outcome = Outcome::rejected;
-    int status = 0;             ///< The response status, or 0 if no response was started.
+    int status = 0;  ///< The response status, or 0 if no response was started.
+    std::optional<unsigned> grpc_status;
     std::string key_hash;       ///< A keyed hash of the scope and the idempotency key.
     std::string key;            ///< Set only with `log.keys: plain`.
     std::string fingerprint;    ///< A short identifier of the request fingerprint.

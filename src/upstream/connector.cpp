@@ -162,7 +162,8 @@ Task<Connector::ConnectResult> Connector::open_unix(const std::string& path, std
     }
 }
 
-Task<Connector::ConnectResult> Connector::connect(const base::Endpoint& server, std::chrono::milliseconds timeout) {
+Task<Connector::ConnectResult> Connector::connect(const base::Endpoint& server, std::chrono::milliseconds timeout,
+                                                  base::Protocol protocol) {
     const auto deadline = clock::now() + timeout;
     ConnectResult transport = ConnectError();
     if (server.unix_path.empty()) {
@@ -179,7 +180,7 @@ Task<Connector::ConnectResult> Connector::connect(const base::Endpoint& server, 
         std::max(duration_cast<std::chrono::milliseconds>(deadline - clock::now()), std::chrono::milliseconds(1));
     std::string name = options_.tls_server_name;
     if (name.empty()) name = server.host;
-    auto tls_stream = co_await options_.tls->connect(std::move(*transport), std::move(name), remaining);
+    auto tls_stream = co_await options_.tls->connect(std::move(*transport), std::move(name), remaining, protocol);
     if (tls_stream) co_return std::move(*tls_stream);
     const bool is_timeout = tls_stream.error() == asio::error::timed_out;
     co_return ConnectError{is_timeout ? ConnectError::Kind::timed_out : ConnectError::Kind::tls_failed,

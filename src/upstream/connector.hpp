@@ -39,8 +39,10 @@ class Connector {
 
     /// Connects to `server`. `timeout` covers the DNS lookup, all connection attempts and the TLS handshake. The
     /// remaining time is divided among the untried addresses, so one unresponsive address cannot use all of it.
+    /// `protocol` selects what a TLS handshake offers through ALPN.
     Task<Result<std::unique_ptr<net::Stream>, ConnectError>> connect(const base::Endpoint& server,
-                                                                     std::chrono::milliseconds timeout);
+                                                                     std::chrono::milliseconds timeout,
+                                                                     base::Protocol protocol = base::Protocol::http1);
 
     net::Resolver& resolver() { return resolver_; }
 

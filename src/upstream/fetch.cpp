@@ -8,7 +8,8 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
                                                         codec::FetchLimits limits, const base::Endpoint** server) {
     using Kind = codec::StreamError::Kind;
     const bool has_host = head.fields.contains("Host");
-    for (;;) {
+    // Each retry uses up an idle HTTP/1.1 connection, but a server can reset any number of HTTP/2 streams.
+    for (int stream_retries = 2;;) {
         auto connection = co_await pool.acquire();
         if (!connection) co_return FetchError{std::nullopt, connection.error().text};
         const auto& authority = connection->server().authority;
@@ -24,7 +25,7 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
             co_return std::move(*response);
         }
         const auto kind = response.error().kind;
-        if (connection->reused() && kind == Kind::closed) continue;
+        if (kind == Kind::closed && (connection->is_http2() ? stream_retries-- > 0 : connection->reused())) continue;
         connection->report_failure();
         co_return FetchError{kind, fmt::format("{}: {}", authority, codec::describe_response_error(kind))};
     }

@@ -50,7 +50,7 @@ Reuse reuse_for(http::Handoff mode) {
 
 Task<HandoffResult> hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
                              HandoffTimeouts timeouts) {
-    auto& request = connection.request();
+    auto& request = connection.http1_request();
     if (mode == http::Handoff::reuse) co_return HandoffResult::ready;
     if (mode == http::Handoff::expect) {
         head.fields.add("Expect", "100-continue");

@@ -29,7 +29,8 @@ enum class HandoffResult : std::uint8_t {
 Reuse reuse_for(http::Handoff mode);
 
 /// Sends the part of the request that `mode` allows and waits for the server. The caller must have passed `head` to
-/// start_request(). The function may add Connection or Expect to it. `expect` requires a non-empty body.
+/// start_request(). The function may add Connection or Expect to it. `expect` requires a non-empty body, and
+/// the connection must use HTTP/1.1.
 Task<HandoffResult> hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
                              HandoffTimeouts timeouts);
 

@@ -11,6 +11,7 @@
 #include "async/with_timeout.hpp"
 #include "codec/fetch.hpp"
 #include "codec/http1/client_connection.hpp"
+#include "codec/http2/client_connection.hpp"
 #include "upstream/connector.hpp"
 
 namespace oncegate::upstream {
@@ -21,17 +22,25 @@ using clock = std::chrono::steady_clock;
 
 using CheckResult = Result<void, Error>;
 
-Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const std::string& path,
+Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const HealthCheckOptions& options,
                              std::chrono::milliseconds timeout) {
-    auto stream = co_await connector.connect(server, timeout);
+    auto stream = co_await connector.connect(server, timeout, options.protocol);
     if (!stream) co_return Error{stream.error().text()};
     net::BufferedStream connection(std::move(*stream));
-    http::RequestHead head{"GET", path, http::HttpVersion::http11, {}};
+    http::RequestHead head{"GET", options.path, http::HttpVersion::http11, {}};
     head.fields = {{"Host", server.authority}, {"User-Agent", "oncegate"}, {"Accept", "*/*"}, {"Connection", "close"}};
     const codec::FetchLimits limits{timeout, timeout, 64U << 10};
-    const auto request = codec::http1::open_request(connection);
+    const bool is_http2 = options.protocol == base::Protocol::http2 || connection.stream().negotiated_http2();
+    std::unique_ptr<codec::ClientStream> request;
+    if (is_http2) {
+        const auto opened = co_await codec::http2::ClientConnection::open(std::move(connection), timeout, timeout);
+        if (opened) request = opened->open_stream(1, codec::http2::Start::queued);
+        if (!request) co_return Error{"the HTTP/2 handshake failed"};
+    } else {
+        request = codec::http1::open_request(connection);
+    }
     const auto response = co_await codec::fetch(*request, head, "", limits);
-    connection.stream().close();
+    if (!is_http2) connection.stream().close();
     if (!response) co_return Error{std::string(codec::describe_response_error(response.error().kind))};
     if (response->head.status >= 400) co_return Error{fmt::format("status {}", response->head.status)};
     co_return CheckResult();
@@ -75,7 +84,7 @@ Task<void> check_server(const HealthCheckOptions& options, Connector& connector,
     for (;;) {
         co_await timer.async_wait(as_result);
         timer.expires_after(options.interval);
-        const auto result = co_await async::with_timeout(timeout, check_once(connector, server, options.path, timeout));
+        const auto result = co_await async::with_timeout(timeout, check_once(connector, server, options, timeout));
         const auto cancellation = co_await asio::this_coro::cancellation_state;
         // A cancelled check must not count as a failure.
         if (cancellation.cancelled() != asio::cancellation_type::none) co_return;

@@ -19,6 +19,7 @@ struct HealthCheckOptions {
     std::shared_ptr<Health> health;             ///< Must use the same indexes as `servers`.
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
+    base::Protocol protocol = base::Protocol::http1;
     std::string path;                           ///< A path with an optional query, such as "/healthz".
     std::chrono::milliseconds interval{5'000};  ///< The time between the starts of consecutive checks.
     std::chrono::milliseconds timeout{5'000};   ///< The timeout for a whole check, capped at `interval`.

@@ -11,6 +11,7 @@
 #include "async/semaphore.hpp"
 #include "net/tls/error.hpp"
 #include "upstream/connector.hpp"
+#include "upstream/http2_connections.hpp"
 
 namespace oncegate::upstream {
 
@@ -62,6 +63,15 @@ Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
 
 }  // namespace
 
+Purpose purpose_of(const http::RequestHead& head, bool is_keyed) {
+    constexpr std::size_t max_shared_head_bytes = 7U << 10;
+    constexpr std::size_t max_shared_fields = 90;  // Several servers accept 100, including the pseudo-headers.
+    if (head.fields.contains("Upgrade")) return Purpose::upgrade;
+    if (head.target.size() + head.fields.text_bytes() > max_shared_head_bytes || head.fields.size() > max_shared_fields)
+        return Purpose::large_head;
+    return is_keyed ? Purpose::keyed : Purpose::plain;
+}
+
 bool AcquireError::may_be_restart() const {
     if (kind != Kind::tls_failed) return kind == Kind::refused;
     return cause == asio::error::connection_reset || cause == asio::error::broken_pipe || cause == asio::error::eof ||
@@ -69,12 +79,28 @@ bool AcquireError::may_be_restart() const {
 }
 
 struct Pool::State {
+    /// An attempt to open an HTTP/2 connection.
+    struct Connecting {
+        async::Event finished;
+        std::optional<AcquireError> error;
+        std::size_t requests = 1;
+    };
+    struct Http2Group {
+        Http2Connections open;
+        std::weak_ptr<Connecting> connecting;  ///< The latest attempt.
+    };
     struct Server {
+        Http2Group& group(Purpose purpose) { return http2.at(static_cast<std::size_t>(purpose)); }
+
         base::Endpoint address;
         const net::Resolver::CacheEntry* dns = nullptr;  ///< Null for an IP literal or a unix socket.
         std::uint64_t dns_version_seen = 0;  ///< The DNS version that idle connections were checked against.
         std::uint64_t down_count_seen = 0;
         HandoffWaits handoff_waits;
+        std::array<Http2Group, 4> http2;  ///< Indexed by Purpose.
+        bool may_use_http2 = true;        ///< False if the last negotiation selected HTTP/1.1.
+        /// The stream limit of the latest HTTP/2 connection.
+        std::size_t max_streams = codec::http2::max_client_streams;
     };
     State(Executor io_executor, PoolOptions pool_options)
         : executor(std::move(io_executor)),
@@ -99,6 +125,24 @@ struct Pool::State {
         return result;
     }
 
+    base::Protocol protocol_for(Purpose purpose) const {
+        const bool needs_http1 = purpose == Purpose::upgrade && options.protocol == base::Protocol::automatic;
+        return needs_http1 ? base::Protocol::http1 : options.protocol;
+    }
+    bool expects_http2(const Server& server, Purpose purpose) const {
+        return protocol_for(purpose) != base::Protocol::http1 && server.may_use_http2;
+    }
+    std::size_t stream_limit(Purpose purpose) const {
+        if (purpose == Purpose::large_head) return 1;
+        return purpose == Purpose::keyed ? options.max_keyed_streams : codec::http2::max_client_streams;
+    }
+    /// Reserves a stream on `connections`, which is a ClientConnection or Http2Connections. Returns null if it is full.
+    std::unique_ptr<codec::ClientStream> open_stream(auto& connections, Purpose purpose) const {
+        using codec::http2::Start;
+        return connections.open_stream(stream_limit(purpose),
+                                       purpose == Purpose::plain ? Start::queued : Start::immediate);
+    }
+
     int load(std::size_t server) const { return options.health->active_requests(server); }
     /// Returns the server that is `offset` positions after the round-robin cursor.
     std::size_t round_robin_index(std::size_t offset) const { return (next_server + offset) % servers.size(); }
@@ -107,7 +151,6 @@ struct Pool::State {
 
     void close_unhealthy();
     void refresh_dns(std::size_t server, clock::time_point now);
-    Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> connect(std::size_t server);
 
     Executor executor;
     PoolOptions options;
@@ -153,7 +196,9 @@ void Pool::State::close_unhealthy() {
     down_count_seen = options.health->down_count();
     for (std::size_t server = 0; server < servers.size(); ++server) {
         const auto down_count = options.health->down_count(server);
-        if (std::exchange(servers[server].down_count_seen, down_count) != down_count) idle.close_server(server);
+        if (std::exchange(servers[server].down_count_seen, down_count) == down_count) continue;
+        idle.close_server(server);
+        for (auto& group : servers[server].http2) group.open.clear();
     }
 }
 
@@ -168,17 +213,78 @@ void Pool::State::refresh_dns(std::size_t index, clock::time_point now) {
     idle.close_if(index, [&](net::BufferedStream& connection) {
         return !server.dns->has_address(connection.stream().peer_address());
     });
+    for (auto& group : server.http2)
+        group.open.remove_if(
+            [&](const auto& connection) { return !server.dns->has_address(connection.peer_address()); });
 }
 
-Task<Result<std::unique_ptr<net::BufferedStream>, AcquireError>> Pool::State::connect(std::size_t index) {
-    Server& server = servers[index];
-    while (permits.in_use() + idle.size() > permits.capacity()) idle.close_oldest();
-    auto stream = co_await connector.connect(server.address, options.connect);
-    if (stream) co_return std::make_unique<net::BufferedStream>(std::move(*stream), async::CounterGuard(options.open));
-    const auto error = stream.error();
-    if (!error.is_local()) options.health->report_failure(index, clock::now());
-    co_return AcquireError{to_acquire_error_kind(error.kind), error.cause,
-                           fmt::format("{}: {}", display_name(server.address), error.text())};
+/// Opens a connection to the server of `acquired`, and gives `acquired` that connection or a stream on it.
+Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpose purpose) {
+    State& state = *state_;
+    auto& server = state.servers[acquired.index_];
+    while (state.idle.size() > 0 && in_use() + state.idle.size() > capacity()) state.idle.close_oldest();
+    const auto protocol = state.protocol_for(purpose);
+    const auto deadline = clock::now() + state.options.connect;
+    auto stream = co_await state.connector.connect(server.address, state.options.connect, protocol);
+    if (!stream) {
+        const auto error = stream.error();
+        if (!error.is_local()) acquired.report_failure();
+        co_return AcquireError{to_acquire_error_kind(error.kind), error.cause,
+                               fmt::format("{}: {}", display_name(server.address), error.text())};
+    }
+    net::BufferedStream connection(std::move(*stream), async::CounterGuard(state.options.open));
+    const bool is_http2 = protocol == base::Protocol::http2 || connection.stream().negotiated_http2();
+    if (protocol != base::Protocol::http1) server.may_use_http2 = is_http2;
+    if (!is_http2) {
+        acquired.connection_.reset(new net::BufferedStream(std::move(connection)));
+        co_return Result<void, AcquireError>();
+    }
+    const auto remaining = std::chrono::ceil<codec::Timeout>(deadline - clock::now());
+    auto opened = co_await codec::http2::ClientConnection::open(std::move(connection), remaining, state.options.idle);
+    if (opened) server.max_streams = opened->max_streams();
+    if (opened) acquired.http2_stream_ = state.open_stream(*opened, purpose);
+    if (!acquired.is_http2()) {
+        acquired.report_failure();
+        const auto* reason = opened ? "the server accepts no HTTP/2 streams"
+                                    : "the HTTP/2 handshake failed; check that the server supports HTTP/2";
+        co_return AcquireError{
+            AcquireError::Kind::refused, {}, fmt::format("{}: {}", display_name(server.address), reason)};
+    }
+    if (!state.is_shut_down) server.group(purpose).open.add(std::move(opened));
+    co_return Result<void, AcquireError>();
+}
+
+/// Like connect(), but shares an HTTP/2 connection that is being opened. A burst of requests would otherwise open one
+/// connection each.
+Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquired, Purpose purpose) {
+    State& state = *state_;
+    auto& server = state.servers[acquired.index_];
+    if (!state.expects_http2(server, purpose)) co_return co_await connect(acquired, purpose);
+    auto& group = server.group(purpose);
+    // The second round is for the requests that joined before the server's stream limit was known.
+    for (int round = 0; round < 2 && server.may_use_http2; ++round) {
+        const auto other = group.connecting.lock();
+        if (!other || other->finished.is_set() ||
+            other->requests >= std::min(state.stream_limit(purpose), server.max_streams))
+            break;
+        ++other->requests;
+        Timer timer(state.executor, state.options.connect);
+        co_await other->finished.wait(timer);
+        if (other->error) co_return *other->error;
+        acquired.http2_stream_ = state.open_stream(group.open, purpose);
+        acquired.reused_ = acquired.is_http2();
+        if (acquired.reused_) co_return Result<void, AcquireError>();
+    }
+    const auto own = std::make_shared<State::Connecting>();
+    group.connecting = own;
+    // The other requests must also continue if this one is cancelled.
+    struct Finish {
+        State::Connecting& attempt;
+        ~Finish() { attempt.finished.set(); }
+    } const finish{*own};
+    const auto result = co_await connect(acquired, purpose);
+    if (!result) own->error = result.error();
+    co_return result;
 }
 
 Pool::Pool(Executor executor, PoolOptions options)
@@ -186,26 +292,31 @@ Pool::Pool(Executor executor, PoolOptions options)
 
 Pool::~Pool() = default;
 
-PooledConnection Pool::check_out(std::size_t server, clock::time_point now, Reuse reuse) {
+PooledConnection Pool::check_out(std::size_t server, clock::time_point now, Reuse reuse, Purpose purpose) {
     state_->refresh_dns(server, now);
     PooledConnection acquired;
     acquired.pool_ = this;
     acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
-    acquired.connection_.reset(state_->idle.take(server, now, reuse).release());
+    if (auto& selected = state_->servers[server]; state_->expects_http2(selected, purpose)) {
+        acquired.http2_stream_ = state_->open_stream(selected.group(purpose).open, purpose);
+    } else {
+        acquired.connection_.reset(state_->idle.take(server, now, reuse).release());
+    }
     acquired.server_ = &state_->servers[server].address;
     acquired.index_ = server;
     acquired.dns_version_ = state_->servers[server].dns_version_seen;
-    acquired.reused_ = acquired.connection_ != nullptr;
+    acquired.reused_ = acquired.connection_ != nullptr || acquired.is_http2();
     return acquired;
 }
 
-std::optional<PooledConnection> Pool::try_acquire(Reuse reuse) {
+std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) {
     State& state = *state_;
-    if (state.idle.size() == 0 || in_use() >= capacity()) return std::nullopt;
+    if (state.idle.size() == 0 && state.options.protocol == base::Protocol::http1) return std::nullopt;
+    if (in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
     state.close_unhealthy();
     const std::size_t server = state.preferred(now).value_or(state.round_robin_index(0));
-    auto acquired = check_out(server, now, reuse);
+    auto acquired = check_out(server, now, reuse, purpose);
     if (!acquired.reused_) return std::nullopt;
     state.options.health->admit(server, now);
     state.next_server = server + 1;
@@ -213,8 +324,8 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse) {
     return acquired;
 }
 
-Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse) {
-    if (auto reused = try_acquire(reuse)) co_return std::move(*reused);
+Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose) {
+    if (auto reused = try_acquire(reuse, purpose)) co_return std::move(*reused);
     State& state = *state_;
     auto permit = co_await state.permits.acquire(state.options.connect);
     if (!permit) co_return exhausted();
@@ -229,14 +340,13 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse) {
         for (const std::size_t server : order) {
             if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
             if (tried++ == 0) state.next_server = server + 1;
-            auto acquired = check_out(server, clock::now(), reuse);
+            auto acquired = check_out(server, clock::now(), reuse, purpose);
             if (!acquired.reused_) {
-                auto stream = co_await state.connect(server);
-                if (!stream) {
-                    error = stream.error();
+                const auto connected = co_await connect_or_join(acquired, purpose);
+                if (!connected) {
+                    error = connected.error();
                     continue;
                 }
-                acquired.connection_.reset(stream->release());
             }
             acquired.permit_ = std::move(permit);
             state.unreachable_since.reset();
@@ -259,6 +369,8 @@ async::Semaphore& Pool::permits() { return state_->permits; }
 void Pool::shut_down() {
     state_->is_shut_down = true;
     state_->idle.close_all();
+    for (auto& server : state_->servers)
+        for (auto& group : server.http2) group.open.clear();
 }
 
 void PooledConnection::Close::operator()(net::BufferedStream* connection) const {

@@ -25,12 +25,14 @@ namespace oncegate::upstream {
 struct PoolOptions {
     std::vector<base::Endpoint> servers;
     base::Balance balance = base::Balance::round_robin;
+    base::Protocol protocol = base::Protocol::http1;
+    std::size_t max_keyed_streams = 16;         ///< The maximum number of keyed requests per HTTP/2 connection.
     std::shared_ptr<Health> health;             ///< Optional, shared between pools, and indexed like `servers`.
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
     std::chrono::milliseconds connect{2'000};
     std::chrono::milliseconds idle{60'000};  ///< The idle timeout of a pooled connection.
-    std::size_t max_connections = 256;       ///< This thread's share of the configured limit.
+    std::size_t max_connections = 256;       ///< This thread's share of the limit. It counts HTTP/2 streams too.
     std::atomic<int>* open = nullptr;        ///< An optional gauge of open connections, including idle ones.
     net::Resolver::Lookup lookup;            ///< If empty, the system resolver is used.
     std::chrono::milliseconds dns_refresh_interval{10'000};  ///< The interval between background DNS lookups.
@@ -53,13 +55,28 @@ struct HandoffWaits {
     std::int64_t finished = 0;
 };
 
+/// The kind of request. Only requests of one kind share an HTTP/2 connection, because a server may close the whole
+/// connection over one request, and the outcomes of all keyed requests on it are then unknown.
+enum class Purpose : std::uint8_t {
+    plain,
+    keyed,       ///< At most `max_keyed_streams` share a connection.
+    large_head,  ///< The request uses a connection alone. By default, nginx closes it if a field exceeds 8 KiB.
+    upgrade,     ///< The request uses HTTP/1.1 if the protocol is negotiated.
+};
+
+/// Returns the kind of the request with `head`.
+Purpose purpose_of(const http::RequestHead& head, bool is_keyed);
+
 class Pool;
 
-/// A connection in use. The destructor closes it unless it was returned to the pool.
+/// An HTTP/1.1 connection or an HTTP/2 stream in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
     /// Returns the request stream. The caller may send one request each time it acquires a connection.
-    codec::http1::ClientRequest& request() {
+    codec::ClientStream& request() { return is_http2() ? *http2_stream_ : http1_request(); }
+    bool is_http2() const { return http2_stream_ != nullptr; }
+    /// This function and connection() require HTTP/1.1.
+    codec::http1::ClientRequest& http1_request() {
         if (!request_) request_ = codec::http1::open_request(*connection_);
         return *request_;
     }
@@ -96,6 +113,7 @@ class PooledConnection {
     async::CounterGuard active_;
     std::unique_ptr<net::BufferedStream, Close> connection_;
     std::unique_ptr<codec::http1::ClientRequest> request_;
+    std::unique_ptr<codec::ClientStream> http2_stream_;
     const base::Endpoint* server_ = nullptr;
     std::size_t index_ = 0;
     std::uint64_t dns_version_ = 0;  ///< The version of the DNS result that supplied the address.
@@ -116,12 +134,12 @@ class Pool {
     Pool& operator=(const Pool&) = delete;
 
     /// Returns a reusable idle connection to the selected server, or nullopt. This fast path needs no coroutine, so
-    /// callers should try it before acquire().
-    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any);
+    /// callers should try it before acquire(). `reuse` applies only to HTTP/1.1.
+    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
     /// Returns an idle connection or opens a new one. Each server is tried once with the `connect` timeout. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
-    Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any);
+    Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
     /// Returns true if no server has accepted a connection for longer than the `connect` timeout.
     bool is_unreachable() const;
@@ -139,7 +157,10 @@ class Pool {
     friend class PooledConnection;
     struct State;
     /// Returns a handle for `server`. It holds an idle connection if there is one; otherwise, the caller must connect.
-    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now, Reuse reuse);
+    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now, Reuse reuse,
+                               Purpose purpose);
+    Task<Result<void, AcquireError>> connect_or_join(PooledConnection& acquired, Purpose purpose);
+    Task<Result<void, AcquireError>> connect(PooledConnection& acquired, Purpose purpose);
     std::unique_ptr<State> state_;
 };
 

@@ -2,12 +2,14 @@
 
 import json
 import os
+import re
 import statistics
 import subprocess
 
 from cpu import cpu_seconds, children_cpu_seconds
 
 TIMEOUT_SECONDS = 60  # A slower request counts as failed.
+STREAMS_PER_CONNECTION = 8
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
@@ -59,18 +61,40 @@ class Load(Case):
     def measure(self, seconds, round_index):
         pids = {"proxy": self.proxy.pid, "harness": self._upstream.pid, **({"store": self.store.pid} if self.store else {})}
         before, before_wrk = {column: cpu_seconds(pid) for column, pid in pids.items()}, children_cpu_seconds()
-        result = wrk(self.proxy.port, self._connections, seconds, [str(word).format(round_index) for word in self._script])
+        result = self._generate(seconds, round_index)
         cpu_used = {column: cpu_seconds(pid) - before[column] for column, pid in pids.items()}
         cpu_used["harness"] += children_cpu_seconds() - before_wrk
         if result["failed"] or not result["requests"] or not self.allows_rejections(result["refused"]):
             raise SystemExit(f"{self.name}: of {result['requests']} requests, {result['failed']} failed and "
                              f"{result['refused']} were rejected")
         return {"requests": result["requests"], "rate": result["requests"] / result["seconds"],
-                **{column: result[f"{column}_us"] / 1000 for column in ("mean", "p50", "p99")},
+                **{column: result[f"{column}_us"] / 1000 for column in ("mean", "p50", "p99")
+                   if f"{column}_us" in result},
                 **{column: seconds * 1e6 / result["requests"] for column, seconds in cpu_used.items()}}
+
+    def _generate(self, seconds, round_index):
+        script = [str(word).format(round_index) for word in self._script]
+        return wrk(self.proxy.port, self._connections, seconds, script)
 
     def allows_rejections(self, count):
         return count == 0
+
+
+class Http2Load(Load):
+    """Sends GET requests from h2load. `script` is (scheme, path), and `connections` is the total number of streams."""
+
+    def _generate(self, seconds, round_index):
+        (scheme, path), streams = self._script, min(STREAMS_PER_CONNECTION, self._connections)
+        output = subprocess.run(
+            ["h2load", "-c", str(self._connections // streams), "-m", str(streams), "-D", str(seconds),
+             "--tls13-ciphers", "TLS_AES_128_GCM_SHA256", f"{scheme}://127.0.0.1:{self.proxy.port}{path}"],
+            capture_output=True, text=True, check=True, timeout=seconds + 2 * TIMEOUT_SECONDS).stdout
+        if not re.search(r"^Application protocol: h2c?$", output, re.MULTILINE):
+            raise SystemExit(f"{self.name}: HTTP/2 was not negotiated\n{output}")
+        done, succeeded, failed = map(int, re.search(r"(\d+) done, (\d+) succeeded, (\d+) failed", output).groups())
+        mean, unit = re.search(r"time for request: +\S+ +\S+ +([\d.]+)(us|ms|s)", output).groups()
+        return {"requests": done, "seconds": seconds, "failed": failed, "refused": done - succeeded,
+                "mean_us": float(mean) * {"us": 1, "ms": 1e3, "s": 1e6}[unit]}
 
 
 class Recorded(Load):

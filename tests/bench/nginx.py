@@ -51,6 +51,19 @@ SAME_WORK = """log_format json escape=json '{{"time":"$time_iso8601","method":"$
       proxy_set_header Forwarded "for=$remote_addr;host=\\"$http_host\\";proto=$scheme";
       proxy_set_header traceparent "00-$request_id-0123456789abcdef-01"; }} }}"""
 
+# grpc_pass is the only HTTP/2 client in nginx. It forwards any request, but sends one at a time on each connection.
+SAME_WORK_TO_HTTP2 = SAME_WORK.replace(
+    'proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection "";', "grpc_pass grpc://app;"
+).replace("proxy_set_header", "grpc_set_header")
+
+
+def with_http2(template, tls=None):
+    """Returns the template with an HTTP/2 listener. `tls` holds the paths of a certificate and its key."""
+    listen = "http2 backlog=1024;"
+    if tls:
+        listen = f"ssl {listen} ssl_protocols TLSv1.3; ssl_certificate {tls[0]}; ssl_certificate_key {tls[1]};"
+    return template.replace("backlog=1024;", listen)
+
 
 class NginxProcess:
     """Runs nginx with the complete configuration `config`, which must listen on `port`."""

@@ -14,11 +14,12 @@ sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
 
 import redis_peer  # noqa: E402
 import size  # noqa: E402
-from cases import Load, Recorded, Storm  # noqa: E402
+from cases import Http2Load, Load, Recorded, Storm  # noqa: E402
 from citus import Citus, PerNode, SingleKeyPgBench  # noqa: E402
 from cluster import CLAIM_AND_COMPLETE, READ, Cluster  # noqa: E402
+from harness.certificates import CertificateAuthority  # noqa: E402
 from proxies import Proxy  # noqa: E402
-from nginx import BARE, CACHE, SAME_WORK, Nginx  # noqa: E402
+from nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, Nginx, with_http2  # noqa: E402
 from report import Target, print_cases, print_nodes, print_targets  # noqa: E402
 from baselines import PgBench, SqliteNaive  # noqa: E402
 
@@ -27,7 +28,7 @@ COLD_KEYS = 2_000
 REDIS_CLIENTS = 32
 CITUS_CLIENTS = 16
 CITUS_URL = os.environ.get("ONCEGATE_TEST_STORE_URL")
-GROUPS = ("plain", "postgres", "replay", "latency", "redis", "sqlite", "handoff", "citus")
+GROUPS = ("plain", "http2", "postgres", "replay", "latency", "redis", "sqlite", "handoff", "citus")
 
 
 class Bench:
@@ -52,8 +53,9 @@ class Bench:
     def upstream(self):
         return self._get_or_start("upstream", lambda: Nginx(self.directory, "upstream"))
 
-    def nginx(self, name, template):
-        return self._get_or_start(name, lambda: Nginx(self.directory, name, self.upstream().port, template))
+    def nginx(self, name, template, upstream=None):
+        upstream = upstream or self.upstream()
+        return self._get_or_start(name, lambda: Nginx(self.directory, name, upstream.port, template))
 
     def cluster(self):
         return self._get_or_start("cluster", lambda: Cluster(self.directory), "remove")
@@ -68,9 +70,10 @@ class Bench:
     def citus(self):
         return self._get_or_start("citus", lambda: Citus(CITUS_URL))
 
-    def proxy(self, name, store, **settings):
+    def proxy(self, name, store, upstream=None, **settings):
+        upstream = upstream or self.upstream()
         return self._get_or_start(
-            name, lambda: Proxy(self.directory, self.upstream(), name, store, self.options.threads, **settings))
+            name, lambda: Proxy(self.directory, upstream, name, store, self.options.threads, **settings))
 
     def on_sqlite(self):
         return self.proxy("sqlite", {"url": f"sqlite:{self.directory}/bench.db"})
@@ -107,6 +110,24 @@ def plain(bench):
     same_work = bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["get", "/plain"])
     proxy = bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
     bench.target("pass-through: proxy CPU", proxy, "proxy", same_work, 1.0)
+
+
+def http2(bench):
+    """Adds the pass-through cases with HTTP/2 clients."""
+    certificate = CertificateAuthority(bench.directory).issue("server", "IP:127.0.0.1")
+    upstreams = {"http1": (bench.upstream(), SAME_WORK),
+                 "http2": (bench.nginx("http2-upstream", with_http2(UPSTREAM)), SAME_WORK_TO_HTTP2)}
+    for title, tls, protocol in (("HTTP/2 to HTTP/1.1", None, "http1"),
+                                 ("HTTP/2 with TLS to HTTP/1.1", certificate, "http1"),
+                                 ("HTTP/2 to HTTP/2", None, "http2")):
+        (upstream, template), scheme = upstreams[protocol], "https" if tls else "http"
+        name, load = f"{scheme}-to-{protocol}", ((scheme, "/plain"), bench.options.connections, upstream)
+        nginx = bench.nginx(f"nginx-{name}", with_http2(template, tls), upstream)
+        proxy = bench.proxy(name, {"url": f"sqlite:{bench.directory}/{name}.db"}, upstream, protocol=protocol, tls=tls)
+        baseline = bench.add(Http2Load(f"nginx, the same work, {title}", nginx, *load))
+        case = bench.add(Http2Load(f"pass-through, {title}", proxy, *load))
+        bench.target(f"{title}: proxy CPU", case, "proxy", baseline, 1.1)
+        bench.target(f"{title}: proxy CPU, goal", case, "proxy", baseline, 0.9)
 
 
 def postgres(bench):
@@ -206,6 +227,8 @@ def select_groups(parser, requested):
     unavailable = {}
     if not redis_peer.is_installed():
         unavailable["redis"] = f"the redis group requires the packages {redis_peer.PACKAGES}"
+    if not shutil.which("h2load"):
+        unavailable["http2"] = "the http2 group requires the package nghttp2-client"
     if not CITUS_URL:
         unavailable["citus"] = "the citus group requires ONCEGATE_TEST_STORE_URL"
     for group, reason in unavailable.items():

@@ -28,6 +28,13 @@ target_link_libraries(oncegate_faulty PRIVATE oncegate_cli)
 oncegate_with_faults(oncegate_faulty)
 oncegate_python_test("chaos: outcome probes" "system;postgres" chaos/run.py --seconds 10 --seed 1 --mode ask)
 oncegate_python_test("chaos: upstream restarts" system chaos/run.py --seconds 4 --seed 1 --mode deploy)
+oncegate_python_test("chaos: short run, http2-http2" "system;postgres" chaos/run.py --seconds 5 --seed 1
+    --protocols http2-http2)
+oncegate_python_test("chaos: upstream restarts, http2-http2" system chaos/run.py --seconds 4 --seed 1 --mode deploy
+    --protocols http2-http2 FULL)
+foreach(pair http1-http2 http2-http1 http2-http2)
+  oncegate_python_test("chaos: long run, ${pair}" system chaos/run.py --seconds 90 --seed 2 --protocols ${pair} FULL)
+endforeach()
 oncegate_python_test("chaos: rules" system chaos/rules_test.py)
 oncegate_python_test("chaos: deliberate bugs are detected" system chaos/faults_test.py PROGRAM oncegate_faulty)
 foreach(store postgres sqlite failover)

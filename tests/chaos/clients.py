@@ -34,7 +34,8 @@ class Client:
         start = self._history.now()
         try:
             if proxy not in self._connections:
-                self._connections[proxy] = Connection(self._proxies[proxy].port, self._timeout)
+                self._connections[proxy] = Connection(self._proxies[proxy].port, self._timeout,
+                                                      self._proxies[proxy].protocol)
             response = self._connections[proxy].request("POST", f"/{job.route}/{job.on_conflict}", fields,
                                                         b'{"amount":%d}' % job.amount)
             result = {"lost": "closed"} if response is None else summarize_response(response)

@@ -11,6 +11,7 @@ import plan as plans
 from harness.blocked import locked_sqlite
 from harness.cases import SANITIZER_MARKERS
 from harness.external_postgres import external_address, external_url_through, new_external_schema
+from harness.http import protocol_errors
 from harness.offset_clock import OffsetClock
 from harness.ports import free_port
 from harness.postgres import NO_FSYNC, Postgres, shared_postgres
@@ -41,6 +42,7 @@ class Cluster:
             for number in range(plan.instances):
                 self._add_proxy(number, plan.mode, environment or {})
             for proxy in self.proxies:
+                proxy.protocol = plan.client_protocol
                 proxy.wait_for_start("ready")
         except BaseException:
             self.close()
@@ -120,7 +122,7 @@ class Cluster:
         return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
                 "store": {**self._store_location(stores), "timeout": "1s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
-                                      "pool": {"max_connections": 4}}},
+                                      "protocol": self.upstream.protocol, "pool": {"max_connections": 4}}},
                 "routes": routes}
 
     # --- faults
@@ -178,6 +180,9 @@ class Cluster:
         return self._apply_all([(link.cut, link.restore)])
 
     def _upstream_restarts(self, index):
+        if self.upstream.protocol == "http2":
+            self.upstream.refusing.add(index)
+            return lambda: self.upstream.refusing.remove(index)
         self._upstream_links[index].set_restarting(True)
         return lambda: self._upstream_links[index].set_restarting(False)
 
@@ -236,10 +241,11 @@ class Cluster:
                 self._crashes.append(f"{proxy.name} exited unexpectedly with code {proxy.process.returncode}")
 
     def crashes(self):
-        """Returns a message for each unexpected exit, failed shutdown and sanitizer report."""
+        """Returns a message for each unexpected exit, failed shutdown, sanitizer report and HTTP/2 protocol error."""
         self._detect_crashes()
-        return self._crashes + [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in SANITIZER_MARKERS
-                                if marker in proxy.stderr_text()]
+        reports = [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in SANITIZER_MARKERS
+                   if marker in proxy.stderr_text()]
+        return self._crashes + reports + protocol_errors
 
     def samples(self):
         for number, proxy in enumerate(self.proxies):

@@ -15,7 +15,7 @@ execution  A request that reached the upstream: from, to, number, route, tenant,
            `done` is false if the upstream rejected the request without executing it.
 fault      An injected fault: from, to, kind, target.
 sample     The resource usage of a proxy: at, proxy, memory, descriptors.
-crash      An unexpected exit, a failed shutdown or a sanitizer report: text.
+crash      An unexpected exit, a failed shutdown, a sanitizer report or an HTTP/2 protocol error: text.
 end        The end of the final retries and deliveries: at.
 """
 

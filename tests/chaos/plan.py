@@ -79,6 +79,8 @@ class Plan(NamedTuple):
     store: str = "postgres"  # or sqlite, failover, external
     instances: int = 3
     clients: int = 8
+    client_protocol: str = "http1"
+    upstream_protocol: str = "http1"
 
     def rng(self, *purpose):
         """Returns a separate deterministic random number generator for each `purpose`."""

@@ -28,6 +28,7 @@ import history as histories
 import plan as plans
 import rules
 from clients import Clients
+from harness.cases import PROTOCOL_PAIRS, PROTOCOLS
 from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
 from cluster import Cluster
@@ -151,6 +152,8 @@ def main():
                              "may be repeated")
     parser.add_argument("--instances", type=int, default=3, help="number of proxies (always 1 with SQLite)")
     parser.add_argument("--clients", type=int, default=8)
+    parser.add_argument("--protocols", choices=PROTOCOL_PAIRS, default=PROTOCOLS,
+                        help="the protocol of the clients and that of the upstream")
     parser.add_argument("--history", help="save the history to this file (by default, only failed runs are saved)")
     options = parser.parse_args()
 
@@ -158,7 +161,8 @@ def main():
     if options.store_fault and store != "external":
         parser.error("--store-fault requires ONCEGATE_TEST_STORE_URL and --store postgres")
     instances = 1 if store == "sqlite" else options.instances
-    plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients)
+    plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients,
+                      *options.protocols.split("-"))
     path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-chaos-{os.getpid()}.jsonl")
     print(f"seed {plan.seed}", flush=True)
     logs, skipped = run_plan(plan, path, store_faults=options.store_fault)

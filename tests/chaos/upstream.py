@@ -21,7 +21,7 @@ class PlannedUpstream(RecordingUpstream):
         self._request_counts = collections.Counter()
         self.done = set()  # (tenant, key) of each executed request
         self._probe_responses = {}  # Indexed by (tenant, key).
-        super().__init__()
+        super().__init__(protocol=plan.upstream_protocol)
 
     def _perform(self, connection, request, steps):
         route, tenant, key = request.target.split("/")[1], request.get("X-Tenant"), request.key

@@ -109,6 +109,19 @@ const std::vector<Row>& table() {
          60s,
          UnknownOutcome::retry,
          false},
+        {"grpc",
+         {{header("Idempotency-Key")}},
+         KeySyntax::bare,
+         255,
+         yes,
+         {401, 403},
+         {502, 504},
+         422,
+         0s,
+         24h,
+         60s,
+         UnknownOutcome::hold,
+         false},
     };
     return rows;
 }
@@ -156,7 +169,8 @@ TEST_CASE("presets leave unrelated settings at their defaults") {
             CHECK(policy->record.body_limit == 64U * 1024 * 1024);
             CHECK(policy->record.exclude_headers.empty());
             CHECK_FALSE(policy->record.respect_no_store);
-            CHECK(policy->record.accept_encoding == AcceptEncoding::as_is);
+            CHECK(policy->record.accept_encoding ==
+                  (name == "grpc" ? AcceptEncoding::identity : AcceptEncoding::as_is));
             CHECK(policy->replay.marker == "Idempotent-Replayed");
             CHECK(policy->replay.exclude_headers.empty());
             CHECK(policy->after_ttl == AfterTtl::execute);
@@ -176,7 +190,7 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
                                            {FingerprintPart::Kind::header, "Content-Type", true},
                                            {FingerprintPart::Kind::operation, {}, false},
                                            {FingerprintPart::Kind::body, {}, false}};
-    for (const auto* name : {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token"}) {
+    for (const auto* name : {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token", "grpc"}) {
         INFO(name);
         CHECK(preset(name)->fingerprint.include == all);
         CHECK_FALSE(preset(name)->fingerprint.off);
@@ -185,7 +199,7 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
 
 TEST_CASE("preset names must match exactly and ietf is listed first") {
     CHECK(preset_names() == std::vector<std::string>{"ietf", "stripe-v1", "stripe-v2", "brandur", "toss",
-                                                     "aws-client-token", "webhook", "cloudevents"});
+                                                     "aws-client-token", "webhook", "cloudevents", "grpc"});
     CHECK_FALSE(preset("stripe"));
     CHECK_FALSE(preset(""));
     CHECK_FALSE(preset("IETF"));

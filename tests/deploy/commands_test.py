@@ -70,6 +70,8 @@ class RunnableCommands(OnPostgres, SystemCase):
         self.number = 0
         with open(f"{self.directory}/token", "w", encoding="ascii") as file:
             file.write("0123456789abcdef")
+        with open(f"{self.directory}/reply.bin", "wb") as file:
+            file.write(bytes(5))
         os.makedirs(f"{self.directory}/bin")
         for name, script in STUBS.items():
             with open(f"{self.directory}/bin/{name}", "w", encoding="utf-8") as file:

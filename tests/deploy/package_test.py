@@ -108,7 +108,7 @@ class Package(unittest.TestCase):
 
     def test_control_file_has_name_version_and_dependencies(self):
         self.assertEqual((self.field("Package"), self.field("Version")), ("oncegate", project_version()))
-        for library in ("libpq5", "libssl3", "libsqlite3-0"):
+        for library in ("libnghttp2", "libpq5", "libssl3", "libsqlite3-0"):
             self.assertIn(library, self.field("Depends"))
 
     def test_package_contains_the_expected_files(self):

@@ -93,6 +93,27 @@ TEST_CASE("the span context is stored as a prefix of the encoded response head",
     for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
 }
 
+TEST_CASE("trailers are stored as a prefix of the encoded response head") {
+    auto response = response_with({{"A", "b"}});
+    if (GENERATE(false, true))
+        response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+    const auto without_trailers = encode_head(response);
+    response.trailers = {{"t", "0"}, {"T", ""}};
+    const char prefix[] =
+        "\x04\0\0\0\x02\0\0\0\x01t\0\0\0\x01"
+        "0\0\0\0\x01T\0\0\0\0";
+    const auto bytes = encode_head(response);
+    CHECK(bytes == std::string(prefix, sizeof prefix - 1) + without_trailers);
+    const auto decoded = decode_head(bytes);
+    REQUIRE(decoded);
+    CHECK(decoded->trailers == response.trailers);
+    CHECK(decoded->fields == response.fields);
+    CHECK(decoded->span == response.span);
+    for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
+    CHECK_FALSE(decode_head(std::string("\x04\0\0\0\0", 5) + without_trailers));
+    CHECK_FALSE(decode_head(std::string(prefix, sizeof prefix - 1) + bytes));
+}
+
 TEST_CASE("a response head whose span context is not lower-case hex is rejected") {
     auto response = response_with({{"A", "b"}});
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");

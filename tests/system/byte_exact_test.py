@@ -5,8 +5,8 @@ import unittest
 
 from harness.responses import ALL_BYTES, BINARY, DATE, HEAD, RESPONSES, chunked, upstream_fields
 from harness.cases import SystemCase, on_both_stores
-from harness.client import FRAMING_HEADERS, keyed
-from harness.http import request_bytes, response_bytes
+from harness.client import FRAMING_HEADERS, Connection, keyed
+from harness.http import as_bytes, request_bytes, response_bytes
 from harness.upstream import CLOSE
 
 
@@ -27,12 +27,18 @@ class ByteExact(SystemCase):
                 self.assert_framing(replay)
         self.assertEqual(upstream.hits(), len(RESPONSES))
 
+    def as_forwarded(self, fields):
+        """Returns the fields as they must arrive. HTTP/2 on either side converts their names to lowercase."""
+        lowercase = "http2" in (self.client_protocol, self.upstream_protocol)
+        return [(name.lower() if lowercase else name, value) for name, value in fields]
+
     def assert_headers_match_upstream(self, first, raw):
-        expected = upstream_fields(raw)
+        expected = self.as_forwarded(upstream_fields(raw))
         fields = [(name, value) for name, value in first.pairs() if name.lower() not in FRAMING_HEADERS]
         if b"date" not in [name.lower() for name, _ in expected]:
             self.assertRegex(first.get("Date"), r"^(Mon|Tue|Wed|Thu|Fri|Sat|Sun), \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT$")
-            fields = [(name, value) for name, value in fields if name != b"Date"]
+            date = b"date" if self.client_protocol == "http2" else b"Date"
+            fields = [(name, value) for name, value in fields if name != date]
         self.assertEqual(fields, expected)
 
     def assert_framing(self, response):
@@ -79,7 +85,7 @@ class ByteExact(SystemCase):
     def test_interim_responses_are_not_sent_to_http_1_0(self):
         """[R124][R127] An HTTP/1.0 client gets the final response only, unchunked, and the connection closes."""
         _, proxy = self.setup_pair(b"HTTP/1.1 103 Early Hints\r\n\r\n", chunked(HEAD, b"abc"))
-        with proxy.connect() as connection:
+        with Connection(proxy.port) as connection:
             connection.send(b"POST /pay HTTP/1.0\r\nIdempotency-Key: \"k\"\r\nContent-Length: 2\r\n\r\n{}")
             response = connection.receive()
             self.assertEqual((response.status, response.interim, response.body), (201, [], b"abc"))
@@ -148,7 +154,7 @@ class ByteExact(SystemCase):
         proxy.request("POST", target, fields, BINARY)
         request = upstream.wait_for(1)
         self.assertEqual((request.target, request.get("Host"), request.body), (target, "api.example.com", BINARY))
-        sent = [(name.encode(), value if isinstance(value, bytes) else value.encode()) for name, value in fields]
+        sent = self.as_forwarded((name.encode(), as_bytes(value)) for name, value in fields)
         self.assertEqual([pair for pair in request.pairs() if pair in sent], sent)
 
     def test_mixed_framing_on_one_connection(self):

@@ -4,12 +4,13 @@ import itertools
 import unittest
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import Connection, keyed
+from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import Gate
 
 CLIENTS = 100
 ROUNDS = 50
+HTTP2_CONNECTIONS = 10
 
 
 def unique_response():
@@ -19,8 +20,10 @@ def unique_response():
 
 
 class ConcurrencyCase(SystemCase):
-    def run_rounds(self, upstream, ports, allowed, rounds):
-        connections = [Connection(ports[number % len(ports)]) for number in range(CLIENTS)]
+    def run_rounds(self, upstream, proxies, allowed, rounds):
+        count = HTTP2_CONNECTIONS if self.client_protocol == "http2" else CLIENTS
+        connections = [proxies[number % len(proxies)].connect() for number in range(count)]
+        connections += [connections[number % count].multiplexed() for number in range(count, CLIENTS)]
         self.addCleanup(lambda: [connection.close() for connection in connections])
         for number in range(rounds):
             # In odd rounds, delay the response until all requests are sent, so that most find the key in flight.
@@ -58,12 +61,12 @@ class HundredParallelRequests(ConcurrencyCase):
     def test_concurrent_duplicates_execute_once(self):
         """[R56] Sends 50 rounds of 100 identical concurrent requests."""
         upstream, proxy = self.setup_pair()
-        self.run_rounds(upstream, [proxy.port], CREATED_OR_IN_FLIGHT, ROUNDS)
+        self.run_rounds(upstream, [proxy], CREATED_OR_IN_FLIGHT, ROUNDS)
 
     def test_all_waiters_receive_recorded_response(self):
         """[R56][R59] With `in_flight.action: wait`, no duplicate is rejected."""
         upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s"}})
-        self.run_rounds(upstream, [proxy.port], {(201, None)}, 10)
+        self.run_rounds(upstream, [proxy], {(201, None)}, 10)
 
 
 class HundredParallelRequestsOnTwoInstances(OnPostgres, ConcurrencyCase):
@@ -71,15 +74,15 @@ class HundredParallelRequestsOnTwoInstances(OnPostgres, ConcurrencyCase):
         """[R56] The requests are split evenly between two instances that share a database."""
         upstream = self.upstream()
         config = self.config(upstream)
-        ports = [self.proxy(config, name).port for name in ("one", "two")]
-        self.run_rounds(upstream, ports, CREATED_OR_IN_FLIGHT, ROUNDS)
+        proxies = [self.proxy(config, name) for name in ("one", "two")]
+        self.run_rounds(upstream, proxies, CREATED_OR_IN_FLIGHT, ROUNDS)
 
     def test_waiters_on_both_instances_receive_recorded_response(self):
         """[R56][R59] `in_flight.action: wait` works across instances."""
         upstream = self.upstream()
         config = self.config(upstream, {"in_flight": {"action": "wait", "wait": "15s"}})
-        ports = [self.proxy(config, name).port for name in ("one", "two")]
-        self.run_rounds(upstream, ports, {(201, None)}, 10)
+        proxies = [self.proxy(config, name) for name in ("one", "two")]
+        self.run_rounds(upstream, proxies, {(201, None)}, 10)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import unittest
 
 from harness.cases import SystemCase
 from harness.http import SocketReader, close_quietly, request_bytes
+from harness.http2 import Session
 from harness.ports import listen
 from harness.proxy import is_sanitized_build
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
@@ -22,7 +23,10 @@ MAX_MEMORY_GROWTH = (64 if SANITIZED else 16) * MIB
 class BulkUpstream:
     """Upstream that streams bodies without buffering them. It serves /up, /down, /down/chunked and /reject."""
 
-    def __init__(self):
+    def __init__(self, protocol):
+        self._protocol = protocol
+        self.reading = threading.Event()  # Request bodies are read only while this event is set.
+        self.reading.set()
         self._listener = listen()
         self.port = self._listener.getsockname()[1]
         self.received = self.sent = self.closed = 0
@@ -41,7 +45,10 @@ class BulkUpstream:
             except OSError:
                 return
             self._open.append(connection)
-            threading.Thread(target=self._serve, args=(connection,), daemon=True).start()
+            if self._protocol == "http2":
+                threading.Thread(target=Session(connection, self._serve).run, daemon=True).start()
+            else:
+                threading.Thread(target=self._serve, args=(connection,), daemon=True).start()
 
     def _serve(self, connection):
         try:
@@ -52,6 +59,7 @@ class BulkUpstream:
                     connection.sendall(b"HTTP/1.1 413 No\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig")
                     return
                 if path == b"/up":
+                    self.reading.wait()
                     self._read_body(connection, reader, head)
                     connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
                 else:
@@ -87,9 +95,22 @@ class BulkUpstream:
             connection.sendall(b"0\r\n\r\n")
 
 
+def wait_for_stall(progress, description):
+    """Waits until `progress()` has stopped changing."""
+    samples = []
+
+    def stalled():
+        samples.append(progress())
+        return len(samples) > 30 and len(set(samples[-30:])) == 1
+
+    wait_until(stalled, description)
+
+
 class LargeTransfers(SystemCase):
+    sent = 0
+
     def bulk_pair(self, **server):
-        upstream = BulkUpstream()
+        upstream = BulkUpstream(self.upstream_protocol)
         self.addCleanup(upstream.stop)
         limits = {"request_body": "2GiB"}
         proxy = self.proxy(self.config(upstream, server={"limits": limits, **server}))
@@ -144,16 +165,25 @@ class LargeTransfers(SystemCase):
         with proxy.connect() as connection:
             connection.send(request_bytes("GET", "/down"))
             connection.receive_head()
-            samples = []
-
-            def stalled():
-                samples.append(upstream.sent)
-                return len(samples) > 30 and len(set(samples[-30:])) == 1
-
-            wait_until(stalled, "the upstream is blocked")
+            wait_for_stall(lambda: upstream.sent, "the upstream is blocked")
+            if self.client_protocol == "http2":
+                with connection.sock.socket_unread():
+                    wait_for_stall(lambda: upstream.sent, "the upstream is blocked despite an open window")
             self.assertLess(upstream.sent, SIZE)
             self.assert_constant_memory(proxy)
         wait_until(lambda: upstream.closed > closed, "the upstream connection is closed")
+
+    def test_slow_upstream_applies_backpressure_to_client(self):
+        upstream, proxy = self.bulk_pair()
+        upstream.reading.clear()
+        self.addCleanup(upstream.reading.set)
+        with proxy.connect() as connection:
+            connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % SIZE)
+            sender = threading.Thread(target=self._send_until_error, args=(connection, BLOCK), daemon=True)
+            sender.start()
+            wait_for_stall(lambda: self.sent, "the client is blocked")
+            self.assertTrue(sender.is_alive())
+            self.assert_constant_memory(proxy)
 
     def test_early_response_reaches_client_during_upload(self):
         """[R128] The upstream returns 413 without reading the body."""
@@ -165,7 +195,7 @@ class LargeTransfers(SystemCase):
                 sender.start()
                 response = connection.receive()
                 self.assertEqual((response.status, response.body), (413, b"big"))
-                self.assertEqual(response.get("Connection"), "close")
+                self.assertEqual(response.get("Connection"), "close" if self.client_protocol == "http1" else None)
                 sender.join(DEFAULT_TIMEOUT)
                 self.assertFalse(sender.is_alive())
 
@@ -173,6 +203,7 @@ class LargeTransfers(SystemCase):
         try:
             for _ in range(SIZE // MIB):
                 connection.send(data)
+                self.sent += len(data)
         except OSError:
             pass
 

@@ -71,7 +71,6 @@ INVALID_HEADS = {
     "HTTP/0.9": b"POST /pay\r\n\r\n",
     "connect": b"CONNECT api.example.com:443 HTTP/1.1\r\nHost: api.example.com:443\r\n\r\n",
     "TLS hello": bytes.fromhex("16030100c8010000c40303") + bytes(190) + b"\r\n\r\n",
-    "HTTP/2 preface": b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 }
 
 INVALID_BODIES = {

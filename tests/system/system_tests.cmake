@@ -9,9 +9,10 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
         credentials signature
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
-        jwks scope_limit body_rate threads
+        jwks scope_limit body_rate threads gateway
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
-        equivalent_requests
+        http2_peers http2_hostile http2_conformance
+        equivalent_requests grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
         citus)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
@@ -23,6 +24,19 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   oncegate_python_test("system: ${name}" "${labels}" system/${name}_test.py)
 endforeach()
 set_tests_properties("${build_prefix}system: citus" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
+
+# Repeats tests with HTTP/2 from the client, to the upstream, or both. Most combinations are FULL tests.
+foreach(pair http1-http2 http2-http1 http2-http2)
+  foreach(name exactly_once byte_exact kill large_transfers)
+    set(tier FULL)
+    if("${name} ${pair}" MATCHES "^(exactly_once|byte_exact) http2-http2$")
+      set(tier "")
+    endif()
+    oncegate_python_test("system: ${name}, ${pair}" system system/${name}_test.py ${tier})
+    set_property(TEST "${build_prefix}system: ${name}, ${pair}" APPEND PROPERTY ENVIRONMENT
+        "ONCEGATE_TEST_PROTOCOLS=${pair}")
+  endforeach()
+endforeach()
 
 # Registers a FULL test that uses the PostgreSQL 18 programs, which tests/deploy/tools.sh installs.
 function(oncegate_postgresql_18_test name)
@@ -37,7 +51,10 @@ if(NOT ONCEGATE_SANITIZE)
   endforeach()
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
-  oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long FULL)
+  oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
+      FULL)
+  oncegate_python_test("system: 40 HTTP/2 upstream restarts" system system/upstream_restart_test.py --long Http2Restarts
+      FULL)
   set_tests_properties("${build_prefix}system: 100 upstream restarts" PROPERTIES RUN_SERIAL ON)
 endif()
 

@@ -38,8 +38,9 @@ class TlsCase(SystemCase):
         return upstream, proxy, port
 
     def curl(self, port, *options, path="/plain", stdin=None):
-        return run("curl", "-sS", "--cacert", self.authority.certificate, *options, f"https://127.0.0.1:{port}{path}",
-                   stdin=stdin)
+        """Runs curl with HTTP/1.1, unless `options` select another version."""
+        return run("curl", "-sS", "--http1.1", "--cacert", self.authority.certificate, *options,
+                   f"https://127.0.0.1:{port}{path}", stdin=stdin)
 
     def context(self, identity=None):
         context = ssl.create_default_context(cafile=self.authority.certificate)
@@ -68,7 +69,8 @@ class TlsClients(TlsCase):
         self.assertEqual(problem["type"], f"https://127.0.0.1:{port}/.well-known/idempotency#key-missing")
 
     def test_openssl_negotiates_alpn_and_resumes_session(self):
-        _, _, port = self.tls_pair()
+        port, listener = self.listener()
+        self.setup_pair(response_bytes(200, b"nothing"), server={"listeners": [{**listener, "protocols": ["http1"]}]})
         session = os.path.join(self.directory, "session")
         request = b"GET /plain HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
         common = ("openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-CAfile", self.authority.certificate,

@@ -19,7 +19,7 @@ import yaml
 from harness.cases import SystemCase
 from harness.load import report
 from harness.ports import free_port
-from harness.programs import NODE
+from harness.programs import NGINX, NGINX_CONFIG, NODE
 from harness.waiting import parent_death_signal, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -35,6 +35,12 @@ SERVERS = {
     "Express": ["node", os.path.join(NODE, "ledger_server.mjs"), "express", "{port}"],
     "Fastify": ["node", os.path.join(NODE, "ledger_server.mjs"), "fastify", "{port}"],
 }
+HTTP2_SERVERS = {
+    "Node.js": ["node", os.path.join(NODE, "http2_ledger_server.mjs"), "{port}"],
+    "nginx": [NGINX, "-c", "{ledger}.conf"],
+}
+NGINX_LEDGER = """log_format key $http_idempotency_key;
+  server {{ listen 127.0.0.1:{port} http2; access_log {ledger} key; return 201; }}"""
 
 
 class Application:
@@ -43,10 +49,16 @@ class Application:
         self._ledger = os.path.join(directory, f"ledger{self.port}")
         self._processes = []
         open(self._ledger, "w", encoding="ascii").close()
+        if name == "nginx":
+            content = NGINX_LEDGER.format(port=self.port, ledger=self._ledger)
+            with open(f"{self._ledger}.conf", "w", encoding="ascii") as file:
+                file.write(NGINX_CONFIG.format(directory=directory, content=content)
+                           .replace("master_process off", "master_process on"))
 
     def start(self):
+        command = (SERVERS | HTTP2_SERVERS)[self.name]
         self._processes.append(subprocess.Popen(
-            [word.format(port=self.port) for word in SERVERS[self.name]], cwd=os.path.join(HERE, "apps"),
+            [word.format(port=self.port, ledger=self._ledger) for word in command], cwd=os.path.join(HERE, "apps"),
             env={**os.environ, "LEDGER": self._ledger}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
             start_new_session=True, preexec_fn=parent_death_signal()))
         wait_until(self._is_listening, f"{self.name} accepts connections")
@@ -62,7 +74,7 @@ class Application:
         self.start()
 
     def reload(self):
-        """Makes gunicorn replace its workers."""
+        """Makes gunicorn or nginx replace its workers."""
         old = self._workers()
         self._processes[-1].send_signal(signal.SIGHUP)
         wait_until(lambda: not old & self._workers(), "the old workers exit", 60)
@@ -96,7 +108,7 @@ def final_result(proxy, key):
     return wait_until(attempt, f"a final response for {key}", 90, pause_seconds=0.05)
 
 
-class UpstreamRestarts(SystemCase):
+class RestartCase(SystemCase):
     @contextlib.contextmanager
     def sidecar(self, name):
         application = Application(name, self.directory)
@@ -104,6 +116,8 @@ class UpstreamRestarts(SystemCase):
             config = yaml.safe_load(file)
         del config["server"]["listeners"]
         config["upstreams"]["app"]["servers"] = [f"http://127.0.0.1:{application.port}"]
+        if name in HTTP2_SERVERS:
+            config["upstreams"]["app"]["protocol"] = "http2"
         try:
             application.start()
             yield application, self.proxy(config, environment={"ONCEGATE_DB": f"records{application.port}.db"})
@@ -128,7 +142,7 @@ class UpstreamRestarts(SystemCase):
             try:
                 wait_for_traffic()
                 for number in range(RESTARTS):
-                    reloads = application.name.startswith("gunicorn") and number % 2 == 0
+                    reloads = application.name == "nginx" or application.name.startswith("gunicorn") and number % 2 == 0
                     (application.reload if reloads else application.restart)()
                     wait_for_traffic()
             finally:
@@ -137,6 +151,21 @@ class UpstreamRestarts(SystemCase):
             future.result()
         return results
 
+
+class Http2Restarts(RestartCase):
+    def test_graceful_reloads_and_restarts_block_no_key(self):
+        """GOAWAY identifies the requests that the server has not processed (RFC 9113, section 8.7)."""
+        for name in HTTP2_SERVERS:
+            with self.subTest(name), self.sidecar(name) as (application, proxy):
+                results = self.deploy_under_load(application, proxy)
+                report(self, server=name, keys=len(results))
+                self.assertEqual([key for key, result in results.items() if result != (201, None)], [])
+                # nginx writes its log after it has sent the response.
+                wait_until(lambda keys=results.keys(): application.executions().keys() == keys, "every key is logged")
+                self.assertEqual(set(application.executions().values()), {1})
+
+
+class UpstreamRestarts(RestartCase):
     def test_graceful_reloads_and_restarts_block_at_most_one_key_in_10000(self):
         keys, blocked = 0, collections.Counter()
         for name in SERVERS:
@@ -156,7 +185,7 @@ class UpstreamRestarts(SystemCase):
         self.assertLessEqual(blocked.total(), max(1, keys // 10_000), blocked)
 
     def test_a_kill_in_the_handler_leaves_the_outcome_unknown(self):
-        for name in SERVERS if LONG else ("gunicorn threaded", "Express"):
+        for name in (*SERVERS, "Node.js") if LONG else ("gunicorn threaded", "Express", "Node.js"):
             with (self.subTest(name), self.sidecar(name) as (application, proxy),
                   concurrent.futures.ThreadPoolExecutor() as executor):
                 first = executor.submit(pay, proxy, "key-1", 60_000)

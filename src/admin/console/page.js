@@ -102,7 +102,8 @@ function build_timeline(record, events) {
 
 function show_response(record) {
   $('#recorded-response').hidden = !record.status;
-  const head = (record.headers ?? []).map(([name, value]) => `${name}: ${value}`).join('\n');
+  const fields = [...(record.headers ?? []), ...(record.trailers ?? [])];
+  const head = fields.map(([name, value]) => `${name}: ${value}`).join('\n');
   const bytes = Uint8Array.from(atob(record.body ?? ''), (character) => character.charCodeAt(0));
   $('#recorded-response pre').textContent = `${record.status}\n${head}\n\n${new TextDecoder().decode(bytes.slice(0, 65536))}`;
 }

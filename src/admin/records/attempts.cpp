@@ -87,6 +87,7 @@ Task<store::StoreResult<bool>> is_recorded(store::Store& store, const Record& re
         expected.remove("Date");
     }
     const bool same_head = record.response->status == supplied.response->status && recorded == expected;
+    if (record.response->trailers != supplied.response->trailers) co_return false;
     if (!same_head || record.response->body_bytes != supplied.response->body_bytes) co_return false;
     const auto body = co_await load_body(store, record);
     if (body.has_error()) co_return body.error();

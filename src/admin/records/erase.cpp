@@ -109,6 +109,7 @@ Task<Response> erase_scope(const Request& request) {
     event.record.append("*");
 
     query.limit = erase_page_size;
+    query.with_expired = true;  // An expired record still holds its response until it is deleted.
     const auto progress = co_await erase_matching(request.services.store, query, event.reason);
     co_return write_audit(request, event, erase_result(progress, query.cursor));
 }

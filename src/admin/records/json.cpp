@@ -138,6 +138,7 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
                      {"body_bytes", response != nullptr ? json::value(response->body_bytes) : json::value()}};
     if (detail == Detail::full) {
         out["headers"] = response != nullptr ? json::value(headers_json(response->fields)) : json::value();
+        if (response != nullptr && !response->trailers.empty()) out["trailers"] = headers_json(response->trailers);
         out["body"] = details.body ? json::value(base::encode_base64(*details.body)) : json::value();
     }
     return with_recovery_point(out, details.checkpoint);

@@ -7,6 +7,7 @@
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
 #include "core/policy/problem.hpp"
+#include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
 #include "proxy/date.hpp"
 
@@ -36,20 +37,22 @@ bool add_pair(http::Fields& fields, const json::value& pair) {
     return add_field(fields, elements->front().get_string(), elements->back());
 }
 
-http::Fields read_fields(JsonBody& body) {
+http::Fields read_fields(JsonBody& body, const char* member) {
     http::Fields fields;
-    const auto* input = body.take("headers");
+    const auto* input = body.take(member);
     if (input == nullptr) return fields;
     bool valid = input->is_structured();
     if (const auto* pairs = input->if_array()) {
         for (const auto& pair : *pairs) valid = valid && add_pair(fields, pair);
     }
     if (const auto* object = input->if_object()) {
-        for (const auto& member : *object) valid = valid && add_field(fields, member.key(), member.value());
+        for (const auto& item : *object) valid = valid && add_field(fields, item.key(), item.value());
     }
-    if (!valid)
-        body.add_error("\"headers\" must contain valid HTTP headers, as an object or an array of [name, value] pairs.");
-    if (fields.memory_bytes() > fields_bytes_max) body.add_error("\"headers\" must not exceed 64 KiB.");
+    if (!valid) {
+        body.add_error(fmt::format(
+            "\"{0}\" must contain valid HTTP {0}, as an object or an array of [name, value] pairs.", member));
+    }
+    if (fields.memory_bytes() > fields_bytes_max) body.add_error(fmt::format("\"{}\" must not exceed 64 KiB.", member));
     return fields;
 }
 
@@ -81,17 +84,22 @@ SuppliedResponse read_response(JsonBody& body) {
     http::ResponseHead received;
     received.status = read_status(body);
     received.reason = http::reason_phrase(received.status);
-    received.fields = read_fields(body);
+    received.fields = read_fields(body, "headers");
     auto head = http::for_client(received, proxy::http_date_now());
     auto response = std::make_shared<core::StoredResponse>();
     response->status = head.status;
     response->reason = std::move(head.reason);
     response->fields = std::move(head.fields);
+    response->trailers = http::forwarded_trailers(read_fields(body, "trailers"));
     response->body = read_body(body);
     response->body_bytes = response->body.size();
     const bool bodiless = head.status == 204 || head.status == 304;
     if (bodiless && !response->body.empty())
         body.add_error(fmt::format("A response with status {} must not have a body.", head.status));
+    const bool has_grpc_status = response->trailers.contains("grpc-status") ||
+                                 (response->body.empty() && response->fields.contains("grpc-status"));
+    if (http::is_grpc(response->fields) && !has_grpc_status)
+        body.add_error("A gRPC response must have the trailer grpc-status, such as 0 for OK.");
     return {std::move(response), received.fields.contains("Date")};
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/text/hex.hpp"
 #include "codec/http1/validate.hpp"
+#include "codec/request_target.hpp"
 #include "http/status.hpp"
 
 namespace oncegate::codec::http1 {
@@ -90,6 +91,8 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
         // Check the first byte now, because a peer that uses another protocol, such as TLS, may never send a line feed.
         const char first = input[checked_];
         const bool plausible = IsRequest ? first == '\r' || base::is_tchar(first) : first == 'H';
+        // An HTTP/2 server starts with a short SETTINGS frame, whose first byte is zero.
+        if (!IsRequest && first == '\0') return malformed("The server seems to use HTTP/2. Set protocol: http2.");
         if (!plausible) return malformed("The message is not a valid HTTP/1.x message.");
     }
     if (input.size() < head_limit_) return std::size_t{0};

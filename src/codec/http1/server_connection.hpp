@@ -15,8 +15,10 @@ class ServerConnection {
     static constexpr Timeout drain_grace{500};
 
     /// `handler` must outlive the connection.
+    ServerConnection(net::BufferedStream connection, RequestHandler& handler)
+        : connection_(std::move(connection)), handler_(handler) {}
     ServerConnection(std::unique_ptr<net::Stream> stream, RequestHandler& handler)
-        : connection_(std::move(stream)), handler_(handler) {}
+        : ServerConnection(net::BufferedStream(std::move(stream)), handler) {}
 
     /// Serves requests until the connection must close. Exceptions from the handler propagate.
     Task<void> serve();

@@ -5,9 +5,6 @@
 
 namespace oncegate::codec::http1 {
 
-/// Checks that the request target is valid for the method and that the Host field is valid (RFC 9112, section 3.2).
-Result<void, StreamError> validate_target(const http::RequestHead& head);
-
 /// Accepts at most one framing field: a Content-Length with a single value, or `Transfer-Encoding: chunked` in HTTP/1.1
 /// (RFC 9112, section 6.3). Beast treats a request with any other coding as having no body, which allows smuggling.
 Result<void, StreamError> validate_framing(http::HttpVersion version, const http::Fields& fields);

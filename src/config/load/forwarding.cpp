@@ -190,6 +190,51 @@ void load_host(const Node& node, HostRule& host, Diagnostics& errors) {
     host.name = *value;
 }
 
+/// Reads a path that consists of literal segments, and returns it without a trailing slash.
+std::optional<std::string> literal_path(const Node& node, Diagnostics& errors) {
+    auto path = name(node, errors);
+    if (!path) return std::nullopt;
+    if (!path->starts_with('/') || !is_request_target(*path) || path->find_first_of("?*{}$") != std::string::npos ||
+        http::normalise_path(*path) != *path) {
+        return errors.reject(node, "'{}' must be a normalized path without patterns or a query, such as /v1",
+                             redact_url(*path));
+    }
+    if (path->ends_with('/')) path->pop_back();
+    return path;
+}
+
+void load_rewrite(const Node& node, Route& route, Diagnostics& errors) {
+    const auto errors_before = errors.count();
+    Section section(node, errors, "{ prefix: /billing, to: /v1 }");
+    section.read("prefix", route.rewrite.prefix, literal_path);
+    section.read("to", route.rewrite.to, literal_path);
+    section.finish();
+    if (errors.count() != errors_before) return;
+    const auto pattern = route.match.path.value_or(http::PathPattern()).text();
+    if (!route.rewrite.apply(pattern))
+        errors.add(*node.find("prefix"), "must be the leading segments of match.path ({})", pattern);
+}
+
+void load_route_timeouts(const Node& node, Route& route, Diagnostics& errors) {
+    const Duration range{milliseconds(1), std::chrono::hours(24)};
+    Section section(node, errors, "{ response: 2m }");
+    section.read("response", route.response_timeout, range);
+    section.read("body_idle", route.body_idle, range);
+    section.finish();
+}
+
+void load_route_limits(const Node& node, const Limits& server_limits, Route& route, Diagnostics& errors) {
+    Section section(node, errors, "{ request_body: 1MiB }");
+    section.read("request_body", route.request_body_limit, Size{0, 1ULL << 40});
+    section.finish();
+    const bool buffers_bodies = has_active_policy(route) || route.signature;
+    if (buffers_bodies && route.request_body_limit.value_or(0) > server_limits.spool) {
+        errors.add(*node.find("request_body"),
+                   "must not exceed server.limits.spool ({}) because this route buffers request bodies",
+                   size_text(server_limits.spool));
+    }
+}
+
 bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::find(names, "*") != names.end(); }
 
 /// Rejects `*` in the CORS settings if `allow_credentials` is true, because browsers do not treat `*` as a wildcard in
@@ -252,9 +297,12 @@ void load_cors(const Node& node, Route& route, Diagnostics& errors) {
 
 }  // namespace
 
-void load_forwarding(Section& section, Route& route, Diagnostics& errors) {
+void load_forwarding(Section& section, const Limits& server_limits, Route& route, Diagnostics& errors) {
     if (const Node* host = section.optional("host")) load_host(*host, route.host, errors);
     if (const Node* headers = section.optional("headers")) load_headers(*headers, route, errors);
+    if (const Node* rewrite = section.optional("rewrite")) load_rewrite(*rewrite, route, errors);
+    if (const Node* timeouts = section.optional("timeouts")) load_route_timeouts(*timeouts, route, errors);
+    if (const Node* limits = section.optional("limits")) load_route_limits(*limits, server_limits, route, errors);
     if (const Node* upgrade = section.optional("upgrade")) {
         route.upgrade = flag(*upgrade, errors).value_or(false);
         // After a protocol upgrade the proxy only relays bytes, so it cannot enforce an idempotency policy.

@@ -1,5 +1,5 @@
 #pragma once
-// Loads a route's `host`, `headers`, `upgrade`, `retries` and `cors` keys.
+// Loads a route's `host`, `rewrite`, `headers`, `timeouts`, `limits`, `upgrade`, `retries` and `cors` keys.
 
 #include "base/result.hpp"
 #include "config/config.hpp"
@@ -8,7 +8,7 @@
 namespace oncegate::config {
 
 /// Loads the forwarding settings into `route`. The route's match and policy must already be loaded.
-void load_forwarding(Section& section, Route& route, Diagnostics& errors);
+void load_forwarding(Section& section, const Limits& server_limits, Route& route, Diagnostics& errors);
 
 /// Fails if the configuration is not allowed to set or remove this request header.
 Result<void, Error> check_request_edit(std::string_view name);

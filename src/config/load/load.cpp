@@ -30,7 +30,8 @@ void load_document(const Node& root, Config& config, Diagnostics& errors) {
     NamedPolicies policies;
     if (const Node* named = section.optional("policies")) policies = read_named_policies(*named, errors);
     if (const Node* routes = section.required("routes")) {
-        load_routes(*routes, {config.upstreams, policies, allow_client_cert}, config.routes, errors);
+        load_routes(*routes, {config.upstreams, policies, allow_client_cert, config.server.limits}, config.routes,
+                    errors);
     }
     if (const Node* log = section.optional("log")) load_log(*log, config.log, errors);
     if (const Node* tracing = section.nullable("tracing")) load_tracing(*tracing, config.tracing.emplace(), errors);

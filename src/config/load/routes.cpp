@@ -13,6 +13,7 @@
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
 #include "core/policy/presets.hpp"
+#include "http/known_fields.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::config {
@@ -43,6 +44,25 @@ void load_methods(const Node& node, http::RouteMatch& match, Diagnostics& errors
     }
 }
 
+void load_match_headers(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
+    if (node.kind != Node::Kind::mapping || node.entries.empty())
+        return errors.add(node, "expected a mapping of header names to values, such as { X-Api-Version: \"2\" }");
+    for (const auto& [header, location, value] : node.entries) {
+        std::string_view error;
+        if (match.headers.contains(header)) error = "is listed more than once";
+        if (http::known_field(header).is(http::FieldTrait::hop_by_hop | http::FieldTrait::framing))
+            error = "cannot be matched because it is a hop-by-hop or message framing header";
+        if (base::iequals(header, "Host")) error = "cannot be matched here; use match.host";
+        if (!base::is_token(header)) error = "is not a valid header name";
+        if (!error.empty()) errors.add(location, "{}: '{}' {}", node.path, header, error);
+        const auto wanted = name(value, errors);
+        if (!wanted) continue;
+        if (*wanted == "*") errors.add(value, "wildcards are not supported; the value must match exactly");
+        if (base::trim_ows(*wanted) != *wanted) errors.add(value, "must not start or end with whitespace");
+        match.headers.add(header, *wanted);
+    }
+}
+
 void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
     Section section(node, errors, "{ path: /** }");
     if (const Node* host = section.optional("host")) {
@@ -66,6 +86,7 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
             if (!pattern) errors.add(*path, "'{}' is not a valid path pattern: {}", *value, pattern.error().message);
         }
     }
+    if (const Node* headers = section.optional("headers")) load_match_headers(*headers, match, errors);
     static const Choice<std::pair<bool, bool>> host_and_path{
         {{"false", {false, false}}, {"true", {true, true}}, {"host", {true, false}}, {"path", {false, true}}}};
     std::pair<bool, bool> exact;
@@ -93,6 +114,22 @@ void reject_bare_policy(const Node& node, const NamedPolicies& policies, Diagnos
     errors.add(node, "expected a mapping; use idempotency: {{ {}: {} }}", key, value);
 }
 
+/// Checks a route with `preset: grpc`. A keyed request is read completely before it is forwarded, which would stall a
+/// streaming call, so the route must name one method.
+void check_grpc_route(const Node& node, const Route& route, const RouteContext& context, Diagnostics& errors) {
+    if (!route.match.path || route.match.path->text().find_first_of("*{") != std::string::npos) {
+        errors.add(node,
+                   "preset: grpc requires match.path to name one unary method, such as /package.Service/Method, "
+                   "because a wildcard could match a streaming method");
+    }
+    if (route.upstream >= context.upstreams.size()) return;
+    const auto& upstream = context.upstreams[route.upstream];
+    const bool negotiates = upstream.protocol == base::Protocol::automatic &&
+                            std::ranges::all_of(upstream.servers, &base::Endpoint::is_https);
+    if (upstream.protocol != base::Protocol::http2 && !negotiates)
+        errors.add(node, "preset: grpc requires HTTP/2; set protocol: http2 in the upstream '{}'", upstream.name);
+}
+
 void load_policy(const Node& node, const RouteContext& context, Route& route, Diagnostics& errors) {
     if (node.kind == Node::Kind::scalar) return reject_bare_policy(node, context.policies, errors);
     const auto layer = read_policy_layer(node, "route " + route.name, errors);
@@ -106,6 +143,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     }
     check_scope_sources(*resolved, route, errors);
     if (resolved->policy.mode != core::Mode::off) {
+        if (resolved->policy.preset == "grpc") check_grpc_route(node, route, context, errors);
         route.enforced_methods = enforced_methods(route.match);
         if (route.enforced_methods.empty()) {
             errors.add(node,
@@ -158,7 +196,8 @@ void load_upstream_reference(Section& section, const std::vector<Upstream>& upst
 }
 
 bool matches_everything(const http::RouteMatch& match) {
-    return match.host.empty() && match.methods.empty() && (!match.path || match.path->text() == "/**");
+    return match.host.empty() && match.methods.empty() && match.headers.empty() &&
+           (!match.path || match.path->text() == "/**");
 }
 
 }  // namespace
@@ -191,7 +230,7 @@ void load_routes(const Node& node, const RouteContext& context, std::vector<Rout
         if (const Node* signature = section.optional("signature")) load_signature(*signature, route, errors);
         if (policy != nullptr) load_policy(*policy, context, route, errors);
         if (errors.count() == errors_before_auth) check_auth(*item, route, errors);
-        load_forwarding(section, route, errors);
+        load_forwarding(section, context.limits, route, errors);
         load_route_id(*item, section, routes, route, errors);
         section.finish();
         routes.push_back(std::move(route));

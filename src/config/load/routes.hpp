@@ -12,6 +12,7 @@ struct RouteContext {
     /// Whether `scope` may contain `client_cert`. True if a listener requests client certificates, or if errors in the
     /// `server` section make that impossible to determine.
     bool allow_client_cert;
+    const Limits& limits;
 };
 
 void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors);

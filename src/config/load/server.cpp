@@ -1,5 +1,9 @@
 #include "config/load/server.hpp"
 
+#include <charconv>
+#include <utility>
+
+#include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
@@ -99,29 +103,72 @@ void load_listener_tls(const Node& node, ListenerTls& tls, Diagnostics& errors) 
     }
 }
 
+std::optional<std::string> listener_bind(const Node& node, Diagnostics& errors) {
+    if (!node.text.starts_with("unix:")) return bind(node, errors);
+    return name(node, errors) && parse_scalar(node, errors, parse_server) ? std::optional(node.text) : std::nullopt;
+}
+
+std::optional<base::Protocols> listener_protocols(const Node& node, Diagnostics& errors) {
+    static const Choice<bool base::Protocols::*> members{
+        {{"http1", &base::Protocols::http1}, {"http2", &base::Protocols::http2}}};
+    base::Protocols protocols{false, false};
+    for (const Node* item : list_items(node, errors, "must contain http1, http2 or both")) {
+        const auto member = members(*item, errors);
+        if (member && std::exchange(protocols.**member, true)) errors.add(*item, "is already in this list");
+    }
+    return protocols;
+}
+
+std::optional<unsigned> socket_mode(const Node& node, Diagnostics& errors) {
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    unsigned mode = 0;
+    const auto [end, error] = std::from_chars(value->data(), value->data() + value->size(), mode, 8);
+    if (error != std::errc() || end != value->data() + value->size() || mode > 0777)
+        return errors.reject(node, "'{}' is not a valid file mode; use octal digits, such as \"0660\"", *value);
+    return mode;
+}
+
+/// Reads a boolean or a port number. `true` is port 443, and `false` is 0.
+std::optional<std::uint64_t> redirect_port(const Node& node, Diagnostics& errors) {
+    if (!node.text.empty() && base::is_digit(node.text.front())) return Integer{1, 65'535}(node, errors);
+    const auto enabled = flag(node, errors);
+    if (!enabled) return std::nullopt;
+    return *enabled ? 443U : 0U;
+}
+
 void load_listener(const Node& node, Server& server, Diagnostics& errors) {
     Section section(node, errors);
     Listener listener;
-    section.read_required("bind", listener.bind, bind);
+    section.read_required("bind", listener.bind, listener_bind);
     if (const Node* tls = section.optional("tls")) load_listener_tls(*tls, listener.tls.emplace(), errors);
     section.read("proxy_protocol", listener.proxy_protocol, flag);
+    section.read("protocols", listener.protocols, listener_protocols);
+    section.read("socket_mode", listener.socket_mode, socket_mode);
+    section.read("https_redirect", listener.https_redirect, redirect_port);
+    if (listener.socket_mode != Listener().socket_mode && !listener.bind.empty() && listener.unix_path().empty())
+        errors.add(*node.find("socket_mode"), "has no effect unless bind is a unix socket");
+    if (listener.https_redirect != 0 && listener.tls)
+        errors.add(*node.find("https_redirect"), "has no effect on a listener with tls");
     section.finish();
     server.listeners.push_back(std::move(listener));
 }
 
-void load_trusted_proxies(const Node& node, std::vector<base::Cidr>& networks, Diagnostics& errors) {
+void load_trusted_proxies(const Node& node, Server& server, Diagnostics& errors) {
     for (const Node* item : list_items(node, errors)) {
         const auto value = text(*item, errors);
         if (!value) continue;
         const auto network = base::Cidr::parse(*value);
-        if (!network) {
+        if (*value == "unix") {
+            server.trust_unix_peers = true;
+        } else if (!network) {
             errors.add(*item, "'{}' is not a valid IP address or CIDR range, such as 10.0.0.0/8", *value);
         } else if (network->masked() != *network) {
             errors.add(*item,
                        "'{}' has host bits set; use {} for the network, or omit the prefix length for a single address",
                        *value, network->masked().text());
         } else {
-            networks.push_back(*network);
+            server.trusted_proxies.push_back(*network);
         }
     }
 }
@@ -162,8 +209,7 @@ void load_server(const Node& node, Server& server, Diagnostics& errors) {
             load_listener(*item, server, errors);
     }
     section.read("threads", server.threads, Integer{0, 1024});
-    if (const Node* proxies = section.optional("trusted_proxies"))
-        load_trusted_proxies(*proxies, server.trusted_proxies, errors);
+    if (const Node* proxies = section.optional("trusted_proxies")) load_trusted_proxies(*proxies, server, errors);
     if (const Node* limits = section.optional("limits")) load_limits(*limits, server.limits, errors);
     if (const Node* timeouts = section.optional("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
     section.finish();

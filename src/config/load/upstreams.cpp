@@ -33,6 +33,9 @@ const Choice<http::Handoff> handoff_modes{{{"auto", http::Handoff::automatic},
                                            {"expect", http::Handoff::expect},
                                            {"reuse", http::Handoff::reuse}}};
 
+const Choice<base::Protocol> upstream_protocols{
+    {{"http1", base::Protocol::http1}, {"http2", base::Protocol::http2}, {"auto", base::Protocol::automatic}}};
+
 void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Health& health = upstream.health.emplace();
     Section section(node, errors, "{ path: /healthz }");
@@ -96,6 +99,8 @@ void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
     const auto errors_before = errors.count();
     if (const Node* servers = section.required("servers")) load_servers(*servers, upstream, errors);
     const auto servers_valid = errors.count() == errors_before;
+    section.read("protocol", upstream.protocol, upstream_protocols);
+    section.read("max_keyed_streams", upstream.max_keyed_streams, Integer{1, 100'000});
     section.read("balance", upstream.balance, balance_methods);
     section.read("handoff", upstream.handoff, handoff_modes);
     if (const Node* timeouts = section.optional("timeouts")) {

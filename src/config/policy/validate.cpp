@@ -217,6 +217,20 @@ void check_delivery(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
 }
 
+/// Reports settings that would send a gRPC client a response without a gRPC status.
+void check_grpc_policy(const ResolvedPolicy& resolved, Diagnostics& errors) {
+    const Policy& policy = resolved.policy;
+    if (policy.preset != "grpc" || policy.mode == core::Mode::off) return;
+    if (policy.delivery == Delivery::async) {
+        errors.add(resolved.node_for("delivery"),
+                   "'async' cannot be combined with preset: grpc because the acknowledgment is not a gRPC response");
+    }
+    if (policy.unknown_outcome == UnknownOutcome::ask) {
+        errors.add(resolved.node_for("unknown_outcome"),
+                   "'ask' cannot be combined with preset: grpc because an outcome probe is not a gRPC call");
+    }
+}
+
 }  // namespace
 
 void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
@@ -247,6 +261,7 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_ignore(resolved, errors);
     check_delivery(resolved, errors);
     check_status_endpoint(resolved, errors);
+    check_grpc_policy(resolved, errors);
 }
 
 }  // namespace oncegate::config

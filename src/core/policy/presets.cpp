@@ -87,6 +87,14 @@ void cloudevents(Policy& policy) {
     policy.unknown_outcome = UnknownOutcome::retry;
 }
 
+/// Only UNAUTHENTICATED (401) and PERMISSION_DENIED (403) release the key. ABORTED (409) does not prove that a call
+/// had no effect.
+void grpc(Policy& policy) {
+    policy.key.syntax = KeySyntax::bare;
+    policy.record.free_statuses = StatusSet{401, 403};
+    policy.record.accept_encoding = AcceptEncoding::identity;
+}
+
 struct Preset {
     std::string name;
     void (*apply)(Policy&);
@@ -98,6 +106,7 @@ const std::vector<Preset>& presets() {
         {"stripe-v2", stripe_v2}, {"brandur", brandur},
         {"toss", toss},           {"aws-client-token", aws_client_token},
         {"webhook", webhook},     {"cloudevents", cloudevents},
+        {"grpc", grpc},
     };
     return all;
 }

@@ -116,6 +116,8 @@ std::optional<std::string> probe_target(const AskRule& rule, std::string_view ke
 
 std::string reason_text(const UpstreamOutcome& outcome) {
     if (const auto* response = std::get_if<UpstreamResponse>(&outcome)) {
+        if (!response->grpc_status.empty())
+            return "the upstream's gRPC status was " + std::string(response->grpc_status);
         return "the upstream returned status " + std::to_string(response->status);
     }
     switch (std::get<Failure>(outcome).cause) {

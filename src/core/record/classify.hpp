@@ -32,6 +32,8 @@ struct UpstreamResponse {
     /// The Idempotency-Outcome response header, or empty if absent. Used only with `record.upstream_decides`.
     std::string_view outcome_field;
     std::chrono::seconds retry_after{0};
+    /// The name of the status of a gRPC call, or empty for other requests. If it is set, `status` is its equivalent.
+    std::string_view grpc_status = {};
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;

@@ -45,12 +45,13 @@ struct StoredResponse {
     int status = 0;
     std::string reason;
     http::Fields fields;       ///< end-to-end fields, excluding framing fields
+    http::Fields trailers;     ///< recorded only for gRPC calls
     std::string body;          ///< the whole body, if it is small enough to be stored inline
     std::uint32_t chunks = 0;  ///< the number of separately stored chunks of a larger body
     std::uint64_t body_bytes = 0;
     /// The span of the original request, if it was traced. It is used for span links and never sent to a client.
     http::SpanContext span;
-    /// The encrypted form of `status`, `reason` and `fields`. If it is set, those members are empty and `body` is also
+    /// The encrypted form of the status line, fields and trailers. If it is set, they are empty and `body` is also
     /// encrypted. It is set only inside the store, which decrypts responses before returning them.
     std::string sealed_head;
 };

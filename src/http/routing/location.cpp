@@ -5,6 +5,8 @@
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
 #include "base/text/ascii.hpp"
+#include "http/authority.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::http {
 
@@ -80,6 +82,15 @@ std::optional<std::string> local_target(std::string_view location, std::string_v
         target.append(base_target.substr(strip_query(base_target).size()));  // Inherit the query of the base target.
     }
     return target;
+}
+
+std::optional<std::string> https_location(const RequestHead& head, std::uint16_t port) {
+    const auto authority = effective_host(head);
+    const auto [path, query] = split_target(head.target);
+    if (!is_host_and_port(authority, PortRule::optional) || !path.starts_with('/')) return std::nullopt;
+    auto url = std::string("https://").append(extract_host(authority));
+    if (port != 443) url.append(":").append(std::to_string(port));
+    return url.append(path).append(query);
 }
 
 }  // namespace oncegate::http

@@ -159,7 +159,7 @@ class UpstreamFields {
         if (!host_written_ && !host_.empty()) out_.add("Host", host_);
         std::string text;
         text.reserve(added_bytes / 2);
-        text.append(received_.version == HttpVersion::http10 ? "1.0 " : "1.1 ").append(pseudonym);
+        text.append(version_number(received_.version)).append(" ").append(pseudonym);
         out_.add("Via", text);
         forwarded_for_.join_into(text, received_.fields, FieldId::x_forwarded_for);
         text += peer_.address.empty() ? std::string_view("unknown") : peer_.address;

@@ -12,6 +12,8 @@
 #include "base/text/ascii.hpp"
 #include "base/text/hex.hpp"
 #include "http/authority.hpp"
+#include "http/field_list.hpp"
+#include "http/routing/connection_options.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {
@@ -252,8 +254,33 @@ bool RouteMatch::matches_method(std::string_view method) const {
     return methods.empty() || std::find(methods.begin(), methods.end(), method) != methods.end();
 }
 
-bool RouteMatch::matches(std::string_view method, std::string_view host_name, std::string_view normalised_path) const {
-    return matches_method(method) && (!path || path->matches(normalised_path)) && matches_host(host_name);
+bool RouteMatch::matches_headers(const Fields& fields) const {
+    return std::all_of(headers.begin(), headers.end(), [&](const FieldView& wanted) {
+        return fields.find(wanted.name) == wanted.value && fields.count(wanted.name) == 1 &&
+               !ConnectionOptions(fields).nominates(wanted.name);
+    });
+}
+
+bool RouteMatch::resembles_headers(const Fields& fields) const {
+    return std::all_of(headers.begin(), headers.end(), [&](const FieldView& wanted) {
+        bool found = false;
+        const auto compare = [&](std::string_view value) {
+            const auto without_parameters = base::trim_ows(value.substr(0, value.find(';')));
+            found = found || base::iequals(value, wanted.value) || base::iequals(without_parameters, wanted.value);
+        };
+        for (const auto field : fields) {
+            if (!base::cgi_name_equals(field.name, wanted.name)) continue;
+            compare(field.value);
+            for_each_element(field.value, compare);
+        }
+        return found;
+    });
+}
+
+bool RouteMatch::matches(std::string_view method, std::string_view host_name, std::string_view normalised_path,
+                         const Fields& fields) const {
+    return matches_method(method) && (!path || path->matches(normalised_path)) && matches_host(host_name) &&
+           matches_headers(fields);
 }
 
 std::string RouteMatch::canonical_path(std::string_view normalised_path) const {
@@ -290,10 +317,10 @@ RouteTable::RouteTable(std::vector<RouteMatch> routes)
     }
 }
 
-std::optional<std::size_t> RouteTable::find(std::string_view method, std::string_view host,
-                                            std::string_view path) const {
-    const auto found =
-        std::ranges::find_if(routes_, [&](const RouteMatch& route) { return route.matches(method, host, path); });
+std::optional<std::size_t> RouteTable::find(std::string_view method, std::string_view host, std::string_view path,
+                                            const Fields& fields) const {
+    const auto found = std::ranges::find_if(
+        routes_, [&](const RouteMatch& route) { return route.matches(method, host, path, fields); });
     if (found == routes_.end()) return std::nullopt;
     return static_cast<std::size_t>(found - routes_.begin());
 }
@@ -301,11 +328,12 @@ std::optional<std::size_t> RouteTable::find(std::string_view method, std::string
 Result<std::size_t, RouteTable::Miss> RouteTable::find(const RequestHead& head) const {
     const auto raw = split_target(head.target).path;
     const auto host = extract_host(effective_host(head));
-    const auto found = is_normalised(raw) ? find(head.method, host, raw) : find(head.method, host, normalise_path(raw));
+    const auto find_path = [&](std::string_view path) { return find(head.method, host, path, head.fields); };
+    const auto found = is_normalised(raw) ? find_path(raw) : find_path(normalise_path(raw));
     if (may_hide_separator(raw)) {
         for (const auto& decoding : alternative_decodings) {
             const auto decoded = decode_separators(decoding, raw);
-            if (decoded != raw && find(head.method, host, normalise_path(decoded)) != found) {
+            if (decoded != raw && find_path(normalise_path(decoded)) != found) {
                 return Miss::ambiguous;
             }
         }

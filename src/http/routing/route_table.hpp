@@ -46,12 +46,19 @@ struct RouteMatch {
     std::string host;
     std::vector<std::string> methods;
     std::optional<PathPattern> path;
+    Fields headers;           ///< The request must have each of these headers exactly once, with the same value.
     bool exact_host = false;  ///< The upstream treats other hosts as different resources.
     bool exact_path = false;  ///< The upstream treats variants of the path as different resources.
 
     bool matches_host(std::string_view name) const;
     bool matches_method(std::string_view method) const;
-    bool matches(std::string_view method, std::string_view host_name, std::string_view normalised_path) const;
+    /// A header that the request lists in Connection does not match, because it is not forwarded.
+    bool matches_headers(const Fields& fields) const;
+    /// Returns true if an application could find the values of `headers` in `fields`. Ignores the case of values,
+    /// treats `_` in a name as `-`, and accepts repeated headers and lists.
+    bool resembles_headers(const Fields& fields) const;
+    bool matches(std::string_view method, std::string_view host_name, std::string_view normalised_path,
+                 const Fields& fields) const;
     /// Returns the value of the scope part `path` for a matching request.
     std::string canonical_path(std::string_view normalised_path) const;
 };
@@ -69,8 +76,8 @@ class RouteTable {
     };
     /// Returns the index of the first matching route.
     Result<std::size_t, Miss> find(const RequestHead& head) const;
-    std::optional<std::size_t> find(std::string_view method, std::string_view host,
-                                    std::string_view normalised_path) const;
+    std::optional<std::size_t> find(std::string_view method, std::string_view host, std::string_view normalised_path,
+                                    const Fields& fields) const;
 
     /// Returns the standard methods and those listed in routes, for use with find_miscased_method().
     const std::vector<std::string>& methods() const { return methods_; }

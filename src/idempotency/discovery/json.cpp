@@ -118,7 +118,8 @@ std::string policy_page_json(const config::Config& config, std::string_view page
     json::array routes;
     for (const auto& route : config.routes) {
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
-        routes.push_back(route_json(route, page_url, config.server.limits.request_body));
+        routes.push_back(
+            route_json(route, page_url, route.request_body_limit.value_or(config.server.limits.request_body)));
     }
     const auto& limits = config.server.limits;
     return json::serialize(json::object{

@@ -20,7 +20,7 @@ class LateReader {
  public:
     LateReader(Recorder& ended, upstream::PooledConnection connection, std::optional<Recording> partial)
         : config_(ended.request().worker_config),
-          stream_(http::RequestHead()),
+          stream_(ended.request().head()),
           client_(stream_, config_.config().server),
           request_{ended.request().process, config_, client_, info_, ended.request().route_index},
           fingerprint_(ended.fingerprint()),
@@ -56,17 +56,19 @@ class LateReader {
     Task<bool> read() {
         auto& source = connection_->request();
         while (!recording_) {
-            const auto head = co_await source.read_head(request_.upstream().timeouts.response + window_);
+            const auto head = co_await source.read_head(request_.response_timeout() + window_);
             if (!head || head->status == 101) co_return false;
             if (head->status < 200) continue;
             recording_.emplace(recorder_, http::for_client(*head, proxy::http_date_now()),
-                               ResponseOutcome(*request_.route.policy, *head));
+                               ResponseOutcome(request_, *head));
         }
         for (;;) {
             const auto part = co_await source.read(window_, 1);
             if (!part) co_return false;
             co_await recording_->body().add(request_, part->data);
-            if (part->last) co_return true;
+            if (!part->last) continue;
+            recording_->set_trailers(*request_.route.policy, source.trailers());
+            co_return true;
         }
     }
 
@@ -90,7 +92,7 @@ class LateReader {
     proxy::Downstream client_;
     telemetry::RequestInfo info_;
     proxy::RequestContext request_;
-    const std::chrono::milliseconds window_ = std::max(min_late_window, request_.upstream().timeouts.response);
+    const std::chrono::milliseconds window_ = std::max(min_late_window, request_.response_timeout());
     core::Fingerprint fingerprint_;
     Recorder recorder_;
     std::optional<Recording> recording_;

@@ -1,8 +1,11 @@
 #include "idempotency/response/recording.hpp"
 
 #include "base/text/ascii.hpp"
+#include "core/policy/grpc.hpp"
 #include "http/field_list.hpp"
+#include "http/grpc.hpp"
 #include "http/retry_after.hpp"
+#include "http/routing/rewrite.hpp"
 
 namespace oncegate::idempotency {
 
@@ -15,28 +18,54 @@ core::Storability response_storability(const core::Policy& policy, const http::F
     return storability;
 }
 
+http::Fields stored_fields(const core::Policy& policy, http::Fields fields) {
+    for (const auto& name : policy.record.exclude_headers) fields.remove(name);
+    return fields;
+}
+
 std::shared_ptr<core::StoredResponse> stored_head(const proxy::RequestContext& request,
                                                   const http::ResponseHead& head) {
     auto response = std::make_shared<core::StoredResponse>();
     response->status = head.status;
     response->reason = head.reason;
-    response->fields = head.fields;
+    response->fields = stored_fields(*request.route.policy, head.fields);
     response->span = request.info.tracing.span;
-    for (const auto& name : request.route.policy->record.exclude_headers) response->fields.remove(name);
     return response;
 }
 
-ResponseOutcome::ResponseOutcome(const core::Policy& policy, const http::ResponseHead& received)
+ResponseOutcome::ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received)
     : status_(received.status),
-      storability_(response_storability(policy, received.fields)),
+      storability_(response_storability(*request.route.policy, received.fields)),
       outcome_field_(received.fields.combined("Idempotency-Outcome").value_or("")),
-      retry_after_(http::retry_after(received.fields)) {}
+      retry_after_(http::retry_after(received.fields)) {
+    // The request alone must not decide this. A client could then turn any response into an unknown outcome.
+    const bool expects_grpc = request.route.policy->preset == "grpc" || http::is_grpc(received.fields);
+    if (expects_grpc && http::is_grpc(request.head().fields)) grpc_headers_ = received.fields;
+}
+
+http::Fields ResponseOutcome::finish(const core::Policy& policy, const http::Fields& trailers,
+                                     std::uint64_t body_bytes) {
+    if (!grpc_headers_) return {};
+    auto forwarded = http::forwarded_trailers(trailers, *grpc_headers_);
+    const bool trailers_only = body_bytes == 0 && forwarded.empty();
+    const auto result = core::grpc_result(policy.record, status_, trailers_only ? *grpc_headers_ : forwarded);
+    // A response message shows that the call had an effect, so its status must not release the key.
+    status_ = body_bytes > 0 && policy.record.free_statuses.contains(result.http_status) ? 500 : result.http_status;
+    if (const auto directive = trailers.combined("Idempotency-Outcome")) outcome_field_ = *directive;
+    grpc_status_ = result.name;
+    return forwarded;
+}
 
 Recording::Recording(Recorder& recorder, const http::ResponseHead& head, ResponseOutcome outcome)
     : response_(stored_head(recorder.request(), head)),
       outcome_(std::move(outcome)),
       body_(recorder.engine().store, recorder.claim().token) {
     if (recorder.classify(outcome_.get()) != core::Disposition::complete) body_.discard();
+}
+
+void Recording::set_trailers(const core::Policy& policy, const http::Fields& received) {
+    trailers_ = outcome_.finish(policy, received, body_.bytes());
+    response_->trailers = stored_fields(policy, trailers_);
 }
 
 Task<void> Recording::finish(Recorder& recorder) {

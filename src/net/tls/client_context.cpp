@@ -22,7 +22,11 @@ struct TlsClient::Context {
 
 namespace {
 
-constexpr std::string_view alpn_protocols("\x08http/1.1", 9);  // ALPN wire format, with a length prefix.
+/// Returns the protocols to offer in ALPN wire format, where each has a length prefix.
+std::string_view alpn_offer(base::Protocol protocol) {
+    if (protocol == base::Protocol::automatic) return "\x02h2\x08http/1.1";
+    return protocol == base::Protocol::http2 ? "\x02h2" : "\x08http/1.1";
+}
 
 bool is_ip_literal(const std::string& name) {
     error_code error;
@@ -65,15 +69,13 @@ Result<std::shared_ptr<const TlsClient>, Error> TlsClient::load(const TlsClientO
     SSL_CTX* context = state->context.get();
     if (const auto result = configure_verification(context, options); !result) return result.error();
     if (const auto result = use_client_certificate(context, options); !result) return result.error();
-    SSL_CTX_set_alpn_protos(context, reinterpret_cast<const unsigned char*>(alpn_protocols.data()),
-                            static_cast<unsigned>(alpn_protocols.size()));
     state->sessions.install(*context);
     return std::shared_ptr<const TlsClient>(new TlsClient(std::move(state)));
 }
 
 Task<Result<std::unique_ptr<Stream>, error_code>> TlsClient::connect(std::unique_ptr<Stream> transport,
-                                                                     std::string server_name,
-                                                                     milliseconds timeout) const {
+                                                                     std::string server_name, milliseconds timeout,
+                                                                     base::Protocol protocol) const {
     const auto shared = context_;  // A configuration reload can destroy this object during the handshake.
     // Names in certificates have no trailing dot.
     if (!server_name.empty() && server_name.back() == '.') server_name.pop_back();
@@ -84,6 +86,9 @@ Task<Result<std::unique_ptr<Stream>, error_code>> TlsClient::connect(std::unique
         transport->close();
         co_return error_code(asio::error::invalid_argument);
     }
+    const auto offer = alpn_offer(protocol);
+    SSL_set_alpn_protos(ssl.get(), reinterpret_cast<const unsigned char*>(offer.data()),
+                        static_cast<unsigned>(offer.size()));
     SSL_set_connect_state(ssl.get());
     shared->sessions.attach(*ssl, server_name);
     auto stream = std::make_unique<TlsStream>(std::move(ssl), std::move(transport), shared);

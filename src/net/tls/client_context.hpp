@@ -1,11 +1,12 @@
 #pragma once
 // The TLS client for upstream connections. By default it verifies the certificate chain and host name (RFC 9110,
-// section 4.3.4). It resumes sessions, offers `http/1.1` through ALPN and never sends early data.
+// section 4.3.4). It resumes sessions, negotiates the protocol through ALPN and never sends early data.
 
 #include <memory>
 #include <string>
 
 #include "async/task.hpp"
+#include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "net/stream.hpp"
 
@@ -32,7 +33,8 @@ class TlsClient {
     /// unless it is an IP address. On failure the transport is closed and no application data has been sent. Once
     /// started, the task may outlive this object.
     Task<Result<std::unique_ptr<Stream>, error_code>> connect(std::unique_ptr<Stream> transport,
-                                                              std::string server_name, milliseconds timeout) const;
+                                                              std::string server_name, milliseconds timeout,
+                                                              base::Protocol protocol = base::Protocol::http1) const;
 
  private:
     struct Context;

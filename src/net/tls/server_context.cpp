@@ -33,8 +33,9 @@ struct TlsServer::Contexts {
 
 namespace {
 
-constexpr std::string_view alpn_http11 = "http/1.1";
-constexpr std::string_view alpn_http10 = "http/1.0";  // Offered by curl --http1.0.
+/// The protocols in order of preference, each with a length prefix. curl --http1.0 offers the last one.
+constexpr std::string_view alpn_protocols = "\x02h2\x08http/1.1\x08http/1.0";
+constexpr std::size_t alpn_http2_bytes = 3;
 constexpr std::string_view session_context = "oncegate";
 
 // ECDHE with an AEAD cipher, as in Mozilla's intermediate profile. The client's preference decides, because the fastest
@@ -42,22 +43,16 @@ constexpr std::string_view session_context = "oncegate";
 constexpr const char* tls12_ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20";
 
 /// Selects the ALPN protocol. The handshake fails if no offered protocol is supported (RFC 7301, section 3.2).
-int select_protocol(SSL*, const unsigned char** selected, unsigned char* size, const unsigned char* offered,
+int select_protocol(SSL* ssl, const unsigned char** selected, unsigned char* size, const unsigned char* offered,
                     unsigned offered_size, void*) {
-    int result = SSL_TLSEXT_ERR_ALERT_FATAL;
-    for (unsigned pos = 0; pos < offered_size;) {
-        const unsigned length = offered[pos++];
-        if (length > offered_size - pos) break;
-        const std::string_view name(reinterpret_cast<const char*>(offered + pos), length);
-        if (name == alpn_http11 || (name == alpn_http10 && result != SSL_TLSEXT_ERR_OK)) {
-            *selected = offered + pos;
-            *size = static_cast<unsigned char>(length);
-            result = SSL_TLSEXT_ERR_OK;
-            if (name == alpn_http11) break;
-        }
-        pos += length;
-    }
-    return result;
+    const auto& protocols = *static_cast<const base::Protocols*>(SSL_get_app_data(ssl));
+    auto supported = alpn_protocols;
+    if (!protocols.http1) supported = supported.substr(0, alpn_http2_bytes);
+    if (!protocols.http2) supported.remove_prefix(alpn_http2_bytes);
+    const int result = SSL_select_next_proto(const_cast<unsigned char**>(selected), size,
+                                             reinterpret_cast<const unsigned char*>(supported.data()),
+                                             static_cast<unsigned>(supported.size()), offered, offered_size);
+    return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
 Result<void, Error> configure_client_auth(SSL_CTX* context, const TlsServerOptions& options) {
@@ -168,11 +163,13 @@ Result<std::shared_ptr<const TlsServer>, Error> TlsServer::load(const TlsServerO
 }
 
 Task<Result<std::unique_ptr<Stream>, error_code>> TlsServer::accept(std::unique_ptr<Stream> transport,
-                                                                    milliseconds timeout) const {
+                                                                    milliseconds timeout,
+                                                                    base::Protocols protocols) const {
     const auto contexts = contexts_;  // A certificate reload can destroy this object during the handshake.
     Openssl<SSL> ssl(SSL_new(contexts->entries.front().context.get()));
     if (!ssl) throw std::bad_alloc();
     SSL_set_accept_state(ssl.get());
+    SSL_set_app_data(ssl.get(), &protocols);  // Only the handshake reads it, because renegotiation is disabled.
     auto stream = std::make_unique<TlsStream>(std::move(ssl), std::move(transport), contexts);
     const error_code error = co_await stream->handshake(timeout);
     if (error) co_return error;

@@ -1,6 +1,6 @@
 #pragma once
 // TLS termination for one listener, with certificate selection by SNI and optional client authentication. It supports
-// TLS 1.2 and 1.3 and session tickets, but not early data. ALPN prefers `http/1.1` and falls back to `http/1.0`.
+// TLS 1.2 and 1.3 and session tickets, but not early data. ALPN prefers `h2`, then `http/1.1` and `http/1.0`.
 
 #include <memory>
 #include <string>
@@ -35,8 +35,8 @@ class TlsServer {
 
     /// Performs the handshake within `timeout` and closes the transport on failure. Once started, the task may outlive
     /// this object.
-    Task<Result<std::unique_ptr<Stream>, error_code>> accept(std::unique_ptr<Stream> transport,
-                                                             milliseconds timeout) const;
+    Task<Result<std::unique_ptr<Stream>, error_code>> accept(std::unique_ptr<Stream> transport, milliseconds timeout,
+                                                             base::Protocols protocols = {}) const;
 
  private:
     struct Contexts;

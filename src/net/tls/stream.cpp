@@ -280,6 +280,13 @@ X509* TlsStream::verified_certificate() const {
     return verified ? SSL_get0_peer_certificate(ssl_.get()) : nullptr;
 }
 
+bool TlsStream::negotiated_http2() const {
+    const unsigned char* name = nullptr;
+    unsigned size = 0;
+    SSL_get0_alpn_selected(ssl_.get(), &name, &size);
+    return std::string_view(reinterpret_cast<const char*>(name), size) == "h2";
+}
+
 const PeerCertificate* TlsStream::peer_certificate() const {
     if (!identity_cached_) {
         X509* certificate = verified_certificate();

@@ -58,6 +58,7 @@ class TlsStream final : public Stream {
     Task<error_code> wait_readable() override;
     Task<error_code> wait_writable() override { return wait(Want::writable); }
     bool encrypted() const override { return true; }
+    bool negotiated_http2() const override;
     const PeerCertificate* peer_certificate() const override;
     Executor executor() override { return transport_.stream->executor(); }
 

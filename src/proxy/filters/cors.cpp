@@ -42,6 +42,7 @@ std::string allowed_headers(const config::Route& route) {
             if (part.kind == core::ScopePart::Kind::caller) http::add_field_name(names, "Authorization");
         }
     }
+    for (const auto field : route.match.headers) http::add_field_name(names, field.name);
     if (route.jwt) http::add_field_name(names, route.jwt->header);
     http::add_field_name(names, "Content-Type");
     for (const auto& name : route.cors->allow_headers) http::add_field_name(names, name);

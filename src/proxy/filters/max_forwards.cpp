@@ -18,7 +18,7 @@ bool is_zero(std::string_view digits) {
 std::string trace_response_body(const http::RequestHead& head) {
     std::string out = head.method;
     out.append(" ").append(head.target);
-    out.append(head.version == http::HttpVersion::http10 ? " HTTP/1.0\r\n" : " HTTP/1.1\r\n");
+    out.append(" HTTP/").append(http::version_number(head.version)).append("\r\n");
     for (const auto& [name, value] : head.fields) {
         if (!is_sensitive_header(name)) out.append(name).append(": ").append(value).append("\r\n");
     }

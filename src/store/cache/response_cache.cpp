@@ -42,8 +42,9 @@ std::size_t text_bytes(const std::string& text) {
 }
 
 std::size_t cached_size(const core::StoredResponse& response) {
+    const auto trailer_bytes = response.trailers.empty() ? 0 : response.trailers.memory_bytes() + 2 * allocation_bytes;
     return sizeof response + control_bytes + allocation_bytes + text_bytes(response.reason) +
-           response.fields.memory_bytes() + 2 * allocation_bytes + text_bytes(response.body);
+           response.fields.memory_bytes() + 2 * allocation_bytes + trailer_bytes + text_bytes(response.body);
 }
 
 bool is_finished(const Record& record) {

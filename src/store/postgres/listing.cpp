@@ -94,10 +94,6 @@ std::vector<ScannedRow> merge_scans(const std::vector<PgResult>& results, std::s
     return rows;
 }
 
-bool matches_filters(const ListRecords& command, std::string_view route, std::optional<core::State> state) {
-    return state && command.matches_state(*state) && (command.route.empty() || route == command.route);
-}
-
 /// Returns the records that still match the filters, in the order of `ids`.
 std::vector<Record> read_listed(const ListRecords& command, const std::vector<RecordId>& ids, const PgResult& rows) {
     std::map<RecordId, PgRow> by_id;
@@ -107,8 +103,8 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
         const auto found = by_id.find(id);
         if (found == by_id.end()) continue;
         const auto row = read_pg_record(found->second);
-        const auto state = effective_state(row.stored, row.now_ms);
-        if (!matches_filters(command, row.stored.route, state)) continue;
+        const auto state = command.listed_state(effective_state(row.stored, row.now_ms), row.stored.route);
+        if (!state) continue;
         // The scan compared only the bytes of the short ID.
         if (std::ranges::mismatch(command.id_prefix, row.id).in1 != command.id_prefix.end()) continue;
         auto record = decode_record(row, *state, command.with_response_heads);
@@ -140,7 +136,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             position = row.position;
             // A record that changes state between two statements is scanned twice.
             if (!ids.empty() && ids.back() == position.id) continue;
-            if (matches_filters(command, row.route, row.state)) ids.push_back(position.id);
+            if (command.listed_state(row.state, row.route)) ids.push_back(position.id);
         }
         rows = std::min(2 * rows, scan_rows_max);
     } while (has_more && ids.size() < command.limit && std::chrono::steady_clock::now() < deadline);

@@ -83,10 +83,8 @@ StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, s
 
 StoreResult<std::optional<Record>> SqliteListing::read_if_matching(const ListRecords& command, const SqliteRow& row,
                                                                    std::int64_t now_ms) {
-    const auto state = effective_state(row.record, now_ms);
-    const bool matches =
-        state && command.matches_state(*state) && (command.route.empty() || row.record.route == command.route);
-    if (!matches) return std::optional<Record>();
+    const auto state = command.listed_state(effective_state(row.record, now_ms), row.record.route);
+    if (!state) return std::optional<Record>();
     auto record = make_record(row.id, row.record, *state);
     if (!record) return std::optional<Record>();
     record->now_ms = now_ms;

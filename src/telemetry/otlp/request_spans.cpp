@@ -85,7 +85,7 @@ class SpanWriter {
         if (info_.status > 0) span.attribute("http.response.status_code", info_.status);
         add_server(span, http::effective_host(input_.head));
         span.attribute("client.address", info_.client);
-        span.attribute("network.protocol.version", input_.head.version == http::HttpVersion::http10 ? "1.0" : "1.1");
+        span.attribute("network.protocol.version", http::version_number(input_.head.version));
         if (const auto agent = input_.head.fields.find("User-Agent")) span.attribute("user_agent.original", *agent);
         if (!info_.route.empty()) span.attribute("oncegate.route", info_.route);
         span.attribute("oncegate.outcome", name_of(info_.outcome));

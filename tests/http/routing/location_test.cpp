@@ -53,4 +53,20 @@ TEST_CASE("an external or malformed Location is rejected") {
     CHECK(target("/line\r\nbreak") == std::nullopt);
 }
 
+TEST_CASE("an HTTPS redirect keeps the host, path and query of the request") {
+    const auto location = [](const char* request_target, std::string_view host, std::uint16_t port = 443) {
+        const oncegate::http::RequestHead head{
+            "POST", request_target, oncegate::http::HttpVersion::http11, {{"Host", host}}};
+        return oncegate::http::https_location(head, port).value_or("none");
+    };
+    CHECK(location("/a%20b?c", "api.example:8080") == "https://api.example/a%20b?c");
+    CHECK(location("/", "[::1]:80", 8443) == "https://[::1]:8443/");
+    CHECK(location("//evil.example/", "api.example") == "https://api.example//evil.example/");
+    CHECK(location("http://api.example?a", "other.example") == "https://api.example/?a");
+    CHECK(location("*", "api.example") == "none");
+    CHECK(location("/", "") == "none");
+    CHECK(location("/", "api.example@evil.example") == "none");
+    CHECK(location("/", "evil.example/.api.example") == "none");
+}
+
 }  // namespace routing_location_test

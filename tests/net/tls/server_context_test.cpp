@@ -48,8 +48,9 @@ TlsServerOptions options_with(const std::vector<CertificateFiles>& files) {
     return options;
 }
 
-Handshake handshake(asio::io_context& io, const TlsServer& server, const TlsPeer::Options& options) {
-    return Handshake(io, options, [&](auto transport) { return server.accept(std::move(transport), 10s); });
+Handshake handshake(asio::io_context& io, const TlsServer& server, const TlsPeer::Options& options,
+                    base::Protocols protocols = {}) {
+    return Handshake(io, options, [&](auto transport) { return server.accept(std::move(transport), 10s, protocols); });
 }
 
 std::string read_some(asio::io_context& io, net::Stream& stream) {
@@ -180,7 +181,7 @@ TEST_CASE("TLS 1.2 ciphers without forward secrecy or authenticated encryption a
     }
 }
 
-TEST_CASE("ALPN selects http/1.1 and rejects a client that offers only h2") {
+TEST_CASE("ALPN prefers h2, and rejects a client that offers no protocol of the listener") {
     asio::io_context io;
     const TestAuthority authority;
     const auto server =
@@ -188,8 +189,11 @@ TEST_CASE("ALPN selects http/1.1 and rejects a client that offers only h2") {
     TlsPeer::Options options;
     options.server_name = GENERATE("a.example", "b.example");
 
+    const base::Protocols http1_only{.http2 = false};
+    options.alpn = {"http/1.1", "h2"};
+    CHECK(handshake(io, *server, options).peer.alpn_protocol() == "h2");
     options.alpn = {"h2", "http/1.1"};
-    CHECK(handshake(io, *server, options).peer.alpn_protocol() == "http/1.1");
+    CHECK(handshake(io, *server, options, http1_only).peer.alpn_protocol() == "http/1.1");
 
     options.alpn = {};
     const auto no_alpn = handshake(io, *server, options);
@@ -197,7 +201,7 @@ TEST_CASE("ALPN selects http/1.1 and rejects a client that offers only h2") {
     CHECK(no_alpn.peer.alpn_protocol().empty());
 
     options.alpn = {"h2"};
-    const auto rejected = handshake(io, *server, options);
+    const auto rejected = handshake(io, *server, options, http1_only);
     CHECK(rejected.peer_error == "tlsv1 alert no application protocol");
     CHECK_FALSE(rejected.stream);
 }

@@ -247,6 +247,15 @@ TEST_CASE("a record larger than a quarter of its shard is not cached") {
     CHECK(cache.counts().evictions == 0);
 }
 
+TEST_CASE("trailers count toward the size of a cache entry") {
+    auto record = completed_record(1);
+    const auto size = cache_entry_size(record);
+    auto response = std::make_shared<core::StoredResponse>(*record.response);
+    response->trailers.add("grpc-message", std::string(5'000, 'x'));
+    record.response = std::move(response);
+    CHECK(cache_entry_size(record) >= size + 5'000);
+}
+
 TEST_CASE("the cache size stays accurate and within its limit under random operations") {
     const std::size_t bound = GENERATE(64U << 10, 1U << 20, 9U << 20, 64U << 20);
     CacheFixture fixture(bound);

@@ -96,6 +96,21 @@ TEST_CASE("a complete listing returns each record exactly once", "[R104]") {
     CHECK(sorted_ids(list_all(client, query)) == sorted(expected));
 }
 
+TEST_CASE("a listing for erasure includes a record that has expired but is not yet deleted", "[R104]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "personal"))) == WriteResult::applied);
+    sut->advance(claim.ttl + claim.tombstone + std::chrono::seconds(1));
+    ListRecords query;
+    CHECK(list_all(client, query).empty());
+    query.with_expired = true;
+    REQUIRE(list_all(client, query).size() == 1);
+    CHECK(write_status(client.delete_record(claim.id)) == WriteResult::applied);
+    CHECK(list_all(client, query).empty());
+}
+
 TEST_CASE("listing an empty store returns no records") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());

@@ -172,9 +172,8 @@ CommandResult MemoryDatabase::run(const store::ListRecords& command) {
         if (cursor <= command.cursor) continue;
         if (scanned++ == rows_per_page || page.records.size() >= command.limit) return page;
         page.next = cursor;
-        const auto state = store::effective_state(row.record, now_ms_);
-        if (!state || !command.matches_state(*state)) continue;
-        if (!command.route.empty() && row.record.route != command.route) continue;
+        const auto state = command.listed_state(store::effective_state(row.record, now_ms_), row.record.route);
+        if (!state) continue;
         if (!std::equal(command.id_prefix.begin(), command.id_prefix.end(), id.begin())) continue;
         auto record = read(id, row, *state);
         if (record.response) record.response = without_body(*record.response);

@@ -1,6 +1,7 @@
 """Base class for system tests. It stops the proxies and upstreams after each test and prints their logs on failure."""
 
 import json
+import os
 import shutil
 import sys
 import tempfile
@@ -8,12 +9,18 @@ import unittest
 
 from .client import REPLAY_HEADER
 from .external_postgres import EXTERNAL_URL, new_external_schema
+from .http import protocol_errors
 from .postgres import psql, shared_postgres
 from .proxy import Oncegate, run_command
 from .upstream import BlackholeListener, RecordingUpstream
 from .waiting import wait_until
 
 SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
+
+# The protocol of the client and that of the upstream.
+PROTOCOL_PAIRS = ("http1-http1", "http1-http2", "http2-http1", "http2-http2")
+PROTOCOLS = os.environ.get("ONCEGATE_TEST_PROTOCOLS", "http1-http1")
+assert PROTOCOLS in PROTOCOL_PAIRS, f"ONCEGATE_TEST_PROTOCOLS must be one of {PROTOCOL_PAIRS}"
 
 PROBLEM_STATUS = {
     "credentials-mismatch": 422,
@@ -26,6 +33,7 @@ PROBLEM_STATUS = {
 
 class SystemCase(unittest.TestCase):
     maxDiff = 4000
+    client_protocol, upstream_protocol = PROTOCOLS.split("-")
 
     def run(self, result=None):
         failures_before = len(result.failures) + len(result.errors) if result else 0
@@ -47,6 +55,8 @@ class SystemCase(unittest.TestCase):
         for upstream in self._upstreams:  # Stop these first, because a pending response would delay the drain.
             upstream.stop()
         errors = [error for proxy in self._proxies if (error := self._stop_proxy(proxy))]
+        errors += protocol_errors
+        protocol_errors.clear()
         self.assertEqual(errors, [])
 
     def _stop_proxy(self, proxy):
@@ -57,7 +67,7 @@ class SystemCase(unittest.TestCase):
     # --- Fixtures
 
     def upstream(self, *steps, port=0):
-        self._upstreams.append(RecordingUpstream(*steps, port=port))
+        self._upstreams.append(RecordingUpstream(*steps, port=port, protocol=self.upstream_protocol))
         return self._upstreams[-1]
 
     def blackhole_listener(self):
@@ -66,6 +76,7 @@ class SystemCase(unittest.TestCase):
 
     def proxy(self, config, name=None, until="ready", environment=None):
         self._proxies.append(Oncegate(self.directory, config, name or f"proxy{len(self._proxies) + 1}", environment))
+        self._proxies[-1].protocol = self.client_protocol
         return self._proxies[-1].start(until)
 
     def store_url(self):
@@ -91,6 +102,8 @@ class SystemCase(unittest.TestCase):
                     {"name": "pay", "match": {"methods": ["POST", "PATCH"], "path": "/pay/**"}, "upstream": "app",
                      "idempotency": merge_config(idempotency, policy or {})},
                     {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}]}
+        if self.upstream_protocol == "http2":
+            base["upstreams"]["app"]["protocol"] = "http2"
         for name, section in sections.items():
             base[name] = merge_config(base.get(name, {}), section)
         return base
@@ -130,7 +143,8 @@ class SystemCase(unittest.TestCase):
         self.assertEqual(replay.end_to_end(), first.end_to_end())
         self.assertEqual(replay.body, first.body)
         markers = [line for line in replay.lines if line.partition(b":")[0].lower() == REPLAY_HEADER]
-        self.assertEqual(markers, [b"Idempotent-Replayed: true"])
+        name = REPLAY_HEADER if replay.version == "HTTP/2" else b"Idempotent-Replayed"
+        self.assertEqual(markers, [name + b": true"])
 
     def retry_while_in_flight(self, send_request, seconds=None):
         """Calls `send_request()` until it returns a response other than 409 in-flight, and returns that response."""

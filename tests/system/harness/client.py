@@ -1,5 +1,6 @@
-"""A raw HTTP/1.1 client that exposes responses exactly as received."""
+"""A raw HTTP/1.1 client that exposes responses exactly as received. It can also use HTTP/2; see http2.py."""
 
+import copy
 import json
 import socket
 
@@ -52,10 +53,21 @@ class Response(Head):
 class Connection:
     """A TCP connection to the proxy. Each socket operation times out after `seconds`."""
 
-    def __init__(self, port, seconds=DEFAULT_TIMEOUT):
+    def __init__(self, port, seconds=DEFAULT_TIMEOUT, protocol="http1"):
         self.sock = socket.create_connection(("127.0.0.1", port), timeout=seconds)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if protocol == "http2":
+            from .http2 import Channel
+
+            self.sock = Channel.connect(self.sock, seconds)
         self.input = SocketReader(self.sock)
+
+    def multiplexed(self):
+        """Returns a client for concurrent requests on this HTTP/2 connection."""
+        other = copy.copy(self)
+        other.sock = self.sock.dup()
+        other.input = SocketReader(other.sock)
+        return other
 
     def __enter__(self):
         return self
@@ -139,9 +151,10 @@ class HttpEndpoint:
 
     port = None
     timeout = DEFAULT_TIMEOUT
+    protocol = "http1"
 
     def connect(self):
-        return Connection(self.port, self.timeout)
+        return Connection(self.port, self.timeout, self.protocol)
 
     def request(self, method, target, fields=(), body=None):
         """Sends a request on a new connection and returns the response."""

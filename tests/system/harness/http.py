@@ -2,6 +2,8 @@
 
 import socket
 
+protocol_errors = []  # Describes each violation of RFC 9113 that http2.py has detected in this process.
+
 
 class ProtocolError(Exception):
     """A truncated or malformed message. `received` holds the partial data, and `message` the parsed head, if any."""

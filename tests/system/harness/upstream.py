@@ -33,9 +33,11 @@ class Request(Head):
 
 class RecordingUpstream:
     """Responds to each request by running a sequence of steps. A step is bytes to send, a Gate to wait for,
-    a function that maps the request to bytes, CLOSE or RESET."""
+    a function that maps the request to bytes, CLOSE or RESET. With HTTP/2, the last two affect only the stream."""
 
-    def __init__(self, *steps, port=0):
+    def __init__(self, *steps, port=0, protocol="http1"):
+        self.protocol = protocol
+        self.refusing = set()  # While this set is not empty, an HTTP/2 upstream refuses new streams.
         self._listener = listen(port)
         self.port = self._listener.getsockname()[1]
         self.requests = []
@@ -117,6 +119,19 @@ class RecordingUpstream:
 
     def _serve(self, connection):
         try:
+            if self.protocol == "http2":
+                from .http2 import Session
+
+                Session(connection, self._serve_requests, lambda: self.refusing).run()
+            else:
+                self._serve_requests(connection)
+        finally:
+            with self._changed:
+                self._connections.discard(connection)
+            close_quietly(connection)
+
+    def _serve_requests(self, connection):
+        try:
             reader = SocketReader(connection)
             while (request := self._read(reader)) is not None:
                 steps = self._queued.popleft() if self._queued else self._default
@@ -126,10 +141,6 @@ class RecordingUpstream:
                     return
         except (OSError, ProtocolError, ValueError):
             pass  # The proxy disconnected. The test can still inspect the recorded requests.
-        finally:
-            with self._changed:
-                self._connections.discard(connection)
-            close_quietly(connection)
 
     def _read(self, reader):
         try:

@@ -19,6 +19,7 @@ import tempfile
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
+from harness.ports import free_port
 from harness.proxy import Oncegate
 from harness.waiting import DEFAULT_TIMEOUT
 from wire.runner import Runner
@@ -39,13 +40,14 @@ def load_cases(groups, only):
     return [(group, case) for group, case in cases if not only or case.id in only]
 
 
-def configuration(directory, upstream_port):
+def configuration(directory, upstream_port, http1_port):
     upstream = f"http://127.0.0.1:{upstream_port}"
     policy = {"key": {"required": True}, "scope": ["route"], "ttl": "1h"}
     return {
         # Each thread has its own upstream pool, so connection reuse is predictable only with a single thread.
         "server": {"threads": 1, "limits": {"request_head": "64KiB", "request_body": "1MiB"},
-                   "timeouts": {"drain": "2s"}},
+                   "timeouts": {"drain": "2s"},
+                   "listeners": [{"bind": f"127.0.0.1:{http1_port}", "protocols": ["http1"]}]},
         "store": {"url": f"sqlite:{directory}/records.db"},
         "upstreams": {"app": {"servers": [upstream]}},
         "routes": [{"name": "keyed", "match": {"methods": ["POST"], "path": "/keyed/**"}, "upstream": "app",
@@ -58,12 +60,15 @@ def run_oncegate(cases):
     """Starts Oncegate, runs the cases and returns the number of failures."""
     directory = tempfile.mkdtemp(prefix="oncegate-wire-")
     recorder = Recorder(DEFAULT_TIMEOUT)
-    proxy = Oncegate(directory, configuration(directory, recorder.port))
+    http1_port = free_port()
+    proxy = Oncegate(directory, configuration(directory, recorder.port, http1_port))
     failed = 0
     try:
         proxy.start()
-        runner = Runner(proxy.port, recorder, DEFAULT_TIMEOUT, is_oncegate=True)
+        default, http1_only = (Runner(port, recorder, DEFAULT_TIMEOUT, is_oncegate=True)
+                               for port in (proxy.port, http1_port))
         for group, case in cases:
+            runner = http1_only if case.id == "http2-preface" else default  # The default listener accepts the preface.
             for keyed in (False, True) if case.has_key() and case.keyed is not None else (False,):
                 errors = runner.run(case, keyed)
                 failed += bool(errors)

@@ -1,0 +1,126 @@
+#include "core/policy/grpc.hpp"
+
+#include <fmt/format.h>
+
+#include <array>
+#include <cstdlib>
+
+#include "base/text/ascii.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+/// Indexed by the gRPC status code.
+constexpr auto grpc_results = std::to_array<GrpcResult>({
+    {200, "OK"},
+    {502, "CANCELLED"},
+    {500, "UNKNOWN"},
+    {400, "INVALID_ARGUMENT"},
+    {504, "DEADLINE_EXCEEDED"},
+    {404, "NOT_FOUND"},
+    {409, "ALREADY_EXISTS"},
+    {403, "PERMISSION_DENIED"},
+    {507, "RESOURCE_EXHAUSTED"},  // Not 429, which releases the key: the response may have been too large.
+    {400, "FAILED_PRECONDITION"},
+    {409, "ABORTED"},
+    {400, "OUT_OF_RANGE"},
+    {501, "UNIMPLEMENTED"},
+    {500, "INTERNAL"},
+    {502, "UNAVAILABLE"},
+    {500, "DATA_LOSS"},
+    {401, "UNAUTHENTICATED"},
+});
+
+enum class GrpcCode : std::uint8_t {
+    unknown = 2,
+    invalid_argument = 3,
+    deadline_exceeded = 4,
+    permission_denied = 7,
+    resource_exhausted = 8,
+    failed_precondition = 9,
+    unimplemented = 12,
+    unavailable = 14,
+    unauthenticated = 16,
+};
+
+/// Maps the HTTP status with which the proxy or the authorization service denied a call.
+GrpcCode denial_code(int status) {
+    if (status == 403) return GrpcCode::permission_denied;
+    return status == 429 || status >= 500 ? GrpcCode::unavailable : GrpcCode::unauthenticated;
+}
+
+GrpcCode grpc_code(const Problem& problem) {
+    const int status = problem.status.value_or(default_status(problem.kind));
+    switch (problem.kind) {
+        case ProblemKind::in_flight:
+        case ProblemKind::store_unavailable:
+        case ProblemKind::upstream_unreachable:
+        case ProblemKind::upstream_failed:
+        case ProblemKind::overloaded: return GrpcCode::unavailable;
+        case ProblemKind::key_missing:
+        case ProblemKind::key_invalid:
+        case ProblemKind::principal_missing:
+        case ProblemKind::key_reused:
+        case ProblemKind::credentials_mismatch: return GrpcCode::invalid_argument;
+        case ProblemKind::outcome_unknown:
+        case ProblemKind::not_replayable:
+        case ProblemKind::key_expired: return GrpcCode::failed_precondition;
+        case ProblemKind::upstream_timeout: return GrpcCode::deadline_exceeded;
+        case ProblemKind::body_too_large:
+        case ProblemKind::head_too_large: return GrpcCode::resource_exhausted;
+        case ProblemKind::unauthorized: return denial_code(status);
+        case ProblemKind::no_route: return GrpcCode::unimplemented;
+        case ProblemKind::bad_request: return status == 408 ? GrpcCode::deadline_exceeded : GrpcCode::invalid_argument;
+    }
+    std::abort();
+}
+
+/// Percent-encodes `text` as the protocol requires for grpc-message.
+std::string encode_grpc_message(std::string_view text) {
+    std::string out;
+    for (const char c : text) {
+        if (c >= ' ' && c <= '~' && c != '%') {
+            out.push_back(c);
+        } else {
+            out.append(fmt::format("%{:02X}", static_cast<unsigned char>(c)));
+        }
+    }
+    return out;
+}
+
+}  // namespace
+
+GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fields& status_fields) {
+    const auto code = base::parse_integer<std::size_t>(status_fields.combined("grpc-status").value_or(""));
+    if (!code) return {rule.free_statuses.contains(http_status) ? http_status : 502, "missing"};
+    return grpc_results.at(*code < grpc_results.size() ? *code : static_cast<std::size_t>(GrpcCode::unknown));
+}
+
+void prepare_keyed_grpc_call(const RecordRule& rule, http::Fields& fields) {
+    fields.remove("grpc-timeout");
+    if (rule.accept_encoding == AcceptEncoding::identity) fields.set("grpc-accept-encoding", "identity");
+}
+
+http::Fields grpc_trailers(const Problem& problem) {
+    const auto code = grpc_code(problem);
+    const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
+    http::Fields fields;
+    fields.add("grpc-status", std::to_string(static_cast<int>(code)));
+    fields.add("grpc-message",
+               encode_grpc_message(fmt::format("{}: {}", fragment(problem.kind), base::trim_ows(detail))));
+    // This field is the equivalent of Retry-After (gRFC A6).
+    if (code == GrpcCode::unavailable && problem.retry_after)
+        fields.add("grpc-retry-pushback-ms", std::to_string(problem.retry_after->count()));
+    return fields;
+}
+
+http::ResponseHead grpc_error(const Problem& problem) {
+    auto head = http::response_head(200);
+    head.fields.add("Content-Type", "application/grpc");
+    for (const auto trailers = grpc_trailers(problem); const auto field : trailers)
+        head.fields.add(field.name, field.value);
+    return head;
+}
+
+}  // namespace oncegate::core

@@ -1,0 +1,154 @@
+// Tests the settings for protocols, listeners, header matching, path rewriting and per-route limits.
+
+#include "cli/explain_request.hpp"
+#include "config/coverage.hpp"
+#include "config/explain.hpp"
+#include "config/preflight.hpp"
+#include "config/record_identity.hpp"
+#include "config/support.hpp"
+#include "config/warnings.hpp"
+
+namespace gateway_test {
+
+using namespace config_test;
+using namespace oncegate;
+using namespace std::chrono_literals;
+
+namespace {
+
+const std::string keyed = ", idempotency: { scope: [route] }";
+const std::string authorized = ", authorize: { url: 'http://127.0.0.1:9100/' }";
+const std::string pay = "match: { path: /pay }";
+const std::string canary = "match: { path: /pay, headers: { X-Canary: 'on' } }";
+
+/// Loads routes named r0, r1 and so on. Each argument contains the settings of a flow-style mapping.
+Config load_routes(const std::vector<std::string>& routes, const std::string& upstream = "",
+                   const std::string& server = "listeners: [{ bind: ':8080' }]") {
+    auto yaml =
+        "server: { " + server + " }\nupstreams: { app: { servers: ['http://app']" + upstream + " } }\nroutes:\n";
+    for (std::size_t i = 0; i < routes.size(); ++i)
+        yaml += "- { name: r" + std::to_string(i) + ", upstream: app, " + routes[i] + " }\n";
+    return load_valid(yaml);
+}
+
+http::RequestHead make_head(const std::string& method, const std::string& url, const std::vector<std::string>& lines) {
+    return cli::make_explain_request(method, url, lines).value();
+}
+
+/// Returns the name of the route for a keyed POST, or "rejected".
+std::string route_for(const Config& settings, const std::string& url, std::vector<std::string> lines = {}) {
+    lines.emplace_back("Idempotency-Key: \"k\"");
+    const auto head = make_head("POST", url, lines);
+    const auto table = config::make_route_table(settings);
+    const auto index = table.find(head).value();
+    return config::find_bypass(settings, table, index, head) ? "rejected" : settings.routes[index].name;
+}
+
+bool warns_once(const Config& settings, const std::string& text) {
+    const auto messages = config::warnings(settings);
+    for (const auto& message : messages) UNSCOPED_INFO(message);
+    return messages.size() == 1 && messages[0].find(text) != std::string::npos;
+}
+
+}  // namespace
+
+TEST_CASE("listener, upstream and route settings of a gateway are loaded and explained") {
+    const auto settings = load_routes(
+        {"match: { path: /a/**, headers: { X-V: 2 } }, rewrite: { prefix: /a/, to: /v1 }, "
+         "timeouts: { response: 2m, body_idle: 1h }, limits: { request_body: 0 }"},
+        ", protocol: http2, max_keyed_streams: 4",
+        "trusted_proxies: [unix], listeners: [{ bind: 'unix:/run/a', socket_mode: 0604, protocols: [http2] }, "
+        "{ bind: ':80', https_redirect: true, protocols: [http1] }, { bind: ':81', https_redirect: 8443 }]");
+    const auto& listeners = settings.server.listeners;
+    CHECK(listeners[0].unix_path() == "/run/a");
+    CHECK(listeners[0].socket_mode == 0604);
+    CHECK(listeners[1].https_redirect == 443);
+    CHECK(listeners[2].https_redirect == 8443);
+    CHECK(settings.server.trust_unix_peers);
+    CHECK(settings.routes[0].response_timeout == 2min);
+    CHECK(config::warnings(settings).empty());
+    const auto text = config::explain(settings, make_head("GET", "/a/b?c", {"x-v: 2"}));
+    for (const auto* part :
+         {"unix:/run/a (http2 only), :80 (http1 only, redirects to HTTPS)", "  X-V: 2\n", "  /v1/b?c\n",
+          "{ response: 2m, body_idle: 1h }", "{ request_body: 0", "http2, with at most 4 keyed streams"}) {
+        CAPTURE(text, part);
+        CHECK(text.find(part) != std::string::npos);
+    }
+}
+
+TEST_CASE("check warns about protocol and listener settings that cannot work") {
+    CHECK(warns_once(load_routes({pay + ", upgrade: true"}, ", protocol: http2"), "upgrade does not work"));
+    CHECK(warns_once(load_routes({pay + ", upgrade: true"}, "", "listeners: [{ bind: ':80', protocols: [http2] }]"),
+                     "no listener has http1"));
+    CHECK(warns_once(load_routes({pay}, ", protocol: http2, handoff: expect"), "handoff has no effect"));
+    CHECK(warns_once(load_routes({pay}, "", "listeners: [{ bind: ':80', https_redirect: true }]"), "every listener"));
+    CHECK(warns_once(load_routes({pay}, ", protocol: auto"), "always selects HTTP/1.1"));
+    CHECK(warns_once(load_routes({pay}, ", max_keyed_streams: 1"), "max_keyed_streams has no effect"));
+    CHECK(warns_once(
+        load_routes({pay + ", idempotency: { scope: [client_ip] }"}, "", "listeners: [{ bind: 'unix:/run/a' }]"),
+        "have no address"));
+}
+
+TEST_CASE("check warns if a header selects other records or skips a protection") {
+    CHECK(warns_once(load_routes({canary + keyed, pay + keyed}), "give both routes the same id"));
+    CHECK(warns_once(load_routes({canary, pay + keyed}), "uses route 'r0', which skips the idempotency policy"));
+    CHECK(warns_once(load_routes({canary + keyed, "match: {}"}), "uses route 'r1', which skips the idempotency"));
+    CHECK(warns_once(load_routes({canary, pay + authorized}), "skips authorize"));
+    CHECK(config::warnings(load_routes({canary + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
+    CHECK(config::warnings(load_routes({canary, "match: { path: /other }" + keyed})).empty());
+}
+
+TEST_CASE("check warns if a rewritten path reaches a protected path of the upstream") {
+    const std::string payments = "match: { path: /b/pay }, rewrite: { prefix: /b }";
+    const std::string rest = "match: { path: /b/** }, rewrite: { prefix: /b }";
+    CHECK(warns_once(load_routes({payments + keyed, "match: {}"}), "POST /pay also reaches the upstream's /pay"));
+    CHECK(warns_once(load_routes({rest, pay + authorized}), "/b/pay also reaches the upstream's /pay"));
+    CHECK(config::warnings(load_routes({payments + keyed, rest})).empty());
+    CHECK(config::warnings(load_routes({payments + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
+}
+
+TEST_CASE("check warns if an outcome probe can miss an executed request") {
+    const std::string ask = ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}' } }";
+    CHECK(warns_once(load_routes({pay + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
+    CHECK(warns_once(load_routes({pay + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
+    CHECK(config::warnings(load_routes({pay + ask + ", timeouts: { response: 60s }"})).empty());
+}
+
+TEST_CASE("a variant of a matched header cannot bypass a policy") {
+    const auto settings = load_routes({canary + keyed, "match: {}"});
+    CHECK(route_for(settings, "/pay", {"x-canary: on"}) == "r0");
+    CHECK(route_for(settings, "/pay") == "r1");
+    CHECK(route_for(settings, "/pay/", {"X-Canary: off"}) == "r1");
+    CHECK(route_for(settings, "/pay/", {"X-Canary: on"}) == "rejected");
+    CHECK(route_for(settings, "/pay", {"X-Canary: ON"}) == "rejected");
+    CHECK(route_for(settings, "/pay", {"X_Canary: on"}) == "rejected");
+    CHECK(route_for(settings, "/pay", {"X-Canary: off, on"}) == "rejected");
+    CHECK(route_for(settings, "/pay", {"X-Canary: on", "X-Canary: on"}) == "rejected");
+    CHECK(route_for(settings, "/pay", {"X-Canary: on", "Connection: x-canary"}) == "rejected");
+}
+
+TEST_CASE("a reload detects that a header condition moves requests to other records") {
+    const auto before = load_routes({pay + keyed + ", id: pay"});
+    const auto changes = [&](const std::vector<std::string>& routes) {
+        return config::find_identity_changes(before, load_routes(routes)).size();
+    };
+    CHECK(changes({canary + keyed + ", id: pay"}) == 1);
+    CHECK(changes({canary + keyed, pay + keyed + ", id: pay"}) == 1);
+    CHECK(changes({canary + keyed + ", id: pay", pay + keyed + ", id: pay"}) == 0);
+    CHECK(changes({pay + keyed + ", id: pay, rewrite: { to: /v2 }"}) == 0);
+}
+
+TEST_CASE("a preflight selects a route by the names of its headers") {
+    const std::string cors = ", cors: { allow_origins: ['*'] }";
+    const auto settings = load_routes({canary + cors, pay + cors});
+    const auto route = [&](const std::string& names) {
+        const auto head = make_head("OPTIONS", "/pay",
+                                    {"Origin: https://a.example", "Access-Control-Request-Method: POST",
+                                     "Access-Control-Request-Headers: " + names});
+        return config::preflight_route(config::make_route_table(settings), settings, head);
+    };
+    CHECK(route("content-type,x-canary") == 0U);
+    CHECK(route("content-type") == 1U);
+}
+
+}  // namespace gateway_test
