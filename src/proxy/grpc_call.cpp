@@ -34,7 +34,8 @@ Task<void> cancel_abandoned_call(RequestContext& request, UpstreamRequest& upstr
     co_await (request.client.stream().wait_disconnect() || wait_call_idle(request, upstream, done));
     if (done.is_set()) co_return;
     upstream.cancel(
-        rejection(core::ProblemKind::bad_request, "The call was idle or too slow. A long-lived stream needs timeouts.body_idle on its route.", 408));
+        rejection(core::ProblemKind::bad_request,
+                  "The call was idle or too slow. A long-lived stream needs timeouts.body_idle on its route.", 408));
 }
 
 Task<Result<void, core::Failure>> signal_when_done(Task<Result<void, core::Failure>> work, async::OneShot<bool>& done) {
