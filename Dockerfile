@@ -45,7 +45,7 @@ LABEL org.opencontainers.image.title="Oncegate" \
 
 # Clients connect from outside the container, so the proxy listens on all interfaces. Large request bodies are spooled
 # to the data directory, so no other path has to be writable.
-ENV ONCEGATE_BIND=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
+ENV ONCEGATE_LISTEN=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
 # A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001:10001
 WORKDIR /var/lib/oncegate
@@ -54,5 +54,5 @@ EXPOSE 8080
 # The check tests only liveness, because a store outage must not cause the container to be restarted.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 CMD ["oncegate", "health", "--live"]
 ENTRYPOINT ["oncegate"]
-# The default configuration is a demo. In production, mount your own and run: serve -c /etc/oncegate/custom.yaml
-CMD ["serve", "-c", "/etc/oncegate/quickstart.yaml"]
+# Set ONCEGATE_TO to the URL of the service. To use a file instead, mount it and run: serve -c /etc/oncegate/custom.yaml
+CMD ["proxy"]

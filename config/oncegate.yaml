@@ -173,6 +173,8 @@ routes:                                        # required; the first matching ro
         respect_no_store: false
         # `as-is` forwards the client's Accept-Encoding header. `identity` requests an uncompressed response.
         accept_encoding: as-is
+        # Values that are stored with the record to identify the request.
+        # labels: { order: json:/order_id, account: header:X-Account }
       replay:
         # A retry gets the recorded response (`stored`) or the current state of the created resource (`refresh`).
         mode: stored

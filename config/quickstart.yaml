@@ -2,7 +2,7 @@
 # deploy/quickstart.sh uses this file.
 server:
   listeners:
-    - bind: ${ONCEGATE_BIND:-127.0.0.1:8080}
+    - bind: ${ONCEGATE_LISTEN:-127.0.0.1:8080}
 
 admin:
   bind: ${ONCEGATE_ADMIN:-127.0.0.1:9901}

@@ -61,6 +61,7 @@ setting() { buildah inspect --type image --format "{{$1}}" "$image"; }
 check_settings() {
     [ "$(setting .Docker.Config.User)" = 10001:10001 ] || fail "the image user is not 10001:10001"
     [[ $(setting .Docker.Config.Healthcheck.Test) == *"oncegate health"* ]] || fail "the image has no health check"
+    [ "$(setting .Docker.Config.Cmd)" = "[proxy]" ] || fail "the default command is not proxy"
     [[ $(setting .Docker.Config.Labels) == *org.opencontainers.image.version* ]] || fail "the version label is missing"
 }
 
@@ -79,13 +80,14 @@ pay() {
         -d '{"amount": 1200, "currency": "eur"}' | tr -d '\r'
 }
 
-# Tests the image mounted at $1. Runs in new namespaces, so mounts, ports and processes are released on exit.
+# Tests the image mounted at $1, without a configuration file. The other arguments are the image's environment
+# variables. Runs in new namespaces, so mounts, ports and processes are released on exit.
 smoke_test() {
     local root=$1 first second proxy
+    shift
     # Emulates docker run --read-only --cap-drop=ALL --security-opt=no-new-privileges.
     local run=(setpriv --no-new-privs chroot --userspec=10001:10001 --groups= "$root"
-        env -i PATH=/usr/local/bin:/usr/bin:/bin ONCEGATE_BIND=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
-        ONCEGATE_DB=/var/lib/oncegate/oncegate.db)
+        env -i --chdir=/var/lib/oncegate PATH=/usr/local/bin:/usr/bin:/bin "$@" ONCEGATE_TO=http://127.0.0.1:9000)
     ip link set lo up
     mount --bind "$root" "$root"
     mount --rbind /dev "$root/dev"
@@ -94,7 +96,7 @@ smoke_test() {
     mount -o remount,bind,ro "$root"
 
     "${run[@]}" oncegate demo-upstream --bind 127.0.0.1:9000 &
-    "${run[@]}" oncegate serve -c /etc/oncegate/quickstart.yaml >"$root/var/lib/oncegate/access.log" &
+    "${run[@]}" oncegate proxy >"$root/var/lib/oncegate/access.log" &
     proxy=$!
     wait_for "the proxy is healthy" "${run[@]}" oncegate health
     "${run[@]}" oncegate health --live
@@ -104,13 +106,15 @@ smoke_test() {
     grep -qi '^idempotent-replayed: true$' <<<"$second" || fail "the second response is not a replay"
     [ "$(tail -n 1 <<<"$first")" = "$(tail -n 1 <<<"$second")" ] || fail "the two response bodies differ"
     grep -qE '"executions": ?1[,}]' < <(curl -sS http://127.0.0.1:9000/count) || fail "the payment was not executed exactly once"
+    grep -q completed < <("${run[@]}" oncegate keys list) || fail "oncegate keys does not list the record"
+    [ -f "$root/var/lib/oncegate/oncegate.db" ] || fail "the store is not in the volume"
     if touch "$root/written" 2>/dev/null; then fail "the root file system is not read-only"; fi
     kill -TERM "$proxy"
     wait "$proxy" || fail "the proxy exited with an error"
 }
 
 if [ "${1:-}" = --inside ]; then
-    smoke_test "$2"
+    smoke_test "${@:2}"
     exit
 fi
 if [ $# -gt 0 ]; then usage; [ "$1" = --help ] || [ "$1" = -h ]; exit; fi
@@ -125,5 +129,6 @@ root=$(buildah mount "$container")
 check_settings
 check_size "$root"
 say "Starting the image as an unprivileged user with a read-only root file system"
-unshare --mount --net --pid --fork --kill-child --mount-proc "$0" --inside "$root"
+read -ra variables <<<"$(setting .Docker.Config.Env | tr -d '[]')"
+unshare --mount --net --pid --fork --kill-child --mount-proc "$0" --inside "$root" "${variables[@]}"
 say "Done: the image passed all checks."

@@ -68,7 +68,7 @@ install_build_packages() {
     install_missing build-essential cmake ninja-build pkgconf libboost{,-url,-json}"$boost"-dev \
         libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev libyaml-cpp-dev libspdlog-dev libfmt-dev \
         libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev libbrotli-dev libzstd-dev \
-        libnghttp2-dev "$@"
+        libnghttp2-dev libjs-chart.js "$@"
 }
 
 # Prints the packages that contain the shared libraries of the program $1, one per line, such as libpq5:amd64.

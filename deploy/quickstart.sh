@@ -96,7 +96,7 @@ upstream=127.0.0.1:$(free_port 9000)
 listener=127.0.0.1:$(free_port 8080)
 admin=127.0.0.1:$(free_port 9901)
 # config/quickstart.yaml reads these variables.
-export ONCEGATE_BIND=$listener ONCEGATE_ADMIN=$admin ONCEGATE_DEMO=$upstream ONCEGATE_DB=$work/oncegate.db
+export ONCEGATE_LISTEN=$listener ONCEGATE_ADMIN=$admin ONCEGATE_DEMO=$upstream ONCEGATE_DB=$work/oncegate.db
 
 say "Starting the demo payments API on $upstream"
 start demo-upstream demo-upstream --bind "$upstream"

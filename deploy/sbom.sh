@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints a CycloneDX software bill of materials for a built program. It lists the version and licences of each Debian
-# package that provides a shared or header-only library. The output is reproducible.
+# package that provides a shared, header-only or embedded library. The output is reproducible.
 set -euo pipefail
 
 if [ $# -ne 1 ] || [ ! -x "$1" ]; then
@@ -12,10 +12,11 @@ program=$1
 # shellcheck source=deploy/debian.sh
 source "$(dirname "$0")/debian.sh"
 
-# Prints the packages of the program's shared libraries and header-only libraries.
+# Prints the packages of the program's shared, header-only and embedded libraries.
 list_packages() {
     runtime_packages "$program"
-    dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp | sed 's/: .*//'
+    dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp \
+        /usr/share/javascript/chart.js/chart.min.js | sed 's/: .*//'
 }
 
 quoted() {

@@ -29,8 +29,8 @@ groups:
           runbook: deploy/docs/how-to/operations.md#unreadable-records
 
       - alert: OncegateOutcomesUnknown
-        # The oncegate_records metric exists only with a PostgreSQL store. With SQLite, the alert relies on the second
-        # condition, which counts retries that were rejected because the original request's outcome is unknown.
+        # The second condition counts retries that were rejected because the original request's outcome is unknown. It
+        # also applies while the records cannot be counted.
         expr: |
           max(oncegate_records{state="unknown"}) > 0
             or sum(increase(oncegate_requests_total{outcome="outcome_unknown"}[15m])) > 0

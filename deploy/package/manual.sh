@@ -25,6 +25,12 @@ section() {
         inside { sub(/^ +/, ""); print roff($0) }'
 }
 
+# Reads help text from standard input and prints its examples as an unfilled roff block.
+examples() {
+    sed -n '/^Examples:$/,/^$/s/^  //p' | sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/'/\\\\(aq/g" -e 's/^/\\\&/' \
+        -e '1i .PP\nExamples:\n.RS\n.nf' -e '$a .fi\n.RE'
+}
+
 list_commands() { print_help "$@" | awk '$0 == "Subcommands:" { inside = 1; next } /^$/ { inside = 0 } inside && /^  [^ ]/ { print $1 }'; }
 
 # Prints the man page sections for a command and its subcommands.
@@ -35,6 +41,8 @@ describe() {
     sed -e 's/-/\\-/g' -e 1q <<<"$text"
     section Positionals <<<"$text"
     section Options <<<"$text" | awk '/^\.TP$/ { skip = 0; pending = 1; next } pending { skip = /^\.B \\-h,/; pending = 0; if (!skip) print ".TP" } !skip'
+    section Filters <<<"$text"
+    examples <<<"$text"
     for command in $(list_commands "$@"); do describe "$@" "$command"; done
 }
 
@@ -50,7 +58,8 @@ oncegate \\- HTTP reverse proxy that makes retries safe
 Oncegate forwards a request with an
 .B Idempotency\\-Key
 header to the upstream at most once and replays the recorded response to every retry.
-It is configured with a single YAML file.
+It is configured with a single YAML file, or with the options of
+.BR "oncegate proxy" .
 .SH COMMANDS
 TEXT
 for command in $(list_commands); do describe "$command"; done
@@ -60,7 +69,7 @@ cat <<'TEXT'
 .B SIGTERM, SIGINT, SIGQUIT
 Close the listeners, wait for requests in progress to finish, and exit.
 A second signal, sent at least one second after the first, makes
-.B oncegate serve
+the process
 exit immediately.
 .TP
 .B SIGHUP
@@ -90,6 +99,7 @@ Example configurations. The file oncegate.yaml lists every setting with its defa
 Data directory, which contains the SQLite store.
 .SH EXAMPLES
 .nf
+oncegate proxy \-\-to http://127.0.0.1:3000
 oncegate check \-c /etc/oncegate/oncegate.yaml
 oncegate explain \-c /etc/oncegate/oncegate.yaml POST /v1/payments \-H 'Idempotency\-Key: "k1"'
 systemctl reload oncegate

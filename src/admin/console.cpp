@@ -4,6 +4,7 @@
 #include <boost/json/object.hpp>
 #include <string>
 
+#include "admin/console/files.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 
@@ -13,10 +14,11 @@ namespace json = boost::json;
 
 namespace {
 
-/// Restricts scripts, styles and requests to the origin of the admin listener.
+/// Restricts scripts, styles, images and requests to the origin of the admin listener. Trusted Types make the browser
+/// reject any attempt to insert a string as HTML.
 constexpr std::string_view content_security_policy =
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none';"
-    " frame-ancestors 'none'";
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
+    " base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 Response file_response(std::string_view type, std::string_view body) {
     const http::Fields fields{{"Content-Security-Policy", content_security_policy}, {"Referrer-Policy", "no-referrer"}};
@@ -31,10 +33,12 @@ Task<Response> redirect_to_console(const Request&) {
     co_return response;
 }
 
-Task<Response> show_console(const Request&) { co_return file_response("text/html; charset=utf-8", console_page); }
-Task<Response> show_console_style(const Request&) { co_return file_response("text/css; charset=utf-8", console_style); }
-Task<Response> show_console_script(const Request&) {
-    co_return file_response("text/javascript; charset=utf-8", console_script);
+Task<Response> show_console(const Request& request) {
+    const std::string_view name = request.path_parameter.empty() ? "index.html" : request.path_parameter;
+    for (const auto& file : console_files()) {
+        if (file.name == name) co_return file_response(file.content_type, file.content);
+    }
+    co_return problem(404, "The file does not exist. The console is at /console.");
 }
 
 Task<Response> show_events(const Request& request) {

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include "admin/console.hpp"
 #include "admin/log_level.hpp"
+#include "admin/overview.hpp"
 #include "admin/records/attempts.hpp"
 #include "admin/records/erase.hpp"
 #include "admin/records/list.hpp"
@@ -28,8 +29,8 @@ constexpr std::array endpoints{
 
     Endpoint{"GET", "/", Access::anyone, redirect_to_console},
     Endpoint{"GET", "/console", Access::anyone, show_console},
-    Endpoint{"GET", "/console/style.css", Access::anyone, show_console_style},
-    Endpoint{"GET", "/console/page.js", Access::anyone, show_console_script},
+    Endpoint{"GET", "/console/{}", Access::anyone, show_console},
+    Endpoint{"GET", "/v1/overview", Access::operators, show_overview},
 
     Endpoint{"GET", "/v1/records", Access::operators, list_records},
     Endpoint{"POST", "/v1/records/lookup", Access::operators, look_up_record},

@@ -6,6 +6,9 @@
 
 #include "async/with_timeout.hpp"
 #include "base/cidr.hpp"
+#include "config/addresses.hpp"
+#include "config/config.hpp"
+#include "config/yaml/environment.hpp"
 #include "net/listener.hpp"
 #include "upstream/fetch.hpp"
 
@@ -49,6 +52,17 @@ base::Endpoint local_endpoint(const std::string& bind) {
     server.authority =
         ipv6 ? fmt::format("[{}]:{}", server.host, server.port) : fmt::format("{}:{}", server.host, server.port);
     return server;
+}
+
+Result<base::Endpoint, Error> admin_endpoint(const std::string& option) {
+    const auto address = option.empty() ? config::process_environment()(admin_variable).value_or("") : option;
+    if (address.empty()) return local_endpoint(config::Admin().bind);
+    if (config::parse_bind(address)) return local_endpoint(address);
+    const bool lacks_scheme = address.find(':') != std::string::npos && address.find('/') == std::string::npos;
+    const auto url = lacks_scheme ? "http://" + address : address;
+    if (const auto server = config::parse_server(url); server && url.starts_with("http://")) return *server;
+    return Error{fmt::format("{}: '{}' is not a valid admin address; use http://HOST:PORT",
+                             option.empty() ? admin_variable : "--admin", config::redact_url(address))};
 }
 
 }  // namespace oncegate::cli

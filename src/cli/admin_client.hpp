@@ -5,6 +5,7 @@
 #include <stdexcept>
 
 #include "base/endpoint.hpp"
+#include "base/result.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::cli {
@@ -40,5 +41,14 @@ class AdminClient {
 
 /// Returns the address at which a listener on `bind` is reachable from the same host.
 base::Endpoint local_endpoint(const std::string& bind);
+
+/// The environment variables that configure the admin listener of `oncegate proxy`. `oncegate keys` and
+/// `oncegate health` also read them, so that they need no options in the same container.
+inline constexpr const char* admin_variable = "ONCEGATE_ADMIN";
+inline constexpr const char* token_file_variable = "ONCEGATE_TOKEN_FILE";
+
+/// Parses the value of --admin, which is an http:// URL or a listen address. An empty value stands for ONCEGATE_ADMIN
+/// or, if that is not set, the default address.
+Result<base::Endpoint, Error> admin_endpoint(const std::string& option);
 
 }  // namespace oncegate::cli

@@ -1,5 +1,7 @@
 #include "cli/command_line.hpp"
 
+#include <fmt/ranges.h>
+
 #include <CLI/CLI.hpp>
 #include <iostream>
 
@@ -7,16 +9,41 @@
 #include "cli/demo/upstream.hpp"
 #include "cli/exit_code.hpp"
 #include "cli/health.hpp"
-#include "cli/keys_command.hpp"
+#include "cli/init/command.hpp"
+#include "cli/keys/command.hpp"
+#include "cli/proxy_command.hpp"
 #include "cli/serve.hpp"
+#include "config/yaml/diagnostics.hpp"
 #include "server/version.hpp"
 
 namespace oncegate::cli {
 
 namespace {
 
-constexpr const char* footer =
-    "Exit codes: 0 success, 1 invalid configuration or arguments, 2 runtime error (port in use, store unavailable).";
+constexpr const char* footer = R"(Examples:
+  oncegate proxy --to http://127.0.0.1:3000
+  oncegate serve -c oncegate.yaml
+  oncegate keys list --state unknown
+  oncegate proxy --help
+
+Exit codes: 0 success, 1 invalid configuration or arguments, 2 runtime error (port in use, store unavailable).)";
+
+/// Ends the help text of `command` with a list of command lines.
+void add_examples(CLI::App& command, std::initializer_list<std::string_view> lines) {
+    command.footer(fmt::format("Examples:\n  {}", fmt::join(lines, "\n  ")));
+}
+
+/// Returns an error with a suggestion if the parser has found an unknown word in place of a subcommand of `command`.
+std::optional<std::string> unknown_command(const CLI::App& command) {
+    std::vector<std::string> names;
+    for (const auto* known : command.get_subcommands([](const CLI::App*) { return true; }))
+        names.push_back(known->get_name());
+    const auto unparsed = command.remaining();
+    if (!names.empty() && !unparsed.empty() && !unparsed.front().starts_with('-'))
+        return fmt::format("unknown command '{}'{}", unparsed.front(), config::name_hint(unparsed.front(), names));
+    const auto selected = command.get_subcommands();
+    return selected.empty() ? std::nullopt : unknown_command(*selected.front());
+}
 
 void add_config_option(CLI::App& command, std::string& file) {
     command.add_option("-c,--config", file, "Configuration file")->required()->type_name("FILE");
@@ -26,12 +53,14 @@ CLI::App* add_health(CLI::App& program, HealthOptions& options) {
     auto* health = program.add_subcommand("health", "Check whether a running proxy is ready (exit code 0 or 1)");
     auto* file = health->add_option("-c,--config", options.config_file, "Read the admin address from this file");
     file->type_name("FILE");
-    health->add_option("--admin", options.admin, "URL of the admin listener")
-        ->capture_default_str()
+    health
+        ->add_option("--admin", options.admin,
+                     "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)")
         ->type_name("URL")
         ->excludes(file);
     const auto liveness = [&options](std::int64_t) { options.subject = HealthOptions::Subject::liveness; };
     health->add_flag("--live", liveness, "Check liveness only, ignoring the state of the store");
+    add_examples(*health, {"oncegate health", "oncegate health --live --admin http://127.0.0.1:9901"});
     return health;
 }
 
@@ -51,32 +80,46 @@ int run(int argc, char** argv) {
     bool print_only = false;
     int exit_code = exit_ok;
 
-    auto* serve = program.add_subcommand("serve", "Run the proxy in the foreground");
+    add_proxy_command(program, exit_code);
+    add_init_command(program, exit_code);
+    auto* serve = program.add_subcommand("serve", "Run the proxy with a configuration file");
+    add_examples(*serve, {"oncegate serve -c oncegate.yaml"});
     add_config_option(*serve, config_file);
     auto* check = program.add_subcommand("check", "Validate a configuration file and print all errors");
+    add_examples(*check, {"oncegate check -c oncegate.yaml"});
     add_config_option(*check, config_file);
+    auto* schema = program.add_subcommand("schema", "Print the JSON Schema of the configuration file");
+    add_examples(*schema, {"oncegate schema > oncegate.schema.json"});
     auto* explain = program.add_subcommand("explain", "Show the route and effective policy for a request");
+    add_examples(*explain, {"oncegate explain -c oncegate.yaml POST /v1/payments -H 'Idempotency-Key: k1'"});
     add_config_option(*explain, config_file);
     explain->add_option("METHOD", method, "Request method, such as POST")->required();
     explain->add_option("URL", url, "Request URL: http://host/path?query or /path")->required();
     explain->add_option("-H,--header", headers, "Request header as 'Name: value' (repeatable)")->type_name("LINE");
     auto* migrate = program.add_subcommand("migrate", "Create or upgrade the store schema");
+    add_examples(*migrate, {"oncegate migrate -c oncegate.yaml", "oncegate migrate -c oncegate.yaml --print"});
     add_config_option(*migrate, config_file);
     migrate->add_flag("--print", print_only, "Print the SQL without running it");
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
     add_keys_command(program, exit_code);
     auto* demo = program.add_subcommand("demo-upstream", "Run a mock payments API for testing");
+    add_examples(*demo, {"oncegate demo-upstream --bind 127.0.0.1:3000"});
     demo->add_option("--bind", bind, "Address to listen on")->capture_default_str()->type_name("ADDR");
 
     try {
         program.parse(argc, argv);
     } catch (const CLI::ParseError& error) {
+        if (const auto message = unknown_command(program)) {
+            std::cerr << "oncegate: " << *message << '\n';
+            return exit_bad_input;
+        }
         // Convert the exit codes of the CLI11 library to the codes that oncegate documents.
         return program.exit(error) == 0 ? exit_ok : exit_bad_input;
     }
     if (*serve) return run_serve(config_file);
     if (*check) return run_check(config_file);
+    if (*schema) return run_schema();
     if (*explain) return run_explain(config_file, method, url, headers);
     if (*migrate) return run_migrate(config_file, print_only ? Migration::print : Migration::apply);
     if (*health) return run_health(health_options);

@@ -6,6 +6,7 @@
 #include "cli/explain_request.hpp"
 #include "config/explain.hpp"
 #include "config/load/load.hpp"
+#include "config/schema/json_schema.hpp"
 #include "config/warnings.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "server/version.hpp"
@@ -32,6 +33,11 @@ int run_check(const std::string& file) {
     }
     std::cout << file << ": configuration is valid\n";
     return exit_ok;
+}
+
+int run_schema() {
+    std::cout << config::json_schema() << '\n' << std::flush;
+    return std::cout ? exit_ok : exit_runtime_error;
 }
 
 int run_explain(const std::string& file, const std::string& method, const std::string& url,

@@ -1,5 +1,5 @@
 #pragma once
-// The check, explain and migrate commands. Each loads a configuration file and returns an exit code.
+// The check, schema, explain and migrate commands. Each returns an exit code.
 
 #include <optional>
 #include <string>
@@ -13,6 +13,8 @@ namespace oncegate::cli {
 std::optional<config::Config> load_or_report(const std::string& file);
 
 int run_check(const std::string& file);
+
+int run_schema();
 
 int run_explain(const std::string& file, const std::string& method, const std::string& url,
                 const std::vector<std::string>& headers);

@@ -4,7 +4,6 @@
 
 #include "cli/admin_client.hpp"
 #include "cli/exit_code.hpp"
-#include "config/addresses.hpp"
 #include "config/load/load.hpp"
 
 namespace oncegate::cli {
@@ -21,9 +20,7 @@ Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {
             return local_endpoint(*bind);
         return Error{"cannot read the admin listener address from " + options.config_file};
     }
-    if (const auto server = config::parse_server(options.admin); server && options.admin.starts_with("http://"))
-        return *server;
-    return Error{fmt::format("invalid --admin URL '{}': expected http://HOST:PORT", options.admin)};
+    return admin_endpoint(options.admin);
 }
 
 }  // namespace

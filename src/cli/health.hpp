@@ -10,7 +10,7 @@ struct HealthOptions {
     enum class Subject : std::uint8_t { readiness, liveness };
 
     std::string config_file;  ///< if set, the admin address is read from this file instead of `admin`
-    std::string admin = "http://127.0.0.1:9901";
+    std::string admin;        ///< see admin_endpoint()
     Subject subject = Subject::readiness;
 };
 

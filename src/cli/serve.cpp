@@ -6,9 +6,8 @@
 #include <csignal>
 #include <iostream>
 
-#include "cli/config_commands.hpp"
 #include "cli/exit_code.hpp"
-#include "server/server.hpp"
+#include "config/load/load.hpp"
 
 namespace oncegate::cli {
 
@@ -27,23 +26,37 @@ void disable_core_dumps() { prctl(PR_SET_DUMPABLE, 0); }
 
 }  // namespace
 
-int run_serve(const std::string& config_file) {
+int run_server(const ConfigSource& source) {
     disable_core_dumps();
-    auto config = load_or_report(config_file);
+    std::vector<std::string> errors;
+    auto config = source.load(errors);
+    for (const auto& error : errors) std::cerr << error << '\n';
     if (!config) return exit_bad_input;
     raise_descriptor_limit();
     std::signal(SIGPIPE, SIG_IGN);  // Writing to a closed connection must return an error, not kill the process.
     try {
-        server::Server server(config_file, std::move(*config));
+        server::Server server(source.load, std::move(*config));
         server.run();
         return exit_ok;
     } catch (const server::UnusableFile& error) {
-        std::cerr << config_file << ": " << error.what() << '\n';
+        std::cerr << source.name << ": " << error.what() << '\n';
         return exit_bad_input;
+    } catch (const server::StartupError& error) {
+        std::cerr << "oncegate: " << source.describe_failure(error) << '\n';
+        return exit_runtime_error;
     } catch (const std::exception& error) {
         std::cerr << "oncegate: " << error.what() << '\n';
         return exit_runtime_error;
     }
+}
+
+int run_serve(const std::string& config_file) {
+    const auto load = [&config_file](std::vector<std::string>& errors) {
+        auto loaded = config::load_file(config_file, config::process_environment());
+        for (const auto& error : loaded.errors) errors.push_back(error.text());
+        return std::move(loaded.config);
+    };
+    return run_server({config_file, load, [](const server::StartupError& error) { return error.what(); }});
 }
 
 }  // namespace oncegate::cli

@@ -70,4 +70,13 @@ std::string part_name(const core::FingerprintPart& part) {
     return std::string(kinds.at(static_cast<std::size_t>(part.kind))) + part.name + (part.optional ? "?" : "");
 }
 
+std::string yaml_text(const std::vector<core::LabelRule>& labels) {
+    const auto entry = [](const core::LabelRule& label) {
+        if (label.source == core::LabelRule::Source::key) return label.name + ": key";
+        const bool is_claim = label.source == core::LabelRule::Source::jwt;
+        return label.name + ": " + (is_claim ? yaml_text("jwt:" + label.location.name) : yaml_text(label.location));
+    };
+    return fmt::format("{{{}}}", comma_separated(labels, entry));
+}
+
 }  // namespace oncegate::config

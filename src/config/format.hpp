@@ -21,6 +21,8 @@ std::string yaml_text(const core::StatusSet& statuses);
 /// Formats `key.from`, such as `header:Idempotency-Key` or `{any: [header:a, {all: [header:b, header:c]}]}`.
 std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from);
 std::string yaml_text(const core::KeyLocation& location);
+/// Formats `record.labels`, such as `{order: json:/order_id}`.
+std::string yaml_text(const std::vector<core::LabelRule>& labels);
 
 /// Returns an entry of `scope` or `fingerprint.include` in configuration syntax, without YAML quotes. An example is
 /// `header:Content-Type?`, where `?` marks the header as optional.

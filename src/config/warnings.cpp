@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <filesystem>
+
 #include "base/text/ascii.hpp"
 #include "config/load/signature.hpp"
 #include "config/overlap.hpp"
@@ -63,6 +65,24 @@ void warn_about_upgrade(const Config& config, const Route& route, std::vector<st
         messages.push_back(fmt::format("route '{}': upgrade has no effect because no listener has http1", route.name));
 }
 
+void warn_about_grpc(const Server& server, const Route& route, std::vector<std::string>& messages) {
+    if (std::ranges::any_of(server.listeners, [](const Listener& each) { return each.protocols.http2; })) return;
+    messages.push_back(fmt::format(
+        "route '{}': gRPC clients cannot connect because no listener has http2; add it to a listener's protocols",
+        route.name));
+}
+
+/// A missing directory is not an error, because a service manager can create it just before Oncegate starts.
+void warn_about_socket(const Listener& listener, std::vector<std::string>& messages) {
+    const auto directory = std::filesystem::path(listener.unix_path()).parent_path();
+    std::error_code error;
+    const auto status = std::filesystem::status(directory, error);
+    // The status is unknown if the current user may not search a parent directory.
+    if (!std::filesystem::status_known(status) || std::filesystem::is_directory(status)) return;
+    messages.push_back(fmt::format("listener {}: the directory {} does not exist; create it before Oncegate starts",
+                                   listener.bind, directory.string()));
+}
+
 void warn_about_client_ip(const Server& server, const Route& route, std::vector<std::string>& messages) {
     if (server.trust_unix_peers || !has_kind(route.policy->scope, core::ScopePart::Kind::client_ip)) return;
     for (const auto& listener : server.listeners) {
@@ -99,12 +119,16 @@ std::vector<std::string> warnings(const Config& config) {
     if (std::ranges::none_of(server.listeners, serves_requests) && server.trusted_proxies.empty() &&
         !server.trust_unix_peers)
         messages.emplace_back("every listener has https_redirect, so no request is forwarded; add a listener with tls");
+    for (const auto& listener : server.listeners) {
+        if (!listener.unix_path().empty()) warn_about_socket(listener, messages);
+    }
     for (const auto& upstream : config.upstreams) warn_about_upstream(upstream, messages);
     for (const auto& route : config.routes) {
         warn_about_senders(config.server, route, messages);
         if (route.upgrade) warn_about_upgrade(config, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
         warn_about_scope(route, messages);
+        if (route.policy->grpc) warn_about_grpc(server, route, messages);
         warn_about_client_ip(config.server, route, messages);
         if (route.policy->unknown_outcome == core::UnknownOutcome::ask) warn_about_probe(route, messages);
     }

@@ -8,7 +8,7 @@
 
 namespace oncegate::config {
 
-/// Returns one message for each finding.
+/// Returns one message for each finding. Reads the file system to check the directories of unix sockets.
 std::vector<std::string> warnings(const Config& config);
 
 }  // namespace oncegate::config

@@ -96,6 +96,7 @@ Task<Reply> Execution::record_failure(core::Failure failure) {
     co_await upstream_.finish();
     auto error = proxy::rejection(proxy::problem_kind(failure));
     if (disposition == core::Disposition::complete_failure) {
+        error.problem.reference = request_.reference();
         auto response = proxy::render(error.problem, &request_.route, request_.client);
         response.head.fields.add("Date", proxy::http_date_now());
         co_return co_await record_buffered(disposition, outcome, std::move(response.head), std::move(response.body));

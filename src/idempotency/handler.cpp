@@ -205,6 +205,7 @@ class Handler {
         // one may have been computed with older `fingerprint` settings.
         auto operation = pending.operation(existing_ ? existing_->fingerprint : fingerprint_);
         operation.trace = trace;
+        operation.summary = summarize(request_, identity_, body_);
         operation.request = stored_request_;
         operation.take_over_unknown =
             existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());

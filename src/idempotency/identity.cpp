@@ -7,6 +7,7 @@
 #include "config/units.hpp"
 #include "core/key/key.hpp"
 #include "core/record/credentials.hpp"
+#include "core/record/summary.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 
 namespace oncegate::idempotency {
@@ -38,7 +39,7 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
 }
 
 IdentityResult make_identity(const proxy::RequestContext& request, std::string key,
-                             const std::optional<boost::json::object>& claims) {
+                             std::optional<boost::json::object> claims) {
     core::ScopeSource source{request.route.id(), request.head(), request.info.client};
     std::string subject;
     if (const auto* certificate = request.client.stream().peer().certificate) {
@@ -70,7 +71,7 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
         });
         digest = core::credential_digest(*credentials, key);
     }
-    return RequestIdentity{id, std::move(key), std::move(*scope), digest};
+    return RequestIdentity{id, std::move(key), std::move(*scope), digest, std::move(claims)};
 }
 
 }  // namespace
@@ -96,7 +97,21 @@ Task<IdentityResult> identify(proxy::RequestContext& request, proxy::BufferedBod
         // Otherwise an attacker could repeat a captured message by removing its optional key.
         key = base::to_hex(*request.signed_payload);
     }
-    co_return make_identity(request, std::move(*key), *claims);
+    co_return make_identity(request, std::move(*key), std::move(*claims));
+}
+
+std::string summarize(const proxy::RequestContext& request, const RequestIdentity& identity,
+                      const proxy::BufferedBody& body) {
+    const auto& labels = request.route.policy->record.labels;
+    core::SummarySource source{request.head(), request.upstream().name, request.info.tracing.span.trace(),
+                               identity.key};
+    if (identity.claims) source.claims = &*identity.claims;
+    net::MappedBytes mapping;
+    if (core::reads_body(labels)) {
+        // A label that cannot be read must not fail the request.
+        if (const auto bytes = body.bytes(mapping)) source.body = *bytes;
+    }
+    return core::encode_summary(source, labels);
 }
 
 }  // namespace oncegate::idempotency

@@ -1,6 +1,8 @@
 #include "net/resolver.hpp"
 
 #include <netdb.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
@@ -67,6 +69,15 @@ error_code getaddrinfo_error(int status) {
     }
 }
 
+bool has_ipv6_loopback() {
+    const tcp::endpoint loopback(asio::ip::address_v6::loopback(), 0);
+    const int probe = ::socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (probe < 0) return false;
+    const bool bound = ::bind(probe, loopback.data(), static_cast<socklen_t>(loopback.size())) == 0;
+    ::close(probe);
+    return bound;
+}
+
 /// Resolves `host` with getaddrinfo(), which blocks the calling thread.
 Resolver::Addresses resolve_blocking(const std::string& host, error_code& error) {
     addrinfo hints{};
@@ -83,6 +94,8 @@ Resolver::Addresses resolve_blocking(const std::string& host, error_code& error)
         addresses.push_back(endpoint.address());
     }
     if (results != nullptr) ::freeaddrinfo(results);
+    // AI_ADDRCONFIG omits ::1 if it is the machine's only IPv6 address, but a local server may listen only there.
+    if (host == "localhost" && has_ipv6_loopback()) addresses.emplace_back(asio::ip::address_v6::loopback());
     return addresses;
 }
 

@@ -19,7 +19,11 @@ struct RequestContext {
     std::optional<http::Fields> authorization = std::nullopt;  ///< The response fields of the authorization service.
     /// The hash of the data that the sender signed. Set only after the signature has been verified.
     std::optional<base::Digest> signed_payload = std::nullopt;
+    /// Read before any `key_hash` is computed, because the secret can change during the request.
+    const bool has_shared_log_ids = process.log_ids.is_shared();
 
+    /// Returns the ID that a client can quote to find its record, or an empty string if there is none.
+    std::string reference() const { return has_shared_log_ids ? info.key_hash : std::string(); }
     const http::RequestHead& head() const { return client.request(); }
     const ConfigSnapshot& snapshot() const { return worker_config.snapshot(); }
     const config::Config& config() const { return worker_config.config(); }

@@ -7,7 +7,6 @@
 
 #include <fmt/ranges.h>
 #include <set>
-#include "config/load/load.hpp"
 #include "server/orphaned_keys.hpp"
 #include "store/backend.hpp"
 
@@ -93,9 +92,9 @@ Task<void> stop_check(std::unique_ptr<async::TaskSet> task) {
 
 }  // namespace
 
-ConfigReloader::ConfigReloader(Executor executor, std::string file, config::Config config, telemetry::Metrics& metrics,
+ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Config config, telemetry::Metrics& metrics,
                                telemetry::Logger& log)
-    : executor_(std::move(executor)), file_(std::move(file)), metrics_(metrics), log_(log) {
+    : executor_(std::move(executor)), load_(std::move(load)), metrics_(metrics), log_(log) {
     if (const auto result = replace_snapshot(std::move(config)); !result) throw UnusableFile(result.error().message);
 }
 
@@ -107,13 +106,14 @@ void ConfigReloader::start(std::function<void()> on_change) {
 }
 
 Task<void> ConfigReloader::reload(store::Store& store) {
-    auto loaded = config::load_file(file_, config::process_environment());
-    for (const auto& error : loaded.errors) log_.error(error.text());
-    if (!loaded.config) co_return reject("");
+    std::vector<std::string> errors;
+    auto next = load_(errors);
+    for (const auto& error : errors) log_.error(error);
+    if (!next) co_return reject("");
     const auto previous = snapshot_;  // watch_files() can replace the snapshot during the search.
-    const auto safe = co_await check_orphaned_keys(store, previous->config(), *loaded.config);
+    const auto safe = co_await check_orphaned_keys(store, previous->config(), *next);
     if (!safe) co_return reject(safe.error().message);
-    apply(std::move(*loaded.config), "configuration reloaded");
+    apply(std::move(*next), "configuration reloaded");
 }
 
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {

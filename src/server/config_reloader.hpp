@@ -17,19 +17,23 @@ struct UnusableFile : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
 
+/// Loads the configuration from its source, at startup and on each reload. If the configuration is invalid, adds a
+/// message for each error and returns nullopt.
+using ConfigLoader = std::function<std::optional<config::Config>(std::vector<std::string>& errors)>;
+
 /// The modification time (seconds, nanoseconds), inode and size of each file, by path.
 using FileStamps = std::map<std::string, std::array<std::int64_t, 4>>;
 
 /// Reloads the configuration on request and when a certificate or key file changes. Use only on the executor's thread.
 class ConfigReloader {
  public:
-    /// Builds the first snapshot from `config`, which was loaded from `file`. Throws UnusableFile.
-    ConfigReloader(Executor executor, std::string file, config::Config config, telemetry::Metrics& metrics,
+    /// Builds the first snapshot from `config`, which `load` has returned. Throws UnusableFile.
+    ConfigReloader(Executor executor, ConfigLoader load, config::Config config, telemetry::Metrics& metrics,
                    telemetry::Logger& log);
 
     /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
     void start(std::function<void()> on_change);
-    /// Reloads the configuration file. On failure, logs the errors and keeps the active configuration. The caller must
+    /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
     /// call start() first, and must not run two reloads at once. `store` is searched for keys that the change would
     /// orphan.
     Task<void> reload(store::Store& store);
@@ -53,7 +57,7 @@ class ConfigReloader {
     Task<void> refresh_remote_keys();
 
     Executor executor_;
-    std::string file_;
+    ConfigLoader load_;
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
     std::function<void()> on_change_;

@@ -12,6 +12,7 @@
 #include "base/cpu_count.hpp"
 #include "config/load/server.hpp"
 #include "server/orphaned_keys.hpp"
+#include "server/startup_summary.hpp"
 #include "server/version.hpp"
 #include "telemetry/trace_context.hpp"
 
@@ -28,16 +29,18 @@ constexpr milliseconds final_export_timeout{2'000};
 constexpr milliseconds duplicate_signal_window{1'000};
 constexpr std::size_t admin_connections_max = 1000;
 
-/// Parses the address `bind` and passes it to `listen`. Throws StartupError on failure. `label`, such as " (admin)",
-/// identifies the listener in the error message.
-void listen_on(const std::string& bind, std::string_view label, const auto& listen) {
+using Subject = StartupError::Subject;
+
+/// Parses the address `bind` and passes it to `listen`. Throws StartupError on failure.
+void listen_on(const std::string& bind, Subject subject, const auto& listen) {
     const auto address = net::parse_bind(bind);
-    if (!address) throw StartupError(fmt::format("invalid listen address '{}'", bind));
+    if (!address) throw StartupError(subject, fmt::format("invalid listen address '{}'", bind));
     try {
         if (const auto in_use = net::probe_bind(*address)) throw boost::system::system_error(in_use);
         listen(*address);
     } catch (const boost::system::system_error& error) {
-        throw StartupError(fmt::format("cannot listen on {}{}: {}", bind, label, error.code().message()));
+        const auto* label = subject == Subject::admin ? " (admin)" : "";
+        throw StartupError(subject, fmt::format("cannot listen on {}{}: {}", bind, label, error.code().message()));
     }
 }
 
@@ -45,19 +48,19 @@ void listen_on(const std::string& bind, std::string_view label, const auto& list
 std::string random_secret() {
     std::array<unsigned char, 32> bytes{};
     if (RAND_bytes(bytes.data(), static_cast<int>(bytes.size())) != 1)
-        throw StartupError("cannot generate random bytes");
+        throw StartupError(Subject::other, "cannot generate random bytes");
     return {bytes.begin(), bytes.end()};
 }
 
 }  // namespace
 
-Server::Server(std::string file, config::Config config)
+Server::Server(ConfigLoader load, config::Config config)
     : metrics_(version()),
       access_log_(config.log),
       log_(config.log),
       log_ids_(random_secret()),
       process_{metrics_, access_log_, log_, log_ids_, std::string("oncegate-").append(telemetry::random_hex(4))},
-      reloader_(main_context_.get_executor(), std::move(file), std::move(config), metrics_, log_),
+      reloader_(main_context_.get_executor(), std::move(load), std::move(config), metrics_, log_),
       signals_(main_context_),
       exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
                 {std::string(version()), process_.pseudonym}),
@@ -73,10 +76,10 @@ Server::Server(std::string file, config::Config config)
     if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
     store_.emplace(*reloader_.snapshot(), metrics_, log_, log_ids_);
     if (const auto& status = store_->startup_status(); !status && active.store.required)
-        throw StartupError(fmt::format("store: {}", status.error().message));
+        throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
     make_workers();
     admin_store_ = store_->make_admin_store(main_context_.get_executor());
-    const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent};
+    const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent, history_};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
 }
@@ -94,19 +97,23 @@ void Server::make_workers() {
 }
 
 void Server::bind_listeners() {
+    std::vector<std::string> addresses;
     for (const auto& listener : reloader_.snapshot()->config().server.listeners) {
+        auto& bound = addresses.emplace_back(listener.bind);
         if (listener.unix_path().empty()) {
-            listen_on(listener.bind, "", [this](net::BindAddress address) {
+            listen_on(listener.bind, Subject::listener, [&](net::BindAddress address) {
                 for (auto& thread : threads_) address.port = thread.listen(address);
+                bound = fmt::format("{}:{}", bound.substr(0, bound.rfind(':')), address.port);
             });
         } else {
             bind_unix_socket(listener);
         }
-        log_.info(fmt::format("listening on {}", listener.bind));
     }
-    listen_on(config()->admin.bind, " (admin)", [this](const net::BindAddress& address) {
+    listen_on(config()->admin.bind, Subject::admin, [this](const net::BindAddress& address) {
         admin_listener_ = std::make_unique<net::Listener>(main_context_.get_executor(), address);
     });
+    for (const auto& address : addresses) log_.info("listening on " + address);
+    for (const auto& line : startup_summary(*config(), admin_listener_->port())) log_.info(line);
 }
 
 void Server::bind_unix_socket(const config::Listener& listener) {
@@ -115,7 +122,8 @@ void Server::bind_unix_socket(const config::Listener& listener) {
         const auto& socket = unix_sockets_.emplace_back(std::string(listener.unix_path()), mode);
         for (auto& thread : threads_) thread.listen(socket);
     } catch (const boost::system::system_error& error) {
-        throw StartupError(fmt::format("cannot listen on {}: {}", listener.bind, error.code().message()));
+        throw StartupError(Subject::listener,
+                           fmt::format("cannot listen on {}: {}", listener.bind, error.code().message()));
     }
 }
 
@@ -133,6 +141,7 @@ void Server::run() {
             admin_connections_.spawn(admin_->serve(std::move(stream)));
     }));
     admin_tasks_.spawn(handle_signals());
+    admin_tasks_.spawn(history_.run());
     reloader_.start([this] { apply_config(); });
     exporting_.spawn(exporter_.run());
     main_context_.run();

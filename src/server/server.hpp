@@ -10,6 +10,7 @@
 #include <vector>
 
 #include <optional>
+#include "admin/overview.hpp"
 #include "admin/server.hpp"
 #include "async/blocking_thread.hpp"
 #include "async/task.hpp"
@@ -24,14 +25,18 @@ namespace oncegate::server {
 /// Thrown if the server cannot start, for example because a port is in use or a required store is unavailable. The
 /// process then exits with code 2.
 struct StartupError : std::runtime_error {
-    using std::runtime_error::runtime_error;
+    enum class Subject : std::uint8_t { listener, admin, store, other };
+
+    StartupError(Subject failed, const std::string& message) : std::runtime_error(message), subject(failed) {}
+
+    Subject subject;
 };
 
 class Server final : public admin::Status {
  public:
-    /// Opens the store and binds all listeners. `file` is the path of the configuration file, which is read again on a
-    /// reload. Throws StartupError or UnusableFile.
-    Server(std::string file, config::Config config);
+    /// Opens the store and binds all listeners. `load` has returned `config`, and is called again on a reload.
+    /// Throws StartupError or UnusableFile.
+    Server(ConfigLoader load, config::Config config);
 
     /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later
     /// exits immediately. SIGUSR1 reopens the access log, and SIGHUP also reloads the configuration. The calling thread
@@ -51,6 +56,7 @@ class Server final : public admin::Status {
 
     idempotency::SharedState idempotency_;
     telemetry::Metrics metrics_;
+    admin::TrafficHistory history_{metrics_};
     telemetry::AccessLog access_log_;
     telemetry::Logger log_;
     core::LogIdCodec log_ids_;
@@ -68,7 +74,7 @@ class Server final : public admin::Status {
     std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
-    async::TaskSet admin_tasks_;        ///< The admin accept loop, signal handling and the drain.
+    async::TaskSet admin_tasks_;        ///< The admin accept loop, signal handling, the history and the drain.
     async::TaskSet admin_connections_;  ///< Closed last, so that operators can monitor a drain.
 };
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <limits>
 #include <optional>
 #include <string>
 #include <variant>
@@ -162,11 +163,15 @@ struct ListRecords {
     std::vector<std::uint8_t> id_prefix;
     std::string cursor;  ///< Page::next of the previous page, or empty for the first page
     std::size_t limit = 100;
-    bool with_response_heads = true;  ///< If false, Record::response is null, so nothing needs to be decrypted.
-    bool with_expired = false;        ///< Lists expired records that are not yet deleted, as tombstones.
+    bool with_response_heads = true;   ///< If false, Record::response is null, so nothing needs to be decrypted.
+    bool with_expired = false;         ///< Lists expired records that are not yet deleted, as tombstones.
+    std::int64_t created_from_ms = 0;  ///< the earliest creation time, inclusive
+    std::int64_t created_until_ms = std::numeric_limits<std::int64_t>::max();  ///< the end of the range, exclusive
 
     /// Returns the state under which a record is listed, or nullopt. `effective` is nullopt for an expired record.
-    std::optional<core::State> listed_state(std::optional<core::State> effective, std::string_view record_route) const {
+    std::optional<core::State> listed_state(std::optional<core::State> effective, std::string_view record_route,
+                                            std::int64_t created_ms) const {
+        if (created_ms < created_from_ms || created_ms >= created_until_ms) return std::nullopt;
         if (!effective && with_expired) effective = core::State::tombstone;
         const bool matches = effective && matches_state(*effective) && (route.empty() || record_route == route);
         return matches ? effective : std::nullopt;
@@ -209,16 +214,23 @@ struct Reap {
 
 /// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
 /// In-flight and `unknown` records are counted exactly, because even one may need an operator's attention. The other
-/// numbers may be estimated from samples.
+/// numbers may be estimated from samples. Above exact_count_max open records, all numbers are estimates on PostgreSQL
+/// and lower bounds on SQLite.
 struct RecordCounts {
     std::uint64_t in_flight = 0;
     std::uint64_t unknown = 0;
     std::uint64_t completed = 0;
     std::uint64_t not_replayable = 0;
     std::uint64_t tombstones = 0;
+    std::uint64_t queued = 0;        ///< the in-flight records that have a stored request to deliver
+    std::uint64_t dead_letters = 0;  ///< the `unknown` records whose stored request is a dead letter
+    bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted
 };
 
-/// Counts the records in each state. Returns nullopt if the backend does not support counting, as with SQLite.
+/// Counting more open records than this would delay claims.
+inline constexpr std::uint64_t exact_count_max = 50'000;
+
+/// Counts the records in each state. Returns nullopt if the backend does not support counting.
 struct CountRecords {
     using Output = std::optional<RecordCounts>;
 };

@@ -104,9 +104,13 @@ struct Claim {
     milliseconds tombstone{0};  ///< how long the key is retained as a tombstone after the TTL
     bool reject_tombstone = false;
     bool take_over_unknown = false;
+    /// If set, `take_over_unknown` applies only if the record's latest attempt has this owner.
+    std::optional<OwnerToken> previous_owner;
     /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
     /// the process crashes before logging it.
     http::SpanContext trace;
+    /// The output of core::encode_summary(), or empty. A takeover keeps the summary of the first attempt.
+    std::string summary;
     /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
     /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
@@ -196,6 +200,8 @@ struct Delete {
     /// If true, a record whose stored request awaits delivery is kept and the result is WriteResult::stale. Deleting
     /// such a record would lose the request.
     bool unless_delivery_pending = false;
+    /// If not 0, a record with another creation time is kept and the result is WriteResult::stale.
+    std::int64_t created_ms = 0;
 };
 
 using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, PutChunk, Lookup, GetChunk, Delete>;

@@ -70,6 +70,7 @@ ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::str
         case State::in_flight: return row->owner == claim.owner ? ClaimDecision::repeat : ClaimDecision::existing;
         case State::tombstone: return claim.reject_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
         case State::unknown:
+            if (claim.previous_owner && *claim.previous_owner != row->owner) return ClaimDecision::existing;
             return claim.take_over_unknown && row->fingerprint == fingerprint ? ClaimDecision::take_over
                                                                               : ClaimDecision::existing;
         case State::completed:
@@ -99,6 +100,7 @@ StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision,
     row.expires_ms = now_ms + claim.ttl.count();
     row.tombstone_until_ms = row.expires_ms + claim.tombstone.count();
     row.due_ms = row.expires_ms;
+    row.summary = claim.summary;
     row.trace = claim.trace;
     return row;
 }
@@ -156,8 +158,9 @@ Transition transition_for(const PutChunk& operation, const StoredRecord* row) {
     return is_open_for(operation.token, row) ? Transition::write : Transition::stale;
 }
 
-Transition transition_for(const Delete&, const StoredRecord* row, std::int64_t now_ms) {
+Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms) {
     if (row == nullptr) return Transition::repeat;
+    if (operation.created_ms != 0 && operation.created_ms != row->created_ms) return Transition::stale;
     return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
@@ -184,6 +187,7 @@ std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, S
     record.reason = row.reason;
     record.upstream_committed = is_committed(row);
     record.trace = row.trace;
+    if (state != State::tombstone) record.summary = row.summary;
     if (state == State::unknown && row.state == State::in_flight) record.reason = "lease expired";
     return record;
 }

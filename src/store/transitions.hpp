@@ -26,6 +26,7 @@ struct StoredRecord {
     std::optional<std::int64_t> completed_ms;
     std::string reason;
     http::SpanContext trace;
+    std::string summary;
     bool awaits_delivery = false;     ///< the record is unfinished and has an acknowledged request to deliver
     bool upstream_committed = false;  ///< the committed_owner column equals `owner`
 };

@@ -182,9 +182,19 @@ void Metrics::collect_store(Scrape& scrape) const {
     const auto* help = "Records by state; the number of completed records is an estimate";
     scrape.gauge("records", help, records_->in_flight, {{"state", "in_flight"}});
     scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
+    scrape.gauge("queued_requests", "Stored requests that await delivery", records_->queued);
+    scrape.gauge("dead_letters", "Stored requests that need redelivery by an operator", records_->dead_letters);
+    if (records_->open_only) return;
     scrape.gauge("records", help, records_->completed, {{"state", "completed"}});
     scrape.gauge("records", help, records_->not_replayable, {{"state", "not_replayable"}});
     scrape.gauge("records", help, records_->tombstones, {{"state", "tombstone"}});
+}
+
+void Metrics::read(const std::function<void(const View&)>& reader) const {
+    static_assert(operation_names[0] == "claim");
+    const auto errors = std::accumulate(store_errors_.values.begin(), store_errors_.values.end(), std::uint64_t{0});
+    const std::lock_guard lock(mutex_);
+    reader({version_, routes_, upstreams_, servers_up_, records_, operations_[0], errors});
 }
 
 std::string Metrics::text() const {

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <mutex>
 #include <optional>
@@ -69,6 +70,17 @@ class Metrics final : public store::StoreObserver {
         ByLabel<Failure::malformed> failures;
     };
 
+    /// The metrics that the console shows.
+    struct View {
+        std::string_view version;
+        const std::map<std::string, Route>& routes;
+        const std::map<std::string, Upstream>& upstreams;
+        const std::map<std::pair<std::string, std::string>, bool>& servers_up;  ///< by upstream and server
+        const std::optional<store::RecordCounts>& records;
+        const DurationHistogram& claims;  ///< the duration of the store operation that every new key needs
+        std::uint64_t store_errors;
+    };
+
     explicit Metrics(std::string_view version) : version_(version), unmatched_(routes_[""]) {}
 
     /// Returns the metrics of a route or upstream, creating them if necessary. The reference survives reloads.
@@ -100,6 +112,8 @@ class Metrics final : public store::StoreObserver {
 
     /// Returns all metrics in the Prometheus text format.
     std::string text() const;
+    /// Calls `reader` with the current values. It runs under a lock and must not call other member functions.
+    void read(const std::function<void(const View&)>& reader) const;
 
  private:
     class Scrape;

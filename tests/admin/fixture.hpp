@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "admin/overview.hpp"
 #include "admin/server.hpp"
 #include "core/record/owner_token.hpp"
 #include "store/batcher.hpp"
@@ -84,9 +85,9 @@ class AdminFixture {
     }
     boost::json::value get(std::string target) { return boost::json::parse(send("GET", std::move(target)).body); }
 
-    /// Sends a POST and runs `callback` between the endpoint's first and second store operations.
+    /// Sends a POST and runs `callback` after the endpoint has completed `operations` store operations.
     template <class Callback>
-    admin::Response post_interleaved(std::string target, std::string body, Callback callback) {
+    admin::Response post_interleaved(std::string target, std::string body, Callback callback, int operations = 1) {
         std::optional<admin::Response> response;
         database.pause();
         boost::asio::co_spawn(
@@ -96,9 +97,11 @@ class AdminFixture {
             [](const std::exception_ptr&) {});
         admin_client_.io.restart();
         admin_client_.io.poll();  // the endpoint blocks on its first store operation
-        database.resume();
-        database.pause();
-        admin_client_.io.poll();  // the endpoint blocks on its second store operation
+        for (int i = 0; i < operations; ++i) {
+            database.resume();
+            database.pause();
+            admin_client_.io.poll();  // the endpoint blocks on its next store operation
+        }
         database.resume();
         callback();
         run_until(admin_client_.io, [&] { return response.has_value(); });
@@ -110,6 +113,7 @@ class AdminFixture {
     FixedStatus status;
     config::Config& config = *status.loaded;
     telemetry::Metrics metrics{"1.2.3"};
+    admin::TrafficHistory history{metrics};
     telemetry::Logger log{config::Log()};
 
  private:
@@ -125,7 +129,7 @@ class AdminFixture {
     StoreClient admin_client_;
     core::LogIdCodec log_ids_{"test"};
     telemetry::RecentRequests recent_;
-    admin::AdminServer server_{admin::Services{status, metrics, *admin_client_.store, log, log_ids_, recent_}};
+    admin::AdminServer server_{admin::Services{status, metrics, *admin_client_.store, log, log_ids_, recent_, history}};
 };
 
 /// Returns the hexadecimal ID of the record that StoreClient::claim(key) creates.

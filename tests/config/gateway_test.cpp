@@ -1,6 +1,7 @@
 // Tests the settings for protocols, listeners, header matching, path rewriting and per-route limits.
 
 #include "cli/explain_request.hpp"
+#include "codec/http2/client_connection.hpp"
 #include "config/coverage.hpp"
 #include "config/explain.hpp"
 #include "config/preflight.hpp"
@@ -87,6 +88,31 @@ TEST_CASE("check warns about protocol and listener settings that cannot work") {
     CHECK(warns_once(
         load_routes({pay + ", idempotency: { scope: [client_ip] }"}, "", "listeners: [{ bind: 'unix:/run/a' }]"),
         "have no address"));
+}
+
+TEST_CASE("check warns about a gRPC route if no listener accepts HTTP/2") {
+    const std::string call = "match: { path: /a.B/C }, idempotency: { preset: grpc, scope: [route] }";
+    const std::string http1 = "listeners: [{ bind: ':80', protocols: [http1] }";
+    CHECK(warns_once(load_routes({call}, ", protocol: http2", http1 + "]"), "no listener has http2"));
+    CHECK(config::warnings(load_routes({call}, ", protocol: http2", http1 + ", { bind: ':81' }]")).empty());
+    CHECK(config::warnings(load_routes({pay + keyed}, ", protocol: http2", http1 + "]")).empty());
+}
+
+TEST_CASE("check warns if the directory of a unix socket does not exist") {
+    const auto listen = [](const std::string& path) {
+        return load_routes({pay}, "", "listeners: [{ bind: 'unix:" + path + "' }]");
+    };
+    CHECK(warns_once(listen("/dev/missing/a.sock"), "the directory /dev/missing does not exist"));
+    CHECK(warns_once(listen("/dev/null/a.sock"), "the directory /dev/null does not exist"));
+    CHECK(config::warnings(listen("/dev/a.sock")).empty());
+}
+
+TEST_CASE("max_keyed_streams cannot exceed the number of streams on a connection") {
+    const auto errors = [](std::size_t streams) {
+        return load_errors("upstreams: { app: { max_keyed_streams: " + std::to_string(streams) + " } }");
+    };
+    CHECK(errors(codec::http2::max_client_streams).find("max_keyed_streams") == std::string::npos);
+    CHECK(errors(codec::http2::max_client_streams + 1).find("must be between 1 and 100, not 101") != std::string::npos);
 }
 
 TEST_CASE("check warns if a header selects other records or skips a protection") {

@@ -1,17 +1,21 @@
-// Checks the keys and defaults in deploy/docs/reference, and the keys in config/oncegate.yaml, against the loader.
+// Checks the table of settings, from which the schema and the reference are generated, against the loader.
 
 #include <algorithm>
 #include <fstream>
 #include <iterator>
 #include <set>
+#include <sstream>
 
-#include "config/manual.hpp"
+#include "config/schema/definition.hpp"
 #include "config/settings_tree.hpp"
 #include "config/support.hpp"
 
 namespace reference_test {
 
 using namespace config_test;
+using oncegate::config::Default;
+using oncegate::config::Definition;
+using oncegate::config::ValueType;
 
 namespace {
 
@@ -23,58 +27,26 @@ std::string read_source_file(const std::string& name) {
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
-std::vector<DocumentedSetting> documented_settings() {
-    std::vector<DocumentedSetting> settings;
-    for (const auto& [page, prefix] :
-         Settings{{"configuration.md", ""}, {"routes.md", "routes[]."}, {"policy.md", "routes[].idempotency."}}) {
-        const auto parsed = parse_documented_settings(read_source_file("deploy/docs/reference/" + page), prefix);
-        settings.insert(settings.end(), parsed.begin(), parsed.end());
+using Definitions = std::vector<std::pair<std::string, const Definition*>>;
+
+void collect_definitions(const ValueType& type, const std::string& prefix, Definitions& all) {
+    for (const auto& field : type.fields()) {
+        auto path = prefix + std::string(field.key);
+        all.emplace_back(path, &field);
+        if (field.type.shape == ValueType::Shape::list) path += "[]";
+        if (field.type.shape == ValueType::Shape::by_name) path += ".NAME";
+        if (field.type.shape == ValueType::Shape::by_problem_type) path += ".key-missing";
+        // Named policies have the same definitions as `idempotency`.
+        if (field.key != "policies") collect_definitions(field.type, path + ".", all);
     }
-    return settings;
 }
 
-/// Returns the keys that the loader looks up in this configuration, even if the configuration is invalid.
-std::set<std::string> queried_keys(const SettingsTree& tree) {
-    std::set<std::string> keys;
-    for (std::string key : oncegate::config::load_text(tree.yaml(), "config.yaml", no_variables).known_keys) {
-        for (auto index = key.find("[0]"); index != std::string::npos; index = key.find("[0]")) key.erase(index + 1, 1);
-        keys.insert(std::move(key));
-    }
-    return keys;
-}
-
-/// Discovers all keys by loading each known key as a section, a list of sections and a mapping of named sections.
-std::set<std::string> all_keys() {
-    std::set<std::string> known = queried_keys({});
-    std::vector<std::string> pending(known.begin(), known.end());
-    while (!pending.empty()) {
-        const std::string key = pending.back();
-        pending.pop_back();
-        for (const auto& section : {key, key + "[]", key + ".NAME"}) {
-            for (const auto& found : queried_keys(SettingsTree{}.set(section, "{}"))) {
-                if (known.insert(found).second) pending.push_back(found);
-            }
-        }
-    }
-    return known;
-}
-
-/// Returns the keys that need documentation. Named policies and `tls` lists repeat other keys, and the keys under
-/// `errors` are problem types.
-std::set<std::string> distinct_keys() {
-    auto keys = all_keys();
-    std::erase_if(keys, [](const std::string& key) {
-        return key.starts_with("policies.") || key.find(".tls[].") != std::string::npos ||
-               key.find(".errors.") != std::string::npos;
-    });
-    return keys;
-}
-
-/// Returns true if `key` has its own entry or is a section that contains a documented setting.
-bool is_documented(const std::string& key, const std::vector<DocumentedSetting>& settings) {
-    return std::ranges::any_of(settings, [&](const DocumentedSetting& setting) {
-        return setting.path == key || setting.path.starts_with(key + ".") || setting.path.starts_with(key + "[");
-    });
+/// Returns every definition with its path, such as "routes[].idempotency.ttl".
+Definitions all_definitions() {
+    Definitions all;
+    collect_definitions(oncegate::config::configuration_type(), "", all);
+    REQUIRE(all.size() > 150);
+    return all;
 }
 
 /// The additional settings that a key needs in order to be valid and take effect, by key prefix.
@@ -101,6 +73,7 @@ const std::vector<std::pair<std::string, Settings>> prerequisites{
      {{"routes[].idempotency.unknown_outcome", "ask"}, {"routes[].idempotency.ask.get", "'/payments/{key}'"}}},
     {"routes[].idempotency.completer.",
      {{"routes[].idempotency.unknown_outcome", "retry"}, {"routes[].idempotency.completer", "{}"}}},
+    {"routes[].idempotency.errors.", {{"routes[].idempotency.errors.key-missing.body", "'{}'"}}},
     {"tracing.", {{"tracing.otlp", "'http://127.0.0.1:4318'"}}},
 };
 
@@ -129,63 +102,92 @@ std::string first_difference(const Config& a, const Config& b) {
     if (first.host != second.host || first.upgrade != second.upgrade || first.retries != second.retries) return "route";
     if (first.cors != second.cors || first.jwt != second.jwt || first.authorize != second.authorize) return "access";
     if (first.signature != second.signature) return "signature";
+    if (first.rewrite.prefix != second.rewrite.prefix || first.rewrite.to != second.rewrite.to) return "rewrite";
+    if (first.match.exact_host != second.match.exact_host || first.match.exact_path != second.match.exact_path)
+        return "match";
     for (std::size_t i = 0; i < std::min(first.policy_values.size(), second.policy_values.size()); ++i) {
         if (first.policy_values[i].value != second.policy_values[i].value) return first.policy_values[i].key;
     }
     return first.policy_values.size() == second.policy_values.size() ? "" : "policy";
 }
 
-/// Returns an empty string if setting the documented default is equivalent to omitting the key, or else the mismatch.
-std::string default_mismatch(const DocumentedSetting& setting) {
-    const auto without = minimal_configuration(setting.path);
-    const auto with = SettingsTree(without).set(setting.path, setting.default_value).yaml();
+/// Returns an empty string if setting `path` to `value` is equivalent to omitting it, or else the mismatch.
+std::string default_mismatch(const std::string& path, const std::string& value) {
+    const auto without = minimal_configuration(path);
+    const auto with = SettingsTree(without).set(path, value).yaml();
     if (const auto errors = load_errors(with); !errors.empty()) return errors;
     return first_difference(load_valid(without.yaml()), load_valid(with));
 }
 
+/// Sets `path` to `value` and returns the first error about that setting or its items, or an empty string.
+std::string first_error(std::string path, const std::string& value) {
+    const auto yaml = minimal_configuration(path).set(path, value).yaml();
+    for (auto at = path.find("[]"); at != std::string::npos; at = path.find("[]")) path.insert(at + 1, "0");
+    for (const auto& error : oncegate::config::load_text(yaml, "config.yaml", no_variables).errors) {
+        for (const auto* separator : {":", "["}) {
+            if (error.message.starts_with(path + separator)) return error.message;
+        }
+    }
+    return "";
+}
+
+/// Removes the argument or the optional mark from each keyword, as in `header:NAME` or `caller?`.
+std::set<std::string> keyword_names(const std::vector<std::string>& keywords) {
+    std::set<std::string> names;
+    for (const auto& keyword : keywords) names.insert(keyword.substr(0, keyword.find_first_of(":?,")));
+    return names;
+}
+
 }  // namespace
 
-TEST_CASE("the reference documents every key that the loader reads") {
-    const auto settings = documented_settings();
-    const auto keys = distinct_keys();
-    CHECK(keys.size() > 150);
-    for (const auto& key : keys) {
-        CAPTURE(key);
-        CHECK((key == "policies" || is_documented(key, settings)));
+TEST_CASE("the loader reads every defined setting") {
+    for (const auto& entry : all_definitions()) {
+        CAPTURE(entry.first);
+        CHECK(first_error(entry.first, "[[{}]]") != "");
     }
 }
 
-TEST_CASE("oncegate.yaml contains every key that the loader reads") {
+TEST_CASE("oncegate.yaml contains every defined setting") {
     const auto example = read_source_file("config/oncegate.yaml");
-    for (const auto& key : distinct_keys()) {
-        const auto name = key.substr(key.rfind('.') + 1);
-        CAPTURE(key);
+    for (const auto& entry : all_definitions()) {
+        const std::string name(entry.second->key);
+        CAPTURE(entry.first);
         CHECK((example.find(" " + name + ":") != std::string::npos ||
                example.find("\n" + name + ":") != std::string::npos));
     }
 }
 
-TEST_CASE("the loader reads every documented key") {
-    const auto known = all_keys();
-    const auto settings = documented_settings();
-    CHECK(settings.size() > 120);
-    for (const auto& setting : settings) {
-        CAPTURE(setting.path);
-        CHECK(known.contains(setting.path));
+TEST_CASE("defined keywords are those that the loader suggests") {
+    for (const auto& entry : all_definitions()) {
+        const auto& type = entry.second->type;
+        // The loader suggests a list only if there is a choice.
+        if (type.scalar != ValueType::Scalar::keyword || type.keyword_list().size() == 1) continue;
+        std::string value = "zzzzzzzz";
+        if (type.shape == ValueType::Shape::list) value = "[" + value + "]";
+        const bool is_named = type.shape == ValueType::Shape::by_name;
+        const auto error = first_error(is_named ? entry.first + ".a" : entry.first, value);
+        CAPTURE(entry.first, error);
+        const std::string marker = "expected one of ";
+        REQUIRE(error.find(marker) != std::string::npos);
+        std::istringstream list(error.substr(error.find(marker) + marker.size()));
+        const std::vector<std::string> suggested(std::istream_iterator<std::string>(list), {});
+        CHECK(keyword_names(suggested) == keyword_names(type.keyword_list()));
     }
 }
 
-TEST_CASE("documented defaults match the loader's defaults") {
-    const auto settings = documented_settings();
-    CHECK(std::ranges::count_if(settings, [](const auto& entry) { return !entry.default_value.empty(); }) > 80);
-    for (const auto& setting : settings) {
-        if (setting.default_value.empty()) continue;
-        CAPTURE(setting.path, setting.default_value);
-        CHECK(default_mismatch(setting) == "");
+TEST_CASE("defined defaults match the loader's defaults") {
+    std::size_t count = 0;
+    for (const auto& entry : all_definitions()) {
+        const auto& if_absent = entry.second->if_absent;
+        if (if_absent.kind != Default::Kind::value) continue;
+        CAPTURE(entry.first, if_absent.text);
+        CHECK(default_mismatch(entry.first, std::string(if_absent.text)) == "");
+        ++count;
     }
+    CHECK(count > 80);
 }
 
-TEST_CASE("an incorrect documented default is detected") {
+TEST_CASE("an incorrect default is detected") {
     for (const auto& [path, value] : Settings{{"server.limits.in_flight", "10001"},
                                               {"store.cache.max_age", "3s"},
                                               {"upstreams.NAME.health.interval", "6s"},
@@ -194,7 +196,7 @@ TEST_CASE("an incorrect documented default is detected") {
                                               {"routes[].idempotency.completer.attempts", "6"},
                                               {"tracing.sample", "0.5"}}) {
         CAPTURE(path);
-        CHECK(default_mismatch({path, value}) != "");
+        CHECK(default_mismatch(path, value) != "");
     }
 }
 

@@ -36,7 +36,9 @@ class SettingsTree {
  private:
     SettingsTree& find_or_add_child(const std::string& name) {
         for (auto& [child_name, tree] : children_) {
-            if (child_name == name) return tree;
+            if (child_name != name && child_name != name + "[]") continue;
+            child_name = name;
+            return tree;
         }
         return children_.emplace_back(name, SettingsTree{}).second;
     }

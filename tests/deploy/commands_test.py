@@ -49,7 +49,7 @@ class RunnableCommands(OnPostgres, SystemCase):
         commands = [(path, command) for path, command in documented_commands() if command.startswith(RUNNABLE_PREFIXES)]
         self.assertGreater(len(commands), 35)
         for path, command in commands:
-            if command.startswith("oncegate serve"):
+            if command.startswith(("oncegate serve", "oncegate proxy")):
                 continue  # The proxy is already running.
             with self.subTest(path, command=command):
                 self.run_documented(command)
@@ -72,6 +72,8 @@ class RunnableCommands(OnPostgres, SystemCase):
             file.write("0123456789abcdef")
         with open(f"{self.directory}/reply.bin", "wb") as file:
             file.write(bytes(5))
+        with open(f"{self.directory}/openapi.yaml", "w", encoding="ascii") as file:
+            file.write("openapi: 3.1.0\npaths: {/v1/payments: {post: {}}}\n")
         os.makedirs(f"{self.directory}/bin")
         for name, script in STUBS.items():
             with open(f"{self.directory}/bin/{name}", "w", encoding="utf-8") as file:
@@ -85,11 +87,12 @@ class RunnableCommands(OnPostgres, SystemCase):
                            fields=[("Authorization", "Bearer a")])
         if state == "completed":
             self.instance.keys("resolve", self.create_record("unknown"), "--status", "201", "--reason", "test setup")
-        return wait_until(lambda: re.findall(r"\w{64}", self.instance.keys("list", "--state", state).stdout),
+        return wait_until(lambda: re.findall(r"\w{32}", self.instance.keys("list", "--state", state).stdout),
                           f"a record in state {state}")[0]
 
     def prepare_command(self, command):
         """Replaces placeholders, paths and addresses, and creates any records that the command needs."""
+        command = command.replace("REFERENCE", "KEY_HASH")
         if " ID" in command or "KEY_HASH" in command:
             state_option = re.search(r"--state (\w+)", command)
             default_state = "undelivered" if "redeliver" in command else "unknown"

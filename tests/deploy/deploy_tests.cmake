@@ -3,7 +3,7 @@ if(ONCEGATE_SANITIZE)
   return()
 endif()
 
-foreach(name credentials drain image compose monitoring manual pages commands standard_yaml)
+foreach(name credentials drain image compose monitoring manual pages commands standard_yaml admin_openapi schema)
   oncegate_python_test("deploy: ${name}" deploy deploy/${name}_test.py)
 endforeach()
 foreach(name kubernetes package workflow)

@@ -35,7 +35,7 @@ def stop_timeouts():
 class Drain(unittest.TestCase):
     def test_stop_timeouts_exceed_every_shipped_drain_timeout(self):
         timeouts = stop_timeouts()
-        self.assertEqual(len(timeouts), 4)
+        self.assertEqual(len(timeouts), 5)
         for deployment, timeout in timeouts.items():
             for path, drain in drain_timeouts().items():
                 with self.subTest(deployment, configuration=path):

@@ -56,7 +56,11 @@ class Dockerfile(unittest.TestCase):
             self.assertEqual(result.returncode, 0, words)
             for option in (word for word in words if word.startswith("-")):
                 self.assertRegex(result.stdout, rf"(^|[ ,]){option}\b")
-        self.assertRegex(read_text("config", json.loads(command)[2].rpartition("/")[2]), r"\$\{ONCEGATE_BIND:-")
+
+    def test_default_command_reads_the_variables_of_the_image(self):
+        self.assertEqual(json.loads(self.values("CMD")[0]), ["proxy"])
+        self.assertIn("ONCEGATE_LISTEN=0.0.0.0:8080", self.values("ENV")[0].split())
+        self.assertRegex(run_command("proxy", "--help").stdout, r"--listen .*\bONCEGATE_LISTEN\b")
 
     def test_image_declares_a_non_root_user_a_volume_and_labels(self):
         self.assertEqual(self.values("USER"), ["10001:10001"])

@@ -134,7 +134,7 @@ class Prometheus:
 
 
 class Queries(OnPostgres, SystemCase):
-    """Runs the queries against real metrics. Uses PostgreSQL, because SQLite does not report oncegate_records."""
+    """Runs the queries against real metrics. Uses PostgreSQL, because SQLite does not report every metric."""
 
     def test_every_query_returns_samples(self):
         upstream = self.upstream()

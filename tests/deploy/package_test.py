@@ -154,6 +154,7 @@ class Manual(unittest.TestCase):
         rendered = run("man", "-l", "-", stdin=page, env={"MANWIDTH": "200", "LC_ALL": "C.UTF-8"}).decode()
         all_commands = list(commands())
         self.assertIn(["health"], all_commands)
+        self.assertIn("oncegate explain -c oncegate.yaml POST /v1/payments -H 'Idempotency-Key: k1'", rendered)
         for command in all_commands:
             self.assertRegex(rendered, rf"(?m)^   {' '.join(command)}$")
             for option in re.findall(r"^  (-[\w,-]+)", run_command(*command, "--help").stdout, re.M):
@@ -166,7 +167,8 @@ class Sbom(unittest.TestCase):
         document = json.loads(run(repo_path("deploy/sbom.sh"), binary()))
         self.assertEqual((document["bomFormat"], document["metadata"]["component"]["version"]), ("CycloneDX", project_version()))
         components = {component["name"]: component for component in document["components"]}
-        for name in ("libpq5", "libssl3(t64)?", "libsqlite3-0", r"libstdc\+\+6", r"libboost1\.\d+-dev"):
+        for name in ("libpq5", "libssl3(t64)?", "libsqlite3-0", r"libstdc\+\+6", r"libboost1\.\d+-dev",
+                     r"libjs-chart\.js"):
             self.assertRegex("\n".join(components), f"(?m)^{name}$")
         for component in components.values():
             self.assertTrue(component["version"] and component["licenses"], component)

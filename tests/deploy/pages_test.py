@@ -9,9 +9,10 @@ from documents import repo_path
 from snippets import read_blocks, parse_commands, parse_file_header
 
 from harness.cases import SystemCase
-from harness.client import Connection
+from harness.client import Connection, keyed
 from harness.ports import free_port
 from harness.postgres import shared_postgres
+from harness.programs import NodeServer
 from harness.proxy import binary
 from harness.waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
 
@@ -59,7 +60,7 @@ class WalkthroughCase(SystemCase):
             self.processes[name] = subprocess.Popen([binary(), *command.split()[1:]], cwd=self.directory,
                                                     stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                                     preexec_fn=parent_death_signal())
-        port, path = ("127.0.0.1:9901", "/readyz") if name == "serve" else ("127.0.0.1:9000", "/healthz")
+        port, path = ("127.0.0.1:9000", "/healthz") if name == "demo-upstream" else ("127.0.0.1:9901", "/readyz")
         wait_until(lambda: self.is_ready(int(self.addresses[port].rpartition(":")[2]), path), f"{command} is ready")
 
     def stop(self, name):
@@ -89,6 +90,8 @@ class WalkthroughCase(SystemCase):
     def assert_output(self, expected, actual):
         """Compares output, ignoring line wrapping. An ellipsis matches omitted headers or trailing JSON members."""
         expected, actual = (text.replace("\n ", "").strip() for text in (expected, actual))
+        if reference := re.search(r"Reference: ([0-9a-f]{32})", actual):  # It depends on the store's random secret.
+            expected = re.sub(r"(?<=Reference: )[0-9a-f]{32}", reference.group(1), expected)
         pattern = re.escape(expected).replace(re.escape("...\n"), r"(?:.+\n)*").replace(re.escape(", ..."), ",.*")
         self.assertRegex(actual, rf"\A{pattern}\Z")
 
@@ -131,22 +134,36 @@ class Tutorial(WalkthroughCase):
 
 
 class Readme(WalkthroughCase):
+    def setUp(self):
+        super().setUp()
+        shop = NodeServer("express_shop.mjs", "127.0.0.1", "0")
+        self.addCleanup(shop.stop)
+        self.addresses["127.0.0.1:3000"] = f"127.0.0.1:{shop.port}"
+        self.blocks = [text for language, text in read_blocks("README.md") if not language]
+        self.start(self.replace_addresses(f"{self.blocks[0]} --listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
+
     def test_request_and_replay_match_the_documented_output(self):
-        """The README assumes that deploy/quickstart.sh has already made one payment."""
-        names = {"ONCEGATE_BIND": "127.0.0.1:8080", "ONCEGATE_ADMIN": "127.0.0.1:9901",
-                 "ONCEGATE_DEMO": "127.0.0.1:9000"}
-        os.environ.update({name: self.addresses[address] for name, address in names.items()})
-        self.addCleanup(lambda: [os.environ.pop(name) for name in names])
-        self.start(f"oncegate demo-upstream --bind {self.addresses['127.0.0.1:9000']}")
-        self.start(f"oncegate serve -c {repo_path('config/quickstart.yaml')}")
-        self.run_shell(self.replace_addresses(
-            "curl -sf http://127.0.0.1:8080/v1/payments -H 'Idempotency-Key: \"quickstart\"'"
-            " -H 'Content-Type: application/json' -d '{\"amount\": 1200, \"currency\": \"eur\"}'"))
-        transcripts = [text for language, text in read_blocks("README.md")
-                       if not language and text.startswith(("$ ", "HTTP/"))]
+        transcripts = [text for text in self.blocks if text.startswith(("$ ", "HTTP/"))]
         self.assertEqual(len(transcripts), 2)
         for text in transcripts:
             self.run_transcript(text)
+
+    def test_reference_identifies_the_order_and_resolves_the_record(self):
+        def order(key):
+            with Connection(int(self.addresses["127.0.0.1:8080"].rpartition(":")[2])) as connection:
+                return connection.request("POST", "/orders", keyed(key), b'{"order_id":"lost"}')
+
+        show, resolve, release = (command for text in self.blocks if "REFERENCE" in text
+                                  for command in parse_commands(text))
+        # After the release, the service receives the request again and loses the response again.
+        for key, command, final_status in (("k1", resolve, 201), ("k2", release, 502)):
+            order(key)
+            conflict = order(key)
+            self.assert_problem(conflict, "outcome-unknown")
+            reference = conflict.json()["reference"]
+            self.assertRegex(self.run_shell(show.replace("REFERENCE", reference)), r"(?s)/orders.*order\W+lost")
+            self.run_shell(command.replace("REFERENCE", reference))
+            self.assertEqual(order(key).status, final_status)
 
 
 class Quickstart(unittest.TestCase):

@@ -1,9 +1,10 @@
 // Fuzzes the decoders for stored data, which may be corrupt or forged. The first input byte selects the test: response
-// head (h), stored request head (r), fingerprint (f), tampered ciphertext (a), arbitrary ciphertext (s) or key file
-// (k).
+// head (h), stored request head (r), fingerprint (f), request summary (m), tampered ciphertext (a), arbitrary
+// ciphertext (s) or key file (k).
 
 #include <string>
 
+#include "core/record/summary.hpp"
 #include "fuzz.hpp"
 #include "store/encryption/envelope.hpp"
 #include "store/record_codec.hpp"
@@ -38,6 +39,14 @@ void check_fingerprint(std::string_view bytes) {
                      "a formatted fingerprint spec can be parsed");
 }
 
+void check_summary(std::string_view bytes) {
+    core::decode_summary(bytes);
+    http::RequestHead head;
+    head.method = bytes;
+    const auto summary = core::decode_summary(core::encode_summary({head}, {}));
+    fuzz::expect(summary && summary->method.size() <= core::summary_value_bytes_max, "any value can be stored");
+}
+
 /// Encrypts the input, then corrupts one byte. The text before the first space selects the byte and the bits to flip.
 void check_tampering(std::string_view input) {
     static store::RecordCipher cipher(key_ring());
@@ -65,6 +74,7 @@ void fuzz::run(std::string_view input) {
         case 'h': return check_response_head(input);
         case 'r': return check_request_head(input);
         case 'f': return check_fingerprint(input);
+        case 'm': return check_summary(input);
         case 'a': return check_tampering(input);
         case 's': {
             store::RecordCipher cipher(key_ring());

@@ -8,8 +8,8 @@ namespace oncegate::store::migrations_test {
 namespace {
 
 TEST_CASE("the migrations of each backend are numbered from 1") {
-    CHECK(postgres_migrations().size() == 6);
-    CHECK(sqlite_migrations().size() == 5);
+    CHECK(postgres_migrations().size() == 7);
+    CHECK(sqlite_migrations().size() == 6);
     for (const auto migrations : {postgres_migrations(), sqlite_migrations()}) {
         int expected = 1;
         for (const auto& migration : migrations) {

@@ -28,7 +28,8 @@ struct Fixture {
     }
 
     void downgrade_to_version_4() const {
-        sql("DELETE FROM schema_migrations WHERE version = 5; ALTER TABLE requests DROP COLUMN maybe_executed;"
+        sql("DELETE FROM schema_migrations WHERE version >= 5; ALTER TABLE requests DROP COLUMN maybe_executed;"
+            "DROP INDEX records_open; DROP TRIGGER clear_summary; ALTER TABLE records DROP COLUMN summary;"
             "ALTER TABLE requests DROP COLUMN missing_route_count; ALTER TABLE records DROP COLUMN committed_owner");
     }
 
@@ -55,6 +56,15 @@ struct Fixture {
     std::unique_ptr<StoreUnderTest> sut;
     Client client;
 };
+
+TEST_CASE("an instance on schema version 5 does not leave a summary on a reused key") {
+    Fixture db(Kind::sqlite);
+    auto claim = make_claim(make_id(1));
+    claim.summary = "the first request";
+    require_claimed(db.client.claim(claim));
+    db.sql("UPDATE records SET created_at = created_at + 1");
+    CHECK(require_record(db.client.lookup(claim.id)).summary.empty());
+}
 
 TEST_CASE("rescheduling a stored request overwrites its previous delivery state", "[R62][R63]") {
     Fixture db(GENERATE(values(every_store)));

@@ -85,6 +85,7 @@ class AsyncDelivery(SystemCase):
         rejected = proxy.keys("release", record["id"], "--reason", "not processed")
         self.assertEqual(rejected.returncode, 1)
         self.assertIn("would discard a stored request", rejected.stderr)
+        self.assertEqual(proxy.keys("release", "--all", "--dry-run").stdout, "No records match.\n")
         self.assertEqual(
             proxy.keys("release", record["id"], "--state", "in_flight", "--reason", "not wanted").returncode, 0)
         self.assertEqual(proxy.keys("show", record["id"]).returncode, 1)
@@ -100,11 +101,11 @@ class AsyncDelivery(SystemCase):
                    "all messages are dead letters")
         receiver = Receiver()
         upstream.respond_with(receiver)
-        self.assertEqual(
-            proxy.keys("redeliver", "--all", "--route", "other", "--reason", "r").stdout,
-            "0 requests queued for redelivery\n")
-        result = proxy.keys("redeliver", "--all", "--route", "pay", "--reason", "upstream fixed")
-        self.assertEqual((result.returncode, result.stdout), (0, "5 requests queued for redelivery\n"), result)
+        for other in (("--until", "1h"), ("--reason-contains", "404"), ("--label", "a=b")):
+            self.assertEqual(proxy.keys("redeliver", *other, "--dry-run").stdout, "No records match.\n")
+        result = proxy.keys_confirmed("redeliver", "--route", "pay", "--reason-contains", "503", "--reason", "fixed")
+        self.assertEqual((result.returncode, result.stdout),
+                         (0, "5 of 5 records queued for redelivery, 0 skipped, 0 failed\n"), result)
         wait_until(lambda: len(receiver.accepted) == 5, "all messages are delivered")
         self.assertEqual(proxy.stderr_text().count('"action":"redeliver"'), 5)
 
@@ -117,16 +118,17 @@ class AsyncDelivery(SystemCase):
         upstream.respond_once(response_bytes(400, b""))
         self.assertEqual(proxy.post('"rejected"', b"{}").status, 202)
         self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="undelivered")
-        result = proxy.keys("redeliver", "--all", "--reason", "upstream fixed")
-        self.assertEqual(result.stdout.splitlines()[0], "1 request queued for redelivery", result)
-        self.assertIn("1 request skipped because it may have been executed", result.stdout)
+        result = proxy.keys_confirmed("redeliver", "--all", "--reason", "upstream fixed")
+        self.assertEqual((result.returncode, result.stdout),
+                         (1, "1 of 2 records queued for redelivery, 1 skipped, 0 failed\n"), result)
+        self.assertIn("skipped: The last attempt may have been executed", result.stderr)
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
         (record,) = json.loads(proxy.keys("list", "--state", "undelivered", "--json").stdout)["records"]
         rejected = proxy.keys("redeliver", record["id"], "--reason", "r")
         self.assertEqual(rejected.returncode, 1)
         self.assertIn("--allow-duplicate", rejected.stderr)
         self.assertEqual((upstream.hits('"unknown"'), upstream.hits('"rejected"')), (1, 2))
-        forced = proxy.keys("redeliver", record["id"], "--allow-duplicate", "--reason", "verified as not executed")
+        forced = proxy.keys_confirmed("redeliver", "--all", "--allow-duplicate", "--reason", "verified as not executed")
         self.assertEqual(forced.returncode, 0, forced)
         self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="delivered")
 

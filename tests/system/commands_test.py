@@ -181,6 +181,32 @@ class Help(SystemCase):
         for arguments in (["no-such-command"], ["serve"], ["serve", "--no-such-option"], ["check"], []):
             self.assertEqual(run_command(*arguments).returncode, 1, arguments)
 
+    def test_every_command_has_examples_with_valid_options(self):
+        pending = [[]]
+        while pending:
+            command = pending.pop()
+            text = run_command(*command, "--help").stdout
+            names = re.findall(r"^  (\S+)", text.partition("\nSubcommands:\n")[2].partition("\n\n")[0], re.M)
+            pending += [[*command, name] for name in names]
+            with self.subTest(command):
+                examples = text.partition("\nExamples:\n")[2].partition("\n\n")[0]
+                self.assertIn(" ".join(["oncegate", *command]), examples)
+                own = [line for line in examples.splitlines() if " ".join(command) in line and not names]
+                for option in re.findall(r" (--?[a-zA-Z][a-z-]*)", " ".join(own)):
+                    self.assertRegex(text, rf"(?m)^  (\S+,)?{option}\b")
+
+    def test_misspelled_command_gets_a_suggestion(self):
+        for arguments, message in ((["sevre"], "'sevre'; did you mean 'serve'?"),
+                                   (["sevre", "-c", "a.yaml"], "'sevre'; did you mean 'serve'?"),
+                                   (["porxy", "--help"], "'porxy'; did you mean 'proxy'?"),
+                                   (["kyes", "list"], "'kyes'; did you mean 'keys'?"),
+                                   (["keys", "lsit", "--json"], "'lsit'; did you mean 'list'?"),
+                                   (["launch"], "'launch'; expected one of proxy, ")):
+            result = run_command(*arguments)
+            self.assertEqual(result.returncode, 1, arguments)
+            self.assertIn(f"unknown command {message}", result.stderr)
+        self.assertNotIn("unknown command", run_command("check", "-c", "a.yaml", "extra").stderr)
+
 
 class Health(SystemCase):
     def run_health(self, proxy, *arguments):

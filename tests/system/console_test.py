@@ -1,4 +1,4 @@
-"""[R67] Resolves an unknown outcome through the admin console in a real browser."""
+"""[R67] Tests the figures of the admin console, and handles an incident through the console in a real browser."""
 
 import json
 import os
@@ -7,52 +7,152 @@ import subprocess
 import unittest
 
 from harness.cases import SystemCase
-from harness.upstream import CLOSE
+from harness.client import Connection, keyed
+from harness.http import request_bytes
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
 
 NODE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "node")
 TOKEN = "console test admin token"
+AUTHORIZATION = [("Authorization", f"Bearer {TOKEN}")]
+TRUNCATED = (b"HTTP/1.1 201 Cre", CLOSE)
+HOSTILE_ORDER = "<img src=x onerror=alert(1)>\u202e"
 
 
 class Console(SystemCase):
-    def test_an_operator_resolves_an_unknown_outcome(self):
-        chromium = shutil.which("chromium")
-        self.assertIsNotNone(chromium, "chromium is not installed: tests/run.sh installs it")
+    def setUp(self):
+        super().setUp()
         token_file = os.path.join(self.directory, "token")
         with open(token_file, "w", encoding="ascii", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
             file.write(TOKEN)
-        upstream = self.upstream(b"HTTP/1.1 201 Cre", CLOSE)
-        config = self.config(upstream)
+        self.app = self.upstream()
+        labels = {"order": "json:/order", "account": "header:X-Account"}
+        config = self.config(self.app, {"lease": "2s", "record": {"labels": labels}}, admin={"token_file": token_file})
+        policy = {"key": {"syntax": "any"}, "scope": ["route"]}
         config["routes"][0]["name"] = "pay <b>all</b>"
-        config["admin"] = {"token_file": token_file}
-        proxy = self.proxy(config)
-        self.assertEqual(proxy.post("k").status, 502)
-        log, = proxy.access_log(1)
+        config["routes"][1:1] = [
+            {"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": "app",
+             "idempotency": {**policy, **settings}}
+            for name, settings in (("hooks", {"delivery": "async", "unknown_outcome": "hold"}),
+                                   ("trial", {"mode": "shadow"}))]
+        self.instance = self.proxy(config)
 
-        result = subprocess.run(["node", "console.mjs", chromium, f"http://127.0.0.1:{proxy.admin_port}", TOKEN],
-                                cwd=NODE, capture_output=True, text=True, timeout=120, check=False)
-        self.assertEqual(result.returncode, 0, result.stderr)
-        report = json.loads(result.stdout)
-        self.assertEqual(report["errors"], [])
-        observed = report["observed"]
-        self.assertIn("pay <b>all</b>", observed["row"])  # HTML in the route name must be displayed as text.
-        self.assertIn("unknown", observed["row"])
-        self.assertIn("The record was created.", observed["timeline"])
-        self.assertIn("status 502", observed["timeline"])
-        self.assertIn(log["key_hash"], observed["details"])
-        self.assertIn(log["trace_id"], observed["details"])
+    def overview(self):
+        return self.instance.admin_request("GET", "/v1/overview", fields=AUTHORIZATION).json()
+
+    def wait_for_requests(self, count):
+        wait_until(lambda: sum(self.overview()["window"]["outcomes"].values()) == count, f"{count} counted requests")
+
+    def payment(self, key):
+        """Returns the target, headers and body of the payment with this key."""
+        body = json.dumps({"order": HOSTILE_ORDER if key == "a" else f"order-{key}"}).encode()
+        return f"/pay/{key}", keyed(key, [("X-Account", "other" if key == "d" else "acme")]), body
+
+    def pay(self, key):
+        return self.instance.request("POST", *self.payment(key))
+
+    def test_the_overview_counts_requests_and_records(self):
+        self.assertEqual(self.instance.admin_request("GET", "/v1/overview").status, 401)
+        self.assertEqual(self.instance.admin_request("GET", "/v1/overview?window=2m", fields=AUTHORIZATION).status, 400)
+        for target in ("/pay", "/pay", "/trial", "/trial", "/elsewhere"):
+            self.assertEqual(self.instance.post("k", target=target).status, 201)
+        self.create_dead_letter()
+        self.wait_for_requests(6)
+        overview = self.overview()
+        routes = {route["name"]: route for route in overview["routes"]}
+        self.assertEqual(routes["pay <b>all</b>"]["outcomes"], {"forwarded": 1, "replayed": 1})
+        self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("shadow", {"replayed": 1}))
+        self.assertEqual(routes["rest"]["unprotected"], 1)
+        self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
+                                             "records": {"unknown": 0, "undelivered": 1, "running": 0, "queued": 0}})
+        upstream, = overview["upstreams"]
+        self.assertEqual(upstream["servers"], [{"address": f"127.0.0.1:{self.app.port}", "up": True}])
+        self.assertEqual(upstream["failures"], 1)
+
+    def crash(self):
+        """Kills the proxy while three payments are running."""
+        for key in "bcd":
+            self.app.respond_once(Gate())
+            connection = self.enterContext(Connection(self.instance.port))
+            connection.send(request_bytes("POST", *self.payment(key)))
+        self.app.wait_for(4)
+        self.instance.kill()
+
+    def restart(self):
+        self.instance.restart()
+
+    def change_after_the_preview(self):
+        """Resolves a previewed record as another operator, and adds a record that matches the filter."""
+        change = {"status": 201, "body_text": "paid", "reason": "found later", "actor": "colleague"}
+        path = f"/v1/records/{self.pay('c').json()['reference']}/resolve"
+        self.assertEqual(self.instance.admin_request("POST", path, change, AUTHORIZATION).status, 200)
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.pay("e").status, 502)
+
+    def create_dead_letter(self):
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.instance.post("event", target="/hooks").status, 202)
+        wait_until(lambda: self.overview()["store"]["records"]["undelivered"] == 1, "the request is a dead letter")
+
+    def run_browser(self, steps):
+        """Runs console.mjs, calls the functions in `steps` when it asks for them, and returns its observations."""
+        chromium = shutil.which("chromium")
+        self.assertIsNotNone(chromium, "chromium is not installed: tests/run.sh installs it")
+        command = ["node", "console.mjs", chromium, f"http://127.0.0.1:{self.instance.admin_port}", TOKEN]
+        with subprocess.Popen(command, cwd=NODE, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as browser:
+            while "step" in (message := json.loads(browser.stdout.readline())):
+                print(json.dumps(steps[message["step"]]()), file=browser.stdin, flush=True)
+        self.assertFalse(message["errors"], "\n".join(message["errors"]))
+        return message["observed"]
+
+    def test_an_operator_handles_an_incident(self):
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual([self.pay("a").status for _ in range(3)], [502, 409, 409])
+        self.wait_for_requests(3)
+        observed = self.run_browser({
+            "crash": self.crash, "restart": self.restart, "retry": lambda: self.pay("a").body.decode(),
+            "change after the preview": self.change_after_the_preview, "dead letter": self.create_dead_letter})
+
+        self.assertEqual(observed["wrong_token"], "The token is invalid.")
+        self.assertEqual({name: count for name, count in observed["charted"].items() if count},
+                         {"Failed": 1, "Conflict": 2})
+        self.assertIn("did not respond", observed["outage"])
+        self.assertIn("restarted", observed["restart"])
+        self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("2", "0"))
+        self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
+        self.assertEqual(observed["phone_overflow"], 0)
+
+        self.assertIn("No record", observed["not_found"])
+        for text in ("POST /pay/a", "pay <b>all</b>", r"order=<img src=x onerror=alert(1)>\u{202e}", "account=acme",
+                     "The record was created.", "status 409 (outcome unknown)"):
+            self.assertIn(text, observed["record"])
+        self.assertEqual(observed["injected_elements"], 0)
         self.assertTrue(observed["reason_required"])
-        self.assertEqual(observed["remaining_records"], 0)
-        # The second operator opened the release dialog before the first operator resolved the record.
-        self.assertIn("current state is completed", observed["conflict"])
+        self.assertIn("not valid JSON", observed["malformed"])
 
-        response = proxy.post("k")
-        self.assertEqual((response.status, response.body), (201, b'{"id":"pay_1"}'))
-        lines = [json.loads(line) for line in proxy.stderr_text().splitlines() if '"audit"' in line]
-        self.assertEqual(
-            [(line["audit"]["actor"], line["audit"]["outcome"], line["audit"]["reason"]) for line in lines],
-            [("console", "completed", "found in the ledger"),
-             ("console", "rejected: state is completed", "not in the ledger")])
-        self.assertEqual(upstream.hits(), 1)
+        self.assertEqual(observed["filter"], "#/records?state=unknown,undelivered&since=1h&label=account%3Dacme")
+        self.assertCountEqual([row.split()[1] for row in observed["filtered"]], ["/pay/b", "/pay/c"])
+        self.assertFalse(observed["wrong_count_accepted"])
+        self.assertEqual(observed["release"], "Finished: 1 released, 1 skipped.")
+        results = {row.split()[1]: row for row in observed["release_results"]}
+        self.assertIn("released", results["/pay/b"])
+        self.assertIn("Its state is now completed", results["/pay/c"])
+        self.assertEqual(observed["redeliver"],
+                         ["Finished: 0 queued for delivery, 1 skipped.", "Finished: 1 queued for delivery."])
+
+        wait_until(lambda: len(self.overview()["history"]) > 1, "the history has a second interval")
+        wait_until(lambda: self.app.hits("event") == 2, "the dead letter is redelivered")
+        retries = {key: self.pay(key) for key in "abcde"}
+        self.assertEqual([response.status for response in retries.values()], [201, 201, 201, 409, 409])
+        self.assertEqual((retries["a"].body, retries["c"].body), (b'{"id":"pay_1"}', b"paid"))
+        self.assertEqual([self.app.hits(key) for key in "abcde"], [1, 2, 1, 1, 1])
+        audit = [json.loads(line)["audit"] for line in self.instance.stderr_text().splitlines() if '"audit"' in line]
+        self.assertCountEqual([(entry["outcome"], entry["reason"]) for entry in audit if entry["actor"] == "console"], [
+            ("completed", "found in the ledger"),
+            ("released", "not in the ledger"),
+            ("rejected: precondition failed", "not in the ledger"),
+            ("rejected: may have been executed", "the receiver is repaired"),
+            ("due", "the receiver is repaired")])
 
 
 if __name__ == "__main__":

@@ -37,7 +37,7 @@ class Recovery(DeliveryCase):
                 self.send(proxy, 1, fields=[("X-Signature", signature)])
                 self.assert_deliveries(proxy, "undelivered", count)
             upstream.respond_with(response_bytes(200))
-            proxy.keys("redeliver", "--all", "--reason", "receiver restored")
+            proxy.keys_confirmed("redeliver", "--all", "--reason", "receiver restored")
             self.assert_deliveries(proxy, "delivered")
             self.assertEqual([request.get("X-Signature") for request in upstream.requests], ["old", "new", "new"])
 

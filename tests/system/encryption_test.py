@@ -90,6 +90,19 @@ class EncryptedStore(EncryptionCase):
         self.assertNotIn(SECRET, self.dump_store())
         self.assertEqual(upstream.hits(), 2)
 
+    def test_request_summary_is_encrypted(self):
+        """The path and labels are encrypted. Without the key, the record is listed without them."""
+        secret = SECRET.decode()
+        _, proxy = self.setup_with_keys(KEY_1, record={"labels": {"account": "header:X-Account"}})
+        proxy.post("k1", BODY, f"/pay/{secret}", [("X-Account", secret)])
+        self.assertNotIn(SECRET, self.dump_store())
+        [listed] = proxy.admin_request("GET", "/v1/records").json()["records"]
+        for record in (listed, proxy.admin_request("GET", f"/v1/records/{listed['id']}").json()):
+            self.assertEqual((record["request"]["path"], record["labels"]), (f"/pay/{secret}", {"account": secret}))
+        self.restart(proxy, KEY_2)
+        [listed] = proxy.admin_request("GET", "/v1/records").json()["records"]
+        self.assertEqual((listed["request"], listed["labels"]), (None, {}))
+
     def test_enabling_and_disabling_encryption(self):
         """[R94] Plaintext records remain readable after encryption is enabled. Encrypted records are unreadable while
         it is disabled."""

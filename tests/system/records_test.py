@@ -59,11 +59,13 @@ class OperatorActions(RecordsCase):
         listed = proxy.keys("list", "--state", "unknown")
         self.assertEqual((listed.returncode, listed.stderr), (0, ""))
         heading, line = listed.stdout.splitlines()
-        self.assertEqual(heading.split()[:2], ["STATE", "ATTEMPT"])
-        state, attempt, *_, route, record_id = line.split()
-        self.assertEqual((state, attempt, route), ("unknown", "1", "pay"))
+        self.assertEqual(heading.split()[:3], ["REFERENCE", "STATE", "ATTEMPT"])
+        reference, state, attempt, _, _, route, _, method, path, request_id = line.split()
+        self.assertEqual((state, attempt, route, method, path), ("unknown", "1", "pay", "POST", "/pay"))
+        self.assertRegex(request_id, r"^request_id=\w{32}$")
 
-        details = proxy.keys("show", record_id)
+        details = proxy.keys("show", reference)
+        record_id = details.stdout.split()[1]
         self.assertIn("unknown", details.stdout)
         self.assertIn("reason", details.stdout)
 
@@ -303,7 +305,10 @@ class Encrypted(RecordsCase):
         self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
         self.assertEqual(proxy.admin_request("GET", f"/v1/records/{record['id']}").status, 500)
         self.assertEqual(self.change(proxy, record, "release").status, 409)
-        self.assertEqual(self.change(proxy, record, "release", state="completed").status, 200)
+        older = {"if": {"created_at": "2020-01-01T00:00:00Z"}}
+        self.assertEqual(self.change(proxy, record, "release", state="completed", **older).status, 409)
+        listed = {"if": {name: record[name] for name in ("state", "attempt", "created_at")}}
+        self.assertEqual(self.change(proxy, record, "release", state="completed", **listed).status, 200)
         self.assertEqual((proxy.post('"k"', BODY).status, upstream.hits()), (201, 2))
 
 

@@ -86,6 +86,15 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertFalse(self.retry_until_success(proxy, '"k"').replayed)
         self.assertEqual(upstream.hits(), 1)
 
+    def test_every_reference_finds_its_record_after_an_outage_at_startup(self):
+        upstream, first = self.setup_pair(CLOSE)
+        expected = first.post('"k"', BODY).json()["reference"]
+        self.postgres.stop()
+        proxy = self.proxy(self.config(upstream), until="alive")
+        self.assertNotIn("reference", proxy.post('"k"', BODY).json())
+        self.postgres.start()
+        self.assertEqual(wait_until(lambda: proxy.post('"k"', BODY).json().get("reference"), "a reference"), expected)
+
     def test_store_down_pass_forwards_without_recording(self):
         """[R71] The responses have `Idempotency-Recorded: false` and are counted."""
         upstream, proxy = self.setup_pair(policy={"store_down": "pass"})

@@ -7,12 +7,12 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         request_variants route_identity
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
-        credentials signature
+        credentials signature summary
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
-        jwks scope_limit body_rate threads gateway
+        jwks scope_limit body_rate threads gateway proxy_command
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         http2_peers http2_hostile http2_conformance
-        equivalent_requests grpc protocol_change
+        init equivalent_requests incident grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
         citus)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.

@@ -17,6 +17,8 @@
 
 namespace oncegate::admin {
 
+class TrafficHistory;
+
 /// Provides the current server state to each admin request. Called on the admin listener's thread.
 class Status {
  public:
@@ -37,6 +39,7 @@ struct Services {
     telemetry::Logger& log;
     const core::LogIdCodec& log_ids;  ///< produces the same key_hash values as the access log
     const telemetry::RecentRequests& recent;
+    const TrafficHistory& history;
 };
 
 struct Request {

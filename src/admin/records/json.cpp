@@ -12,6 +12,8 @@
 #include "base/text/base64.hpp"
 #include "base/text/utf8.hpp"
 #include "core/record/retry_schedule.hpp"
+#include "core/record/sort_key.hpp"
+#include "core/record/summary.hpp"
 
 namespace oncegate::admin {
 
@@ -67,6 +69,22 @@ json::value delivery_json(const RecordDetails& details) {
                         {"maybe_executed", is_maybe_executed(details)}};
 }
 
+json::value request_json(const std::optional<core::RequestSummary>& summary) {
+    if (!summary) return nullptr;
+    return json::object{{"method", summary->method},
+                        {"host", summary->host},
+                        {"path", summary->path},
+                        {"upstream", summary->upstream},
+                        {"request_id", summary->request_id}};
+}
+
+json::object labels_json(const std::optional<core::RequestSummary>& summary) {
+    json::object labels;
+    if (!summary) return labels;
+    for (const auto& label : summary->labels) labels[label.name] = label.value;
+    return labels;
+}
+
 std::string_view display_reason(const Record& record, const RecordDetails& details) {
     const bool dead_lettered = details.request && details.request->dead_lettered && !details.request->reason.empty();
     return dead_lettered ? details.request->reason : record.reason;
@@ -79,6 +97,15 @@ std::string format_time(std::int64_t unix_ms) {
     std::tm utc{};
     gmtime_r(&seconds, &utc);
     return fmt::format("{:%Y-%m-%dT%H:%M:%S}.{:03}Z", utc, unix_ms % 1000);
+}
+
+std::optional<std::int64_t> parse_time(std::string_view text) {
+    const auto timestamp = core::parse_timestamp(text);
+    if (!timestamp) return std::nullopt;
+    const auto fraction = timestamp->fraction;
+    std::int64_t unix_ms = timestamp->time.time_since_epoch().count();
+    for (std::size_t i = 0; i < 3; ++i) unix_ms = unix_ms * 10 + (i < fraction.size() ? fraction[i] - '0' : 0);
+    return unix_ms + (fraction.find_first_not_of('0', 3) == std::string_view::npos ? 0 : 1);
 }
 
 std::string_view to_string(State state) {
@@ -121,10 +148,13 @@ std::string with_recovery_point(const json::object& object, const std::optional<
 std::string record_json(const Record& record, const RecordDetails& details, const core::LogIdCodec& log_ids,
                         Detail detail) {
     const auto* response = record.response.get();
+    const auto summary = core::decode_summary(record.summary);
     json::object out{{"id", base::to_hex(record.id)},
                      {"route", record.route},
                      {"state", display_state(record, details)},
                      {"attempt", record.attempt},
+                     {"request", request_json(summary)},
+                     {"labels", labels_json(summary)},
                      {"created_at", time_or_null(record.created_ms)},
                      {"lease_until", is_unresolved(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
                      {"completed_at", time_or_null(record.completed_ms.value_or(0))},

@@ -41,6 +41,8 @@ inline constexpr std::string_view state_names =
 
 /// Formats a time as an RFC 3339 timestamp in UTC.
 std::string format_time(std::int64_t unix_ms);
+/// Converts an RFC 3339 timestamp to Unix milliseconds, rounding up. Returns nullopt if `text` is not one.
+std::optional<std::int64_t> parse_time(std::string_view text);
 
 std::string_view to_string(core::State state);
 /// Returns the state name that the API reports. An `unknown` record that has a stored request is reported as

@@ -1,7 +1,7 @@
 #include "admin/records/list.hpp"
 
+#include <algorithm>
 #include <boost/json/serialize.hpp>
-#include <charconv>
 #include <chrono>
 #include <utility>
 
@@ -9,8 +9,10 @@
 #include <fmt/ranges.h>
 #include <vector>
 #include "admin/api/json_body.hpp"
+#include "admin/records/filter.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "base/text/ascii.hpp"
 
 namespace oncegate::admin {
 
@@ -22,49 +24,58 @@ constexpr std::size_t page_max = 1000;
 /// Limits a scan that finds few matches in a large store. The client then gets a short page and a cursor.
 constexpr std::chrono::milliseconds search_time_limit{1'000};
 
+/// The number of records to read at a time if most of them may fail the conditions that the store cannot test.
+constexpr std::size_t search_batch = 500;
+
 struct ListQuery {
-    std::string state;  ///< empty matches every state
-    std::string route;
+    RecordFilter filter;
+    bool unknown_route = false;  ///< the route is not configured, although it may have records
     std::string cursor;
-    std::size_t limit = page_default;
+    std::size_t limit = page_default;  ///< the number of records that the response can still take
 };
 
 Result<ListQuery, Response> read_list_query(const Request& request) {
+    const auto now = std::chrono::floor<std::chrono::milliseconds>(std::chrono::system_clock::now());
     ListQuery query;
     for (auto& [name, value] : query_parameters(request.head)) {
-        if (name == "state") {
-            if (!value.empty() && stored_states(value).empty())
-                return problem(400, fmt::format("The state parameter must be {}.", state_names));
-            query.state = std::move(value);
-        } else if (name == "route") {
-            const auto config = request.services.status.config();
-            const auto* route = find_keyed_route(*config, value);
-            query.route = route != nullptr ? route->id() : value;
-        } else if (name == "cursor") {
+        if (name == "cursor") {
             query.cursor = std::move(value);
         } else if (name == "limit") {
-            const auto* const end = value.data() + value.size();
-            const auto [parsed_end, error] = std::from_chars(value.data(), end, query.limit);
-            const bool is_number = error == std::errc() && parsed_end == end;
-            if (!is_number || query.limit == 0 || query.limit > page_max)
+            query.limit = base::parse_integer<std::size_t>(value).value_or(0);
+            if (query.limit == 0 || query.limit > page_max)
                 return problem(400, "The limit parameter must be an integer from 1 to 1000.");
-        } else {
-            return problem(400,
-                           "The query has an unknown parameter. The valid parameters are \"state\", \"route\", "
-                           "\"limit\" and \"cursor\".");
+        } else if (const auto added = query.filter.add(name, value, now.time_since_epoch().count()); !added) {
+            return problem(400, added.error().message);
         }
     }
+    if (query.filter.route.empty()) return query;
+    const auto config = request.services.status.config();
+    const auto* route = find_keyed_route(*config, query.filter.route);
+    if (route != nullptr) query.filter.route = route->id();
+    query.unknown_route = route == nullptr;
     return query;
+}
+
+std::size_t batch_size(const ListQuery& query) {
+    const auto& filter = query.filter;
+    const bool is_search = !filter.reason.empty() || !filter.labels.empty() || !filter.request_id.empty();
+    return is_search ? std::max(query.limit, search_batch) : query.limit;
 }
 
 using PageResult = Result<store::ListRecords::Page, Response>;
 
-Task<PageResult> read_page(store::Store& store, const ListQuery& query) {
+Task<PageResult> read_page(store::Store& store, const ListQuery& query, std::size_t size) {
     store::ListRecords command;
-    command.route = query.route;
+    command.route = query.filter.route;
+    command.created_from_ms = query.filter.since_ms;
+    command.created_until_ms = query.filter.until_ms;
     command.cursor = query.cursor;
-    command.states = stored_states(query.state);
-    command.limit = query.limit;
+    command.limit = size;
+    for (const auto& name : query.filter.states) {
+        for (const auto state : stored_states(name)) {
+            if (std::ranges::count(command.states, state) == 0) command.states.push_back(state);
+        }
+    }
     auto page = co_await store.execute(command);
     if (page.has_value()) co_return std::move(*page);
     if (page.error().kind != store::StoreError::Kind::rejected || query.cursor.empty()) co_return problem(page.error());
@@ -72,9 +83,9 @@ Task<PageResult> read_page(store::Store& store, const ListQuery& query) {
 }
 
 /// Reads one page of undelivered records. They are rare, so it lists the dead letters instead of scanning all records.
-Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& query) {
+Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& query, std::size_t size) {
     store::ListDeadLetters command;
-    command.limit = query.limit;
+    command.limit = size;
     command.after = read_id(query.cursor);
     if (!command.after && !query.cursor.empty())
         co_return problem(400, "The cursor is invalid. Use \"next\" from the previous page, or omit it to start over.");
@@ -82,14 +93,36 @@ Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& que
     if (dead_letters.has_error()) co_return problem(dead_letters.error());
     store::ListRecords::Page page;
     for (const auto& dead_letter : *dead_letters) {
-        if (!query.route.empty() && dead_letter.route != query.route) continue;
+        if (!query.filter.route.empty() && dead_letter.route != query.filter.route) continue;
         const store::Lookup lookup{dead_letter.id};
         auto record = co_await store.lookup(lookup);
         if (record.has_error()) co_return problem(record.error());
         if (*record) page.records.push_back(std::move(**record));
     }
-    if (dead_letters->size() == query.limit) page.next = base::to_hex(dead_letters->back().id);
+    if (dead_letters->size() == size) page.next = base::to_hex(dead_letters->back().id);
     co_return page;
+}
+
+/// Reads up to `size` records at the cursor, and returns the JSON of those that match. Sets `next` to the next cursor.
+Task<Result<std::vector<std::string>, Response>> read_matches(const Services& services, const ListQuery& query,
+                                                              std::size_t size, std::string& next) {
+    const auto& filter = query.filter;
+    const bool only_dead_letters = filter.states.size() == 1 && filter.states.front() == undelivered;
+    // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
+    auto read = (only_dead_letters ? read_dead_letter_page : read_page)(services.store, query, size);
+    const auto page = co_await std::move(read);
+    if (page.has_error()) co_return page.error();
+    std::vector<std::string> matches;
+    for (const auto& record : page->records) {
+        if (!filter.matches_request(record)) continue;
+        const auto details = co_await load_details(services.store, record, Detail::summary);
+        if (details.has_error()) co_return problem(details.error());
+        if (filter.matches_outcome(record, *details))
+            matches.push_back(record_json(record, *details, services.log_ids, Detail::summary));
+        if (matches.size() > query.limit) break;
+    }
+    next = page->next;
+    co_return matches;
 }
 
 Task<Response> show(const Request& request, core::RecordId id, std::string_view not_found_detail) {
@@ -110,22 +143,23 @@ Task<Response> list_records(const Request& request) {
     if (query.has_error()) co_return std::move(query).error();
     const auto deadline = std::chrono::steady_clock::now() + search_time_limit;
     std::vector<std::string> records;
-    do {
-        // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
-        auto read = (query->state == undelivered ? read_dead_letter_page : read_page)(request.services.store, *query);
-        const auto page = co_await std::move(read);
-        if (page.has_error()) co_return page.error();
-        for (const auto& record : page->records) {
-            const auto details = co_await load_details(request.services.store, record, Detail::summary);
-            if (details.has_error()) co_return problem(details.error());
-            if (!query->state.empty() && display_state(record, *details) != query->state) continue;
-            records.push_back(record_json(record, *details, request.services.log_ids, Detail::summary));
-            --query->limit;
+    for (auto size = batch_size(*query);;) {
+        std::string next;
+        const auto matches = co_await read_matches(request.services, *query, size, next);
+        if (matches.has_error()) co_return matches.error();
+        if (matches->size() > query->limit) {
+            // A cursor cannot point into the middle of a batch, so read a smaller one.
+            size = std::max(query->limit, size / 4);
+            continue;
         }
-        query->cursor = page->next;
-    } while (!query->cursor.empty() && query->limit > 0 && std::chrono::steady_clock::now() < deadline);
+        records.insert(records.end(), matches->begin(), matches->end());
+        query->limit -= matches->size();
+        query->cursor = std::move(next);
+        if (query->cursor.empty() || query->limit == 0 || std::chrono::steady_clock::now() >= deadline) break;
+    }
     const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
-    co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}}})", fmt::join(records, ","), next));
+    co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}{}}})", fmt::join(records, ","), next,
+                                             query->unknown_route ? R"(,"unknown_route":true)" : ""));
 }
 
 Task<Response> show_record(const Request& request) {

@@ -7,7 +7,7 @@
 
 namespace oncegate::admin {
 
-/// Returns one page of records, filtered by state and route.
+/// Returns one page of the records that match the filter in the query.
 Task<Response> list_records(const Request& request);
 /// Returns the record that the path identifies.
 Task<Response> show_record(const Request& request);

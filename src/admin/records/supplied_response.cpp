@@ -4,9 +4,11 @@
 
 #include <fmt/format.h>
 #include <algorithm>
+#include <boost/json/parse.hpp>
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
 #include "core/policy/problem.hpp"
+#include "http/content_coding.hpp"
 #include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
 #include "proxy/date.hpp"
@@ -78,6 +80,31 @@ int read_status(JsonBody& body) {
     return 0;
 }
 
+/// Returns true for a JSON media type, including the suffix `+json` (RFC 6839). In gRPC and gRPC-Web, the suffix
+/// describes the messages inside a binary framing.
+bool declares_json(const http::Fields& fields) {
+    for (auto [name, value] : fields) {
+        if (!base::iequals(name, "Content-Type")) continue;
+        const auto type = base::to_lower(base::trim_ows(base::take_until(value, ';')));
+        if ((type.ends_with("/json") || type.ends_with("+json")) && !type.starts_with("application/grpc")) return true;
+    }
+    return false;
+}
+
+/// Returns the reason why the content is not JSON. Returns an empty string if it is, or if it cannot be decompressed
+/// because of its coding or size.
+std::string find_json_error(const core::StoredResponse& response) {
+    std::string buffer;
+    const auto content = http::readable_content(response.fields, response.body, buffer);
+    if (!content) return content.error() == http::DecodeError::malformed ? "it does not match Content-Encoding" : "";
+    if (content->empty()) return "it is empty";
+    json::parse_options options;
+    options.max_depth = 256;
+    boost::system::error_code error;
+    json::parse(*content, error, {}, options);
+    return error ? error.message() : "";
+}
+
 }  // namespace
 
 SuppliedResponse read_response(JsonBody& body) {
@@ -101,6 +128,16 @@ SuppliedResponse read_response(JsonBody& body) {
     if (http::is_grpc(response->fields) && !has_grpc_status)
         body.add_error("A gRPC response must have the trailer grpc-status, such as 0 for OK.");
     return {std::move(response), received.fields.contains("Date")};
+}
+
+SuppliedResponse read_resolution(JsonBody& body) {
+    auto supplied = read_response(body);
+    const auto& response = *supplied.response;
+    const bool has_no_content = response.status == 204 || response.status == 205 || response.status == 304;
+    if (!declares_json(response.fields) || (has_no_content && response.body.empty())) return supplied;
+    if (const auto error = find_json_error(response); !error.empty())
+        body.add_error(fmt::format("The Content-Type is JSON, but the response body is not valid JSON: {}.", error));
+    return supplied;
 }
 
 }  // namespace oncegate::admin

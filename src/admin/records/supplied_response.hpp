@@ -20,4 +20,8 @@ struct SuppliedResponse {
 /// removed, as for any upstream response. Validation errors are recorded in `body`.
 SuppliedResponse read_response(JsonBody& body);
 
+/// Works like read_response(), but also rejects a body that is declared as JSON and is malformed. An operator writes
+/// the response by hand and cannot correct it afterwards.
+SuppliedResponse read_resolution(JsonBody& body);
+
 }  // namespace oncegate::admin

@@ -10,6 +10,7 @@
 #include "admin/api/audit.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "admin/records/precondition.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
@@ -45,7 +46,8 @@ AuditResult state_conflict(State state) {
     switch (state) {
         case State::in_flight:
             return rejected(409, "state is in_flight",
-                            "A request with this key is in progress. Wait until it finishes or its lease expires.");
+                            "A request with this key is in progress. Wait until it finishes. If its instance has "
+                            "crashed, wait until the record's lease expires.");
         case State::completed:
             return rejected(409, "state is completed",
                             "The record is completed and its response cannot be changed. To let the next retry "
@@ -97,9 +99,36 @@ Result<void, AuditResult> validate_release(State state, std::string_view name, s
                     "Releasing the record would discard a stored request that is queued for delivery." + hint);
 }
 
+/// The record that a request changes.
+struct Target {
+    Record record;
+    std::string_view state;  ///< the record's state before the change, as the API reports it
+    bool maybe_executed = false;
+};
+
+/// Returns a claimed record to `unknown` and to the attempt that `record` shows, which can then still record a late
+/// response.
+Task<void> restore_attempt(store::Store& store, store::FencingToken token, const Record& record) {
+    token.attempt = record.attempt + 1;
+    store::MarkUnknown unknown{token, record.reason, store::fencing_token(record)};
+    co_await store.mark_unknown(std::move(unknown));
+}
+
+/// Checks that a claimed record's stored request has not been queued or dead-lettered since the record was read.
+/// Neither event changes the attempt number.
+Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const Target& target) {
+    Result<void, AuditResult> result;
+    if (target.state == to_string(State::unknown)) co_return result;  // There is no stored request.
+    const auto details = co_await load_details(store, target.record, Detail::summary);
+    if (details.has_error()) co_return failed(details.error());
+    if (display_state(target.record, *details) != target.state) co_return superseded();
+    co_return result;
+}
+
 /// Claims the key of an `unknown` record on behalf of an operator, so that neither a client's retry nor a late upstream
-/// response can modify the record during the operator's change.
-Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Record& record) {
+/// response can modify the record during the operator's change. Fails if the record has changed since it was read.
+Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Target& target) {
+    const auto& record = target.record;
     store::Claim claim;
     claim.id = record.id;
     claim.owner = core::new_owner_token(std::chrono::system_clock::now());
@@ -110,54 +139,50 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     claim.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
     claim.reject_tombstone = true;
     claim.take_over_unknown = true;
+    claim.previous_owner = record.owner;
     store::FencingToken token;
     token.id = record.id;
     token.owner = claim.owner;
     token.stores_request = true;
     const auto outcome = co_await store.claim(std::move(claim));
     if (outcome.has_error()) {
-        // The claim may have been applied despite the error, so try to restore the previous owner.
-        token.attempt = 0;
-        store::MarkUnknown unknown{token, record.reason, store::fencing_token(record)};
+        // The claim may have been applied despite the error.
         if (outcome.error().certainty == StoreError::Certainty::uncertain)
-            co_await store.mark_unknown(std::move(unknown));
+            co_await restore_attempt(store, token, record);
         co_return failed(outcome.error());
     }
     if (const auto* existing = std::get_if<Record>(&*outcome)) co_return state_conflict(existing->state);
     const auto& claimed = std::get<store::Claimed>(*outcome);
     token.attempt = claimed.attempt;
     token.created_ms = claimed.created_ms;
-    if (claimed.took_over && claimed.created_ms == record.created_ms) co_return token;
-    // The record that the operator selected no longer exists, so undo the claim. If the claim took over a newer record
-    // with the same key, return that record to `unknown`. If the claim created a record, delete it.
-    if (claimed.took_over) {
-        store::MarkUnknown unknown{token, record.reason};
-        co_await store.mark_unknown(std::move(unknown));
-        co_return superseded();
+    if (!claimed.took_over) {
+        // The record no longer existed, so delete the one that the claim created.
+        const store::Release release{token};
+        co_await store.release(release);
+        co_return not_found();
     }
-    const store::Release release{token};
-    co_await store.release(release);
-    co_return not_found();
+    const auto unchanged = co_await check_delivery_state(store, target);
+    if (unchanged.has_value()) co_return token;
+    co_await restore_attempt(store, token, record);
+    co_return unchanged.error();
 }
 
-/// The record that a request changes.
-struct Target {
-    Record record;
-    std::string_view state;  ///< the record's state before the change, as the API reports it
-    bool maybe_executed = false;
-};
-
-Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordId id, AuditEvent& event) {
+/// Reads the record and checks the precondition. Each write must then be conditional on the record that was read.
+Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordId id, const Precondition& precondition,
+                                              AuditEvent& event) {
     const store::Lookup lookup{id};
     auto found = co_await store.lookup(lookup);
     if (found.has_error()) {
         if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
             co_return failed(found.error());
         // The record cannot be decoded or decrypted, but the operator must still be able to free its key. Substitute a
-        // placeholder in the `completed` state, so that the release can proceed.
+        // placeholder in the `completed` state, so that the release can proceed. The deletion checks the creation time,
+        // and the attempt number of a completed record cannot change.
         Record unreadable;
         unreadable.id = id;
         unreadable.state = State::completed;
+        unreadable.attempt = precondition.attempt.value_or(1);
+        unreadable.created_ms = precondition.created_ms.value_or(0);
         found = std::optional(std::move(unreadable));
     }
     if (!*found) co_return not_found();
@@ -165,7 +190,12 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     event.route = record.route;
     const auto details = co_await load_details(store, record, Detail::summary);
     if (details.has_error()) co_return failed(details.error());
-    co_return Target{record, display_state(record, *details), is_maybe_executed(*details)};
+    const auto state = display_state(record, *details);
+    if (!precondition.holds(record, state)) {
+        co_return rejected(412, "precondition failed",
+                           fmt::format("The record has changed since it was read. Its state is now {}.", state));
+    }
+    co_return Target{record, state, is_maybe_executed(*details)};
 }
 
 AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target,
@@ -193,11 +223,11 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
     if (const auto valid = validate_release(record.state, target.state, expected); !valid) co_return valid.error();
     if (record.state != State::unknown) {
         store::Delete deletion{record.id, event.reason};
+        deletion.created_ms = record.created_ms;
         const auto deleted = co_await services.store.delete_record(std::move(deletion));
-        if (deleted.has_value() && *deleted == WriteResult::stale) co_return state_conflict(State::in_flight);
         co_return audit_result(deleted, target, "released");
     }
-    const auto token = co_await take_over(services.store, record);
+    const auto token = co_await take_over(services.store, target);
     if (token.has_error()) co_return token.error();
     const store::Release release{*token};
     const auto outcome = co_await services.store.release(release);
@@ -209,17 +239,15 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     auto& store = services.store;
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record.state);
-    const auto token = co_await take_over(store, record);
+    const auto token = co_await take_over(store, target);
     if (token.has_error()) co_return token.error();
     store::Complete completion;
     completion.token = *token;
     completion.response = supplied.response;
     completion.reason = "resolved by an operator: " + event.reason;
     const auto outcome = co_await store.complete(std::move(completion));
-    if (outcome.has_error()) {
-        store::MarkUnknown unknown{*token, record.reason, store::fencing_token(record)};
-        co_await store.mark_unknown(std::move(unknown));  // has no effect if the completion was applied
-    }
+    // This has no effect if the completion was applied despite the error.
+    if (outcome.has_error()) co_await restore_attempt(store, *token, record);
     co_return audit_result(outcome, target, "completed");
 }
 
@@ -270,9 +298,10 @@ Task<Response> update_record(const Request& request, std::string_view action) {
     auto event = read_audit_event(action, body);
     event.record = base::to_hex(*id);
     event.key_hash = request.services.log_ids.encode_record(*id);
+    const auto precondition = read_precondition(body);
     const auto argument = read(body);
     if (const auto valid = body.validate(); !valid) co_return valid.error();
-    const auto target = co_await load_target(request.services.store, *id, event);
+    const auto target = co_await load_target(request.services.store, *id, precondition, event);
     if (target.has_error()) co_return write_audit(request, event, target.error());
     auto result = co_await apply(request.services, *target, event, argument);
     co_return write_audit(request, event, std::move(result));
@@ -285,7 +314,7 @@ Task<Response> release_record(const Request& request) {
 }
 
 Task<Response> resolve_record(const Request& request) {
-    return update_record<read_response, try_resolve>(request, "resolve");
+    return update_record<read_resolution, try_resolve>(request, "resolve");
 }
 
 Task<Response> redeliver_record(const Request& request) {

@@ -154,14 +154,14 @@ void load_authorize(const Node& node, std::vector<Upstream>& upstreams, Route& r
     const auto errors_before = errors.count();
     Authorize authorize;
     std::optional<ServiceUrl> url;
-    if (const Node* url_node = section.required("url")) url = parse_scalar(*url_node, errors, parse_service_url);
-    if (const Node* names = section.optional("headers")) {
+    if (const Node* url_node = section.find("url")) url = parse_scalar(*url_node, errors, parse_service_url);
+    if (const Node* names = section.find("headers")) {
         authorize.all_headers = false;
         authorize.headers = read_header_list(*names, errors, check_subrequest_header);
     }
-    if (const Node* names = section.optional("forward"))
+    if (const Node* names = section.find("forward"))
         authorize.forward = read_header_list(*names, errors, check_forwarded_header);
-    section.read("timeout", authorize.timeout, Duration{milliseconds(1), std::chrono::hours(1)});
+    section.read("timeout", authorize.timeout, Duration{});
     section.finish();
     if (url && errors.count() == errors_before) {
         authorize.target = url->target;
@@ -173,8 +173,8 @@ void load_authorize(const Node& node, std::vector<Upstream>& upstreams, Route& r
 void load_jwt(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors);
     Jwt& jwt = route.jwt.emplace();
-    const Node* keys = section.optional("keys");
-    const Node* issuer = section.optional("issuer");
+    const Node* keys = section.find("keys");
+    const Node* issuer = section.find("issuer");
     if (keys != nullptr) {
         jwt.keys = string_list(*keys, errors, key_file_or_url);
         if (issuer != nullptr) jwt.issuer = string_list(*issuer, errors, name);
@@ -183,11 +183,11 @@ void load_jwt(const Node& node, Route& route, Diagnostics& errors) {
     } else {
         errors.add(node, "requires 'keys', or 'issuer' for OpenID Connect Discovery");
     }
-    if (const Node* audience = section.optional("audience")) jwt.audience = string_list(*audience, errors, name);
-    if (const Node* names = section.optional("algorithms")) jwt.algorithms = string_list(*names, errors, algorithm);
+    if (const Node* audience = section.find("audience")) jwt.audience = string_list(*audience, errors, name);
+    if (const Node* names = section.find("algorithms")) jwt.algorithms = string_list(*names, errors, algorithm);
     section.read("header", jwt.header, field_name);
-    section.read_nullable("ca", jwt.ca, readable_file);
-    section.read("refresh", jwt.refresh, Duration{std::chrono::seconds(1), std::chrono::hours(24)});
+    section.read("ca", jwt.ca, readable_file);
+    section.read("refresh", jwt.refresh, Duration{});
     section.finish();
 }
 
@@ -211,6 +211,13 @@ void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Dia
     if (route.jwt && route.jwt->keys.empty() && route.jwt->issuer.size() > 1 &&
         std::ranges::none_of(resolved.policy.scope, is_issuer)) {
         errors.add(resolved.node_for("scope"), "must include jwt:iss because two issuers can use the same subject");
+    }
+    for (const auto& label : resolved.policy.record.labels) {
+        if (label.source != core::LabelRule::Source::jwt || route.jwt) continue;
+        errors.add(
+            resolved.node_for("record.labels"),
+            "jwt:{} requires token verification; add jwt: {{ keys: FILE }} to route '{}' and a claim to its scope",
+            label.location.name, route.name);
     }
     for (const auto& part : resolved.policy.scope) {
         const std::string label = part_name(part);

@@ -116,7 +116,7 @@ http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void,
     http::HeaderEdits edits;
     Section section(node, errors);
     if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
-    if (const Node* set = section.optional("set")) {
+    if (const Node* set = section.find("set")) {
         const bool mapping = set->kind == Node::Kind::mapping;
         if (!mapping) errors.add(*set, "expected a mapping of header names to values");
         if (mapping && set->entries.empty()) errors.add(*set, empty_block);
@@ -132,7 +132,7 @@ http::HeaderEdits read_edits(const Node& node, Diagnostics& errors, Result<void,
             edits.set.emplace_back(name, value.text);
         }
     }
-    if (const Node* remove = section.optional("remove")) {
+    if (const Node* remove = section.find("remove")) {
         for (const Node* item : list_items(*remove, errors, empty_block)) {
             if (text(*item, errors) && accept(item->text, item->location, item->path))
                 edits.remove.push_back(item->text);
@@ -147,7 +147,7 @@ bool has_active_policy(const Route& route) { return route.policy && route.policy
 void load_headers(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors, "{ response: { set: { NAME: VALUE } } }");
     if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
-    if (const Node* edits = section.optional("request")) {
+    if (const Node* edits = section.find("request")) {
         route.request_headers = read_edits(*edits, errors, check_request_edit);
         auto edited = route.request_headers.remove;
         for (const auto& [name, value] : route.request_headers.set) edited.push_back(name);
@@ -156,7 +156,7 @@ void load_headers(const Node& node, Route& route, Diagnostics& errors) {
             if (key) errors.add(*edits, "'{}' cannot be modified because it contains the idempotency key", key->name);
         }
     }
-    if (const Node* edits = section.optional("response")) {
+    if (const Node* edits = section.find("response")) {
         route.response_headers = read_edits(*edits, errors, check_response_edit);
     }
     section.finish();
@@ -216,16 +216,15 @@ void load_rewrite(const Node& node, Route& route, Diagnostics& errors) {
 }
 
 void load_route_timeouts(const Node& node, Route& route, Diagnostics& errors) {
-    const Duration range{milliseconds(1), std::chrono::hours(24)};
     Section section(node, errors, "{ response: 2m }");
-    section.read("response", route.response_timeout, range);
-    section.read("body_idle", route.body_idle, range);
+    section.read("response", route.response_timeout, Duration{});
+    section.read("body_idle", route.body_idle, Duration{});
     section.finish();
 }
 
 void load_route_limits(const Node& node, const Limits& server_limits, Route& route, Diagnostics& errors) {
     Section section(node, errors, "{ request_body: 1MiB }");
-    section.read("request_body", route.request_body_limit, Size{0, 1ULL << 40});
+    section.read("request_body", route.request_body_limit, Size{});
     section.finish();
     const bool buffers_bodies = has_active_policy(route) || route.signature;
     if (buffers_bodies && route.request_body_limit.value_or(0) > server_limits.spool) {
@@ -270,7 +269,7 @@ void load_retries(const Node& node, Route& route, Diagnostics& errors) {
     if (node.kind == Node::Kind::mapping) {
         return errors.add(node, "expected the number of retries; retry conditions are not supported");
     }
-    route.retries = static_cast<unsigned>(Integer{0, 10}(node, errors).value_or(0));
+    route.retries = static_cast<unsigned>(Integer{}(node, errors).value_or(0));
     if (route.retries > 0 && !route.match.methods.empty() &&
         std::ranges::none_of(route.match.methods, is_safe_method)) {
         errors.add(node,
@@ -282,11 +281,11 @@ void load_retries(const Node& node, Route& route, Diagnostics& errors) {
 void load_cors(const Node& node, Route& route, Diagnostics& errors) {
     Cors& cors = route.cors.emplace();
     Section section(node, errors);
-    if (const Node* origins = section.required("allow_origins")) load_origins(*origins, cors.allow_origins, errors);
+    if (const Node* origins = section.find("allow_origins")) load_origins(*origins, cors.allow_origins, errors);
     section.read("allow_headers", cors.allow_headers, field_names);
     section.read("expose_headers", cors.expose_headers, field_names);
     section.read("allow_credentials", cors.allow_credentials, flag);
-    section.read("max_age", cors.max_age, Duration{milliseconds(0), std::chrono::hours(24) * 365});
+    section.read("max_age", cors.max_age, Duration{});
     section.finish();
     check_credentials(node, cors, errors);
     for (const auto& [name, value] : route.response_headers.set) {
@@ -298,12 +297,12 @@ void load_cors(const Node& node, Route& route, Diagnostics& errors) {
 }  // namespace
 
 void load_forwarding(Section& section, const Limits& server_limits, Route& route, Diagnostics& errors) {
-    if (const Node* host = section.optional("host")) load_host(*host, route.host, errors);
-    if (const Node* headers = section.optional("headers")) load_headers(*headers, route, errors);
-    if (const Node* rewrite = section.optional("rewrite")) load_rewrite(*rewrite, route, errors);
-    if (const Node* timeouts = section.optional("timeouts")) load_route_timeouts(*timeouts, route, errors);
-    if (const Node* limits = section.optional("limits")) load_route_limits(*limits, server_limits, route, errors);
-    if (const Node* upgrade = section.optional("upgrade")) {
+    if (const Node* host = section.find("host")) load_host(*host, route.host, errors);
+    if (const Node* headers = section.find("headers")) load_headers(*headers, route, errors);
+    if (const Node* rewrite = section.find("rewrite")) load_rewrite(*rewrite, route, errors);
+    if (const Node* timeouts = section.find("timeouts")) load_route_timeouts(*timeouts, route, errors);
+    if (const Node* limits = section.find("limits")) load_route_limits(*limits, server_limits, route, errors);
+    if (const Node* upgrade = section.find("upgrade")) {
         route.upgrade = flag(*upgrade, errors).value_or(false);
         // After a protocol upgrade the proxy only relays bytes, so it cannot enforce an idempotency policy.
         if (route.upgrade && has_active_policy(route)) {
@@ -312,8 +311,8 @@ void load_forwarding(Section& section, const Limits& server_limits, Route& route
                 "cannot be enabled on a route with an idempotency policy; use a separate route for upgrade requests");
         }
     }
-    if (const Node* retries = section.optional("retries")) load_retries(*retries, route, errors);
-    if (const Node* cors = section.optional("cors")) load_cors(*cors, route, errors);
+    if (const Node* retries = section.find("retries")) load_retries(*retries, route, errors);
+    if (const Node* cors = section.find("cors")) load_cors(*cors, route, errors);
 }
 
 Result<void, Error> check_request_edit(std::string_view name) {

@@ -3,7 +3,6 @@
 // the configuration file and the files that it references. The caller supplies the environment variables.
 
 #include <optional>
-#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -17,10 +16,6 @@ namespace oncegate::config {
 struct LoadResult {
     std::optional<Config> config;     ///< Present if and only if there are no errors.
     std::vector<ConfigError> errors;  ///< Sorted by source location.
-
-    /// The paths of all valid keys in the sections that were loaded, such as "server.limits.in_flight". Tests use them
-    /// to check that the manual documents every key.
-    std::set<std::string> known_keys;
 };
 
 /// Loads a configuration file. An unreadable file produces a single error with line and column 0.

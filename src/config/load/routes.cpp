@@ -65,7 +65,7 @@ void load_match_headers(const Node& node, http::RouteMatch& match, Diagnostics& 
 
 void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
     Section section(node, errors, "{ path: /** }");
-    if (const Node* host = section.optional("host")) {
+    if (const Node* host = section.find("host")) {
         const auto value = text(*host, errors);
         if (value && (*value == "_" || *value == "*")) {
             errors.add(*host, "'{}' is not a valid host name; omit the key to match all hosts", *value);
@@ -77,8 +77,8 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
         }
         match.host = base::to_lower(value.value_or(""));
     }
-    if (const Node* methods = section.optional("methods")) load_methods(*methods, match, errors);
-    if (const Node* path = section.optional("path")) {
+    if (const Node* methods = section.find("methods")) load_methods(*methods, match, errors);
+    if (const Node* path = section.find("path")) {
         const auto value = text(*path, errors);
         if (value) {
             auto pattern = http::PathPattern::parse(*value);
@@ -86,7 +86,7 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
             if (!pattern) errors.add(*path, "'{}' is not a valid path pattern: {}", *value, pattern.error().message);
         }
     }
-    if (const Node* headers = section.optional("headers")) load_match_headers(*headers, match, errors);
+    if (const Node* headers = section.find("headers")) load_match_headers(*headers, match, errors);
     static const Choice<std::pair<bool, bool>> host_and_path{
         {{"false", {false, false}}, {"true", {true, true}}, {"host", {true, false}}, {"path", {false, true}}}};
     std::pair<bool, bool> exact;
@@ -143,7 +143,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     }
     check_scope_sources(*resolved, route, errors);
     if (resolved->policy.mode != core::Mode::off) {
-        if (resolved->policy.preset == "grpc") check_grpc_route(node, route, context, errors);
+        if (resolved->policy.grpc) check_grpc_route(node, route, context, errors);
         route.enforced_methods = enforced_methods(route.match);
         if (route.enforced_methods.empty()) {
             errors.add(node,
@@ -156,7 +156,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
 }
 
 void load_name(Section& section, const std::vector<Route>& previous_routes, Route& route, Diagnostics& errors) {
-    const Node* node = section.required("name");
+    const Node* node = section.find("name");
     if (node == nullptr) return;
     route.name = name(*node, errors).value_or("");
     const bool is_duplicate = !route.name.empty() && std::ranges::count(previous_routes, route.name, &Route::name) > 0;
@@ -179,7 +179,7 @@ void load_route_id(const Node& node, Section& section, const std::vector<Route>&
 
 void load_upstream_reference(Section& section, const std::vector<Upstream>& upstreams, Route& route,
                              Diagnostics& errors) {
-    const Node* node = section.required("upstream");
+    const Node* node = section.find("upstream");
     if (node == nullptr) return;
     const auto value = name(*node, errors);
     if (!value) return;
@@ -214,20 +214,20 @@ void load_routes(const Node& node, const RouteContext& context, std::vector<Rout
                 "this route is unreachable because the earlier route '{}' matches all requests; reorder the routes",
                 *catch_all);
         }
-        if (const Node* match = section.required("match")) {
+        if (const Node* match = section.find("match")) {
             const auto errors_before = errors.count();
             load_match(*match, route.match, errors);
             const bool valid = errors.count() == errors_before;
             if (valid && !catch_all && matches_everything(route.match)) catch_all = route.name;
         }
         load_upstream_reference(section, context.upstreams, route, errors);
-        const Node* authorize = section.optional("authorize");
-        const Node* jwt = section.optional("jwt");
-        const Node* policy = section.optional("idempotency");
+        const Node* authorize = section.find("authorize");
+        const Node* jwt = section.find("jwt");
+        const Node* policy = section.find("idempotency");
         const auto errors_before_auth = errors.count();
         if (authorize != nullptr) load_authorize(*authorize, context.upstreams, route, errors);
         if (jwt != nullptr) load_jwt(*jwt, route, errors);
-        if (const Node* signature = section.optional("signature")) load_signature(*signature, route, errors);
+        if (const Node* signature = section.find("signature")) load_signature(*signature, route, errors);
         if (policy != nullptr) load_policy(*policy, context, route, errors);
         if (errors.count() == errors_before_auth) check_auth(*item, route, errors);
         load_forwarding(section, context.limits, route, errors);

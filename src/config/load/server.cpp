@@ -34,12 +34,6 @@ void check_admin_overlap(const Node& listener, const Node* admin_node, const std
                line);
 }
 
-using std::chrono::hours;
-
-constexpr Duration timeout_range{milliseconds(1), hours(24)};
-constexpr std::uint64_t kib = 1024;
-constexpr std::uint64_t tib = kib * kib * kib * kib;
-
 std::optional<std::string> bind(const Node& node, Diagnostics& errors) {
     return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
@@ -74,12 +68,12 @@ void merge_listener_value(const Node& node, const Node*& first, T& target, T val
 void load_certificate(const Node& node, ListenerTls& tls, ClientAuthNodes& nodes, Diagnostics& errors) {
     Section section(node, errors);
     CertificateFiles files;
-    section.read_required("certificate", files.certificate, readable_file);
-    section.read_required("private_key", files.private_key, readable_file);
-    if (const Node* ca = section.nullable("client_ca")) {
+    section.read("certificate", files.certificate, readable_file);
+    section.read("private_key", files.private_key, readable_file);
+    if (const Node* ca = section.find("client_ca")) {
         merge_listener_value(*ca, nodes.ca_node, tls.client_ca, readable_file(*ca, errors).value_or(""), errors);
     }
-    if (const Node* auth = section.optional("client_auth")) {
+    if (const Node* auth = section.find("client_auth")) {
         nodes.has_client_auth = true;
         if (const auto value = client_auth_modes(*auth, errors)) {
             merge_listener_value(*auth, nodes.auth_node, tls.client_auth, *value, errors);
@@ -131,7 +125,7 @@ std::optional<unsigned> socket_mode(const Node& node, Diagnostics& errors) {
 
 /// Reads a boolean or a port number. `true` is port 443, and `false` is 0.
 std::optional<std::uint64_t> redirect_port(const Node& node, Diagnostics& errors) {
-    if (!node.text.empty() && base::is_digit(node.text.front())) return Integer{1, 65'535}(node, errors);
+    if (!node.text.empty() && base::is_digit(node.text.front())) return Integer{}(node, errors);
     const auto enabled = flag(node, errors);
     if (!enabled) return std::nullopt;
     return *enabled ? 443U : 0U;
@@ -140,8 +134,8 @@ std::optional<std::uint64_t> redirect_port(const Node& node, Diagnostics& errors
 void load_listener(const Node& node, Server& server, Diagnostics& errors) {
     Section section(node, errors);
     Listener listener;
-    section.read_required("bind", listener.bind, listener_bind);
-    if (const Node* tls = section.optional("tls")) load_listener_tls(*tls, listener.tls.emplace(), errors);
+    section.read("bind", listener.bind, listener_bind);
+    if (const Node* tls = section.find("tls")) load_listener_tls(*tls, listener.tls.emplace(), errors);
     section.read("proxy_protocol", listener.proxy_protocol, flag);
     section.read("protocols", listener.protocols, listener_protocols);
     section.read("socket_mode", listener.socket_mode, socket_mode);
@@ -175,27 +169,27 @@ void load_trusted_proxies(const Node& node, Server& server, Diagnostics& errors)
 
 void load_limits(const Node& node, Limits& limits, Diagnostics& errors) {
     Section section(node, errors);
-    section.read("request_head", limits.request_head, Size{kib, 16 * kib * kib});
-    section.read("request_body", limits.request_body, Size{0, tib});
-    section.read("memory_body", limits.memory_body, Size{kib, kib * kib * kib});
+    section.read("request_head", limits.request_head, Size{});
+    section.read("request_body", limits.request_body, Size{});
+    section.read("memory_body", limits.memory_body, Size{});
     limits.spool = std::max(limits.spool, limits.request_body);
-    section.read("spool", limits.spool, Size{0, kib * tib});
+    section.read("spool", limits.spool, Size{});
     if (limits.spool < limits.request_body) {
         errors.add(*node.find("spool"), "must be at least limits.request_body ({})", size_text(limits.request_body));
     }
-    section.read("connections", limits.connections, Integer{1, 1'000'000});
-    section.read("in_flight", limits.in_flight, Integer{1, 1'000'000});
-    section.read("min_body_rate", limits.min_body_rate, Size{0, kib * kib * kib});
+    section.read("connections", limits.connections, Integer{});
+    section.read("in_flight", limits.in_flight, Integer{});
+    section.read("min_body_rate", limits.min_body_rate, Size{});
     section.finish();
 }
 
 void load_timeouts(const Node& node, Timeouts& timeouts, Diagnostics& errors) {
     Section section(node, errors, "{ head: 10s }");
-    section.read("head", timeouts.head, timeout_range);
-    section.read("body_idle", timeouts.body_idle, timeout_range);
-    section.read("keep_alive", timeouts.keep_alive, timeout_range);
-    section.read("write_idle", timeouts.write_idle, timeout_range);
-    section.read("drain", timeouts.drain, Duration{milliseconds(0), hours(24)});
+    section.read("head", timeouts.head, Duration{});
+    section.read("body_idle", timeouts.body_idle, Duration{});
+    section.read("keep_alive", timeouts.keep_alive, Duration{});
+    section.read("write_idle", timeouts.write_idle, Duration{});
+    section.read("drain", timeouts.drain, Duration{});
     section.finish();
 }
 
@@ -203,15 +197,15 @@ void load_timeouts(const Node& node, Timeouts& timeouts, Diagnostics& errors) {
 
 void load_server(const Node& node, Server& server, Diagnostics& errors) {
     Section section(node, errors);
-    if (const Node* listeners = section.required("listeners")) {
+    if (const Node* listeners = section.find("listeners")) {
         for (const Node* item :
              list_items(*listeners, errors, "must contain at least one listener, such as { bind: 127.0.0.1:8080 }"))
             load_listener(*item, server, errors);
     }
-    section.read("threads", server.threads, Integer{0, 1024});
-    if (const Node* proxies = section.optional("trusted_proxies")) load_trusted_proxies(*proxies, server, errors);
-    if (const Node* limits = section.optional("limits")) load_limits(*limits, server.limits, errors);
-    if (const Node* timeouts = section.optional("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
+    section.read("threads", server.threads, Integer{});
+    if (const Node* proxies = section.find("trusted_proxies")) load_trusted_proxies(*proxies, server, errors);
+    if (const Node* limits = section.find("limits")) load_limits(*limits, server.limits, errors);
+    if (const Node* timeouts = section.find("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
     section.finish();
 }
 
@@ -225,9 +219,9 @@ std::size_t worker_threads(const Config& config, std::size_t cpus) {
 
 void load_admin(const Node& node, Admin& admin, Diagnostics& errors) {
     Section section(node, errors, "{ bind: 127.0.0.1:9901 }");
-    const Node* address = section.optional("bind");
+    const Node* address = section.find("bind");
     if (address != nullptr) admin.bind = bind(*address, errors).value_or(admin.bind);
-    const Node* token_file = section.nullable("token_file");
+    const Node* token_file = section.find("token_file");
     if (token_file != nullptr) admin.token = read_secret(*token_file, errors).value_or("");
     if (token_file == nullptr && !parse_bind(admin.bind)->is_loopback()) {
         errors.add(*address, "{} is not a loopback address, so admin.token_file is required", admin.bind);
@@ -246,16 +240,16 @@ void load_log(const Node& node, Log& log, Diagnostics& errors) {
     section.read("level", log.level, levels);
     section.read("format", log.format, formats);
     section.read("keys", log.keys, keys);
-    section.read_nullable("hash_key_file", log.hash_key, read_secret);
-    section.read_nullable("file", log.file, name);
-    section.read_nullable("slow", log.slow, timeout_range);
+    section.read("hash_key_file", log.hash_key, read_secret);
+    section.read("file", log.file, name);
+    section.read("slow", log.slow, Duration{});
     section.read("access", log.access, flag);
     section.finish();
 }
 
 void load_tracing(const Node& node, Tracing& tracing, Diagnostics& errors) {
     Section section(node, errors);
-    if (const Node* collector = section.required("otlp")) {
+    if (const Node* collector = section.find("otlp")) {
         if (auto url = parse_scalar(*collector, errors, parse_service_url)) {
             tracing.server = std::move(url->server);
             // /v1/traces is the default path in the OTLP/HTTP specification.

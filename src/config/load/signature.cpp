@@ -36,7 +36,7 @@ void load_hmac_settings(Section& section, SignatureRule& rule, Diagnostics& erro
         errors.add(*section.find("timestamp_header"), "must differ from signature.header");
     if (!rule.timestamp_header.empty()) rule.payload = *core::parse_payload_template("{timestamp}.{body}");
 
-    const Node* node = section.optional("payload");
+    const Node* node = section.find("payload");
     if (node == nullptr) return;
     auto payload = parse_scalar(*node, errors, core::parse_payload_template);
     if (!payload) return;
@@ -86,15 +86,15 @@ bool requires_certificate(const Listener& listener) {
 void load_signature(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors, "{ scheme: standard-webhooks, secret_file: FILE }");
     auto scheme = SignatureScheme::hmac;
-    section.read_required("scheme", scheme, signature_schemes);
+    section.read("scheme", scheme, signature_schemes);
     auto& rule = route.signature.emplace(core::signature_rule(scheme));
-    section.read_required("secret_file", rule.secret_file, readable_file);
-    section.read("tolerance", rule.tolerance, Duration{std::chrono::seconds(1), std::chrono::days(30)});
+    section.read("secret_file", rule.secret_file, readable_file);
+    section.read("tolerance", rule.tolerance, Duration{});
     if (scheme == SignatureScheme::hmac) {
         load_hmac_settings(section, rule, errors);
     } else {
         for (const auto* key : {"header", "prefix", "algorithm", "encoding", "timestamp_header", "payload"}) {
-            if (const Node* value = section.optional(key)) errors.add(*value, "requires scheme: hmac");
+            if (const Node* value = section.find(key)) errors.add(*value, "requires scheme: hmac");
         }
     }
     rule.tolerance_ignored = !rule.signs_timestamp() && node.find("tolerance") != nullptr;

@@ -67,8 +67,8 @@ std::optional<std::string> schema_name(const Node& node, Diagnostics& errors) {
 }
 
 void load_url(Section& section, Store& store, Diagnostics& errors) {
-    const Node* url = section.optional("url");
-    const Node* url_file = section.nullable("url_file");
+    const Node* url = section.find("url");
+    const Node* url_file = section.find("url_file");
     if (url != nullptr && name(*url, errors)) {
         store.url = url->text;
         check_store_url(*url, store.url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
@@ -81,12 +81,10 @@ void load_url(Section& section, Store& store, Diagnostics& errors) {
     check_store_url(*url_file, store.url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
 }
 
-/// Loads `store.cache`. `max_age` cannot exceed 30 seconds, because the response cache has a fixed 30-second limit on
-/// the age of its entries (`max_entry_age` in store/cache/response_cache.hpp).
 void load_cache(const Node& node, Store::Cache& cache, Diagnostics& errors) {
     Section section(node, errors);
-    section.read("size", cache.bytes, Size{0, std::uint64_t{1} << 40});
-    section.read("max_age", cache.max_age, Duration{milliseconds(100), std::chrono::seconds(30)});
+    section.read("size", cache.bytes, Size{});
+    section.read("max_age", cache.max_age, Duration{});
     section.finish();
 }
 
@@ -97,13 +95,13 @@ void load_store(const Node& node, Store& store, Diagnostics& errors) {
     Section section(node, errors);
     load_url(section, store, errors);
     section.read("schema", store.schema, schema_name);
-    section.read("connections", store.connections, Integer{0, 1000});
-    section.read("timeout", store.timeout, Duration{milliseconds(10), std::chrono::hours(1)});
+    section.read("connections", store.connections, Integer{});
+    section.read("timeout", store.timeout, Duration{});
     section.read("required", store.required, flag);
     section.read("migrate", store.migrate, migrations);
-    if (const Node* cache = section.optional("cache")) load_cache(*cache, store.cache, errors);
-    section.read_nullable("encryption_key_file", store.encryption_key_file, readable_file);
-    if (const Node* routes = section.optional("abandon_keys")) {
+    if (const Node* cache = section.find("cache")) load_cache(*cache, store.cache, errors);
+    section.read("encryption_key_file", store.encryption_key_file, readable_file);
+    if (const Node* routes = section.find("abandon_keys")) {
         for (const Node* id : list_items(*routes, errors)) store.abandon_keys.insert(name(*id, errors).value_or(""));
     }
     section.finish();

@@ -8,11 +8,6 @@ namespace oncegate::config {
 
 namespace {
 
-using std::chrono::hours;
-
-constexpr Duration upstream_timeout_range{milliseconds(1), hours(24)};
-constexpr Duration interval_range{milliseconds(10), hours(24)};
-
 void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
     for (const Node* item :
          list_items(node, errors, "must contain at least one server, such as http://127.0.0.1:9000")) {
@@ -39,7 +34,7 @@ const Choice<base::Protocol> upstream_protocols{
 void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Health& health = upstream.health.emplace();
     Section section(node, errors, "{ path: /healthz }");
-    if (const Node* path = section.required("path")) {
+    if (const Node* path = section.find("path")) {
         health.path = name(*path, errors).value_or("/");
         if (!health.path.starts_with('/')) {
             errors.add(*path, "must start with '/'");
@@ -48,17 +43,17 @@ void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
                        health.path);
         }
     }
-    section.read("interval", health.interval, interval_range);
-    section.read("unhealthy_after", health.unhealthy_after, Integer{1, 1000});
-    section.read("healthy_after", health.healthy_after, Integer{1, 1000});
+    section.read("interval", health.interval, Duration{});
+    section.read("unhealthy_after", health.unhealthy_after, Integer{});
+    section.read("healthy_after", health.healthy_after, Integer{});
     section.finish();
 }
 
 void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& errors) {
     Section section(node, errors, "{ failures: 3 }, or { failures: 0 } to disable ejection");
-    section.read("failures", ejection.failures, Integer{0, 1000});
-    const Node* time = section.optional("time");
-    if (time != nullptr) ejection.time = interval_range(*time, errors).value_or(ejection.time);
+    section.read("failures", ejection.failures, Integer{});
+    const Node* time = section.find("time");
+    if (time != nullptr) ejection.time = Duration{}(*time, errors).value_or(ejection.time);
     if (time != nullptr && ejection.failures == 0) {
         errors.add(*time, "has no effect because 'failures: 0' disables the ejection of failing servers");
     }
@@ -69,10 +64,10 @@ void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid,
     UpstreamTls& tls = upstream.tls;
     Section section(node, errors);
     const auto errors_before = errors.count();
-    section.read_nullable("ca", tls.ca, readable_file);
-    section.read_nullable("certificate", tls.certificate, readable_file);
-    section.read_nullable("private_key", tls.private_key, readable_file);
-    if (const Node* server_name = section.nullable("server_name")) {
+    section.read("ca", tls.ca, readable_file);
+    section.read("certificate", tls.certificate, readable_file);
+    section.read("private_key", tls.private_key, readable_file);
+    if (const Node* server_name = section.find("server_name")) {
         tls.server_name = name(*server_name, errors).value_or("");
         if (!tls.server_name.empty() && !is_host(tls.server_name)) {
             errors.add(*server_name, "'{}' is not a valid host name; use a DNS name or IP address without a port",
@@ -97,27 +92,27 @@ void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid,
 void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Section section(node, errors);
     const auto errors_before = errors.count();
-    if (const Node* servers = section.required("servers")) load_servers(*servers, upstream, errors);
+    if (const Node* servers = section.find("servers")) load_servers(*servers, upstream, errors);
     const auto servers_valid = errors.count() == errors_before;
     section.read("protocol", upstream.protocol, upstream_protocols);
-    section.read("max_keyed_streams", upstream.max_keyed_streams, Integer{1, 100'000});
+    section.read("max_keyed_streams", upstream.max_keyed_streams, Integer{});
     section.read("balance", upstream.balance, balance_methods);
     section.read("handoff", upstream.handoff, handoff_modes);
-    if (const Node* timeouts = section.optional("timeouts")) {
+    if (const Node* timeouts = section.find("timeouts")) {
         Section inner(*timeouts, errors, "{ connect: 2s }");
-        inner.read("connect", upstream.timeouts.connect, upstream_timeout_range);
-        inner.read("response", upstream.timeouts.response, upstream_timeout_range);
-        inner.read("idle", upstream.timeouts.idle, upstream_timeout_range);
+        inner.read("connect", upstream.timeouts.connect, Duration{});
+        inner.read("response", upstream.timeouts.response, Duration{});
+        inner.read("idle", upstream.timeouts.idle, Duration{});
         inner.finish();
     }
-    if (const Node* pool = section.optional("pool")) {
+    if (const Node* pool = section.find("pool")) {
         Section inner(*pool, errors, "{ max_connections: 256 }");
-        inner.read("max_connections", upstream.max_connections, Integer{1, 100'000});
+        inner.read("max_connections", upstream.max_connections, Integer{});
         inner.finish();
     }
-    if (const Node* health = section.nullable("health")) load_health(*health, upstream, errors);
-    if (const Node* ejection = section.optional("ejection")) load_ejection(*ejection, upstream.ejection, errors);
-    if (const Node* tls = section.nullable("tls")) load_upstream_tls(*tls, upstream, servers_valid, errors);
+    if (const Node* health = section.find("health")) load_health(*health, upstream, errors);
+    if (const Node* ejection = section.find("ejection")) load_ejection(*ejection, upstream.ejection, errors);
+    if (const Node* tls = section.find("tls")) load_upstream_tls(*tls, upstream, servers_valid, errors);
     section.finish();
 }
 

@@ -5,6 +5,7 @@
 
 #include "config/format.hpp"
 #include "config/policy/settings.hpp"
+#include "config/schema/definition.hpp"
 #include "config/units.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
@@ -18,9 +19,6 @@ using core::CompleterRule;
 using core::Delivery;
 using core::Policy;
 
-constexpr Duration delay_range{milliseconds(1), std::chrono::hours(24)};
-constexpr std::uint64_t max_attempts = 1000;
-
 const Choice<Delivery> delivery_modes{core::named_values<Delivery>()};
 
 /// Reads the initial and maximum retry delay, such as `5s..5m`.
@@ -30,11 +28,12 @@ void read_backoff(const Node& node, Diagnostics& errors, CompleterRule& rule) {
     const auto separator = value->find("..");
     const auto first = parse_duration(value->substr(0, separator));
     const auto longest = parse_duration(separator == std::string::npos ? "" : value->substr(separator + 2));
+    const milliseconds min(node.type->min);
+    const milliseconds max(node.type->max);
     if (!first || !longest || *first > *longest) {
         errors.add(node, "'{}' is not a valid duration range; use MIN..MAX, such as 5s..5m", *value);
-    } else if (*first < delay_range.min || *longest > delay_range.max) {
-        errors.add(node, "both durations must be between {} and {}", duration_text(delay_range.min),
-                   duration_text(delay_range.max));
+    } else if (*first < min || *longest > max) {
+        errors.add(node, "both durations must be between {} and {}", duration_text(min), duration_text(max));
     } else {
         rule.backoff_min = *first;
         rule.backoff_max = *longest;
@@ -44,9 +43,9 @@ void read_backoff(const Node& node, Diagnostics& errors, CompleterRule& rule) {
 void read_completer(const Node& node, Diagnostics& errors, Policy& policy) {
     auto& rule = policy.completer.emplace();
     Section section(node, errors);
-    section.read("after", rule.after, delay_range);
-    section.read("attempts", rule.attempts, Integer{1, max_attempts});
-    if (const Node* backoff = section.optional("backoff")) read_backoff(*backoff, errors, rule);
+    section.read("after", rule.after, Duration{});
+    section.read("attempts", rule.attempts, Integer{});
+    if (const Node* backoff = section.find("backoff")) read_backoff(*backoff, errors, rule);
     section.finish();
 }
 
@@ -61,8 +60,8 @@ void read_accepted(const Node& node, Diagnostics& errors, Policy& policy) {
     const auto errors_before = errors.count();
     core::AcceptedResponse response;
     Section section(node, errors);
-    section.read("status", response.status, Integer{200, 299});
-    const Node* type = section.optional("content_type");
+    section.read("status", response.status, Integer{});
+    const Node* type = section.find("content_type");
     if (type != nullptr) response.content_type = media_type(*type, errors).value_or("");
     section.read("body", response.body, text);
     section.finish();
@@ -94,8 +93,8 @@ std::optional<std::string> json_source(const Node& node, Diagnostics& errors) {
 void read_order(const Node& node, Diagnostics& errors, Policy& policy) {
     auto& rule = policy.order.emplace();
     Section section(node, errors);
-    section.read_required("entity", rule.entity, json_source);
-    section.read_required("sequence", rule.sequence, json_source);
+    section.read("entity", rule.entity, json_source);
+    section.read("sequence", rule.sequence, json_source);
     section.finish();
 }
 

@@ -18,7 +18,7 @@ std::optional<core::ErrorTemplate> read_template(const Node& node, Diagnostics& 
     core::ErrorTemplate out;
     Section section(node, errors);
     section.read("content_type", out.content_type, media_type);
-    section.read_required("body", out.body, text);
+    section.read("body", out.body, text);
     section.finish();
     if (errors.count() != errors_before) return std::nullopt;
     const auto valid = core::validate_template(out);
@@ -32,9 +32,10 @@ void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
         if (node.text != "problem") errors.add(node, "must be 'problem' or a mapping of problem types to templates");
         return;
     }
-    Section templates(node, errors);
+    if (node.kind != Node::Kind::mapping) return errors.add(node, "expected a mapping");
+    std::vector<std::string> names;
     for (const auto kind : core::all_problem_kinds()) {
-        const Node* template_node = templates.optional(core::fragment(kind));
+        const Node* template_node = node.find(names.emplace_back(core::fragment(kind)));
         if (template_node == nullptr) continue;
         if (!core::has_route(kind)) {
             errors.add(*template_node, "cannot be customized because this error occurs before a route is selected");
@@ -43,7 +44,9 @@ void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
         if (auto error_template = read_template(*template_node, errors))
             policy.errors.insert_or_assign(kind, std::move(*error_template));
     }
-    templates.finish();
+    for (const auto& entry : node.entries) {
+        if (std::ranges::count(names, entry.key) == 0) report_unknown_key(node, entry, names, errors);
+    }
 }
 
 std::string show_errors(const Policy& policy) {
@@ -60,7 +63,7 @@ std::string show_errors(const Policy& policy) {
 std::vector<Setting> error_settings() {
     return {
         {"errors", read_errors, show_errors},
-        field<&Policy::documentation>("documentation", http_url, Setting::Blank::ignored),
+        field<&Policy::documentation>("documentation", http_url),
     };
 }
 

@@ -24,30 +24,6 @@ using core::KeySyntax;
 using core::Policy;
 using Locations = std::vector<KeyLocation>;
 
-std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
-    const auto value = text(node, errors);
-    if (!value) return std::nullopt;
-    const auto colon = value->find(':');
-    const auto kind = value->substr(0, colon);
-    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
-    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
-    if (kind == "header") {
-        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
-        if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
-        return KeyLocation{KeyLocation::Kind::header, name};
-    }
-    if (kind == "json") {
-        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
-        return KeyLocation{KeyLocation::Kind::json, name};
-    }
-    if (kind == "query" || kind == "form") {
-        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
-        return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
-    }
-    return reject("is not a valid key source" +
-                  name_hint(kind, {"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"}));
-}
-
 /// Returns true if `locations` contains `location`. Header names are compared case-insensitively, and all other names,
 /// such as those of query parameters, are compared exactly.
 bool contains_location(const Locations& locations, const KeyLocation& location) {
@@ -82,7 +58,7 @@ Locations read_compound_key(const Node& list, Diagnostics& errors) {
 Locations read_alternative(const Node& node, Diagnostics& errors) {
     if (node.kind == Node::Kind::mapping) {
         Section section(node, errors);
-        const Node* all = section.required("all");
+        const Node* all = section.find("all");
         section.finish();
         return all == nullptr ? Locations{} : read_compound_key(*all, errors);
     }
@@ -92,9 +68,10 @@ Locations read_alternative(const Node& node, Diagnostics& errors) {
 
 void read_from(const Node& node, Diagnostics& errors, Policy& policy) {
     std::vector<Locations> from;
-    if (node.kind == Node::Kind::mapping && node.find("all") == nullptr) {
+    if (node.kind == Node::Kind::mapping) {
         Section section(node, errors);
-        if (const Node* any = section.required("any")) {
+        if (const Node* all = section.find("all")) from.push_back(read_compound_key(*all, errors));
+        if (const Node* any = section.find("any")) {
             for (const Node* item : list_items(*any, errors, "must contain at least one key source")) {
                 auto parts = read_alternative(*item, errors);
                 const auto same = [&](const Locations& other) { return same_locations(parts, other); };
@@ -103,6 +80,8 @@ void read_from(const Node& node, Diagnostics& errors, Policy& policy) {
             }
         }
         section.finish();
+        if ((node.find("any") == nullptr) == (node.find("all") == nullptr))
+            errors.add(node, "must have either the key 'any' or the key 'all'");
     } else {
         from.push_back(read_alternative(node, errors));
     }
@@ -141,20 +120,40 @@ void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
 
 const Choice<KeySyntax> syntaxes{core::named_values<KeySyntax>()};
 
-/// The largest idempotency key length that a policy can allow, in bytes. Longer keys are impractical in a header.
-constexpr std::uint64_t max_key_length = 4096;
-
 }  // namespace
+
+std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    const auto colon = value->find(':');
+    const auto kind = value->substr(0, colon);
+    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
+    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
+    if (kind == "header") {
+        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
+        if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
+        return KeyLocation{KeyLocation::Kind::header, name};
+    }
+    if (kind == "json") {
+        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
+        return KeyLocation{KeyLocation::Kind::json, name};
+    }
+    if (kind == "query" || kind == "form") {
+        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
+        return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
+    }
+    return reject("is not a valid key source" +
+                  name_hint(kind, {"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"}));
+}
 
 std::vector<Setting> key_settings() {
     return {
         {"key.from", read_from, [](const Policy& p) { return yaml_text(p.key.from); }},
         {"key.required", read_required, show_required},
         field<&Policy::key, &KeyRule::syntax>("key.syntax", syntaxes),
-        field<&Policy::key, &KeyRule::min_length>("key.min_length", Integer{1, max_key_length}),
-        field<&Policy::key, &KeyRule::max_length>("key.max_length", Integer{1, max_key_length}),
-        {"key.pattern", read_pattern, [](const Policy& p) { return yaml_text(p.key.pattern_text); },
-         Setting::Blank::ignored},
+        field<&Policy::key, &KeyRule::min_length>("key.min_length", Integer{}),
+        field<&Policy::key, &KeyRule::max_length>("key.max_length", Integer{}),
+        {"key.pattern", read_pattern, [](const Policy& p) { return yaml_text(p.key.pattern_text); }},
         field<&Policy::key, &KeyRule::reject_personal_data>("key.reject_personal_data", flag),
         field<&Policy::key, &KeyRule::ignore_uuid_case>("key.ignore_uuid_case", flag),
     };

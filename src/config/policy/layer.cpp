@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "config/format.hpp"
+#include "config/schema/definition.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
 #include "core/policy/presets.hpp"
@@ -85,15 +86,6 @@ bool is_overridden(const PolicyChain& chain, std::size_t layer, std::string_view
     });
 }
 
-const Node* find_value(Section& section, std::string_view key, Setting::Blank blank) {
-    switch (blank) {
-        case Setting::Blank::invalid: return section.optional(key);
-        case Setting::Blank::ignored: return section.nullable(key);
-        case Setting::Blank::empty: return section.find(key);
-    }
-    return nullptr;
-}
-
 bool accepts(const Setting& setting, const Node& node, Diagnostics& errors) {
     Policy scratch;
     const auto errors_before = errors.count();
@@ -102,7 +94,7 @@ bool accepts(const Setting& setting, const Node& node, Diagnostics& errors) {
 }
 
 void read_preset(PolicyLayer& layer, Section& section, Diagnostics& errors) {
-    layer.preset_node = section.optional("preset");
+    layer.preset_node = section.find("preset");
     if (layer.preset_node == nullptr) return;
     const auto value = text(*layer.preset_node, errors);
     if (!value) return;
@@ -121,7 +113,7 @@ void read_group(PolicyLayer& layer, Section& section, const std::string& group, 
         const bool in_group =
             group.empty() ? setting.path.find('.') == std::string::npos : setting.path.starts_with(prefix);
         if (!in_group) continue;
-        const Node* node = find_value(section, setting.path.substr(prefix.size()), setting.blank);
+        const Node* node = section.find(setting.path.substr(prefix.size()));
         // Record the setting even if its value is invalid, so that later checks do not also report it as missing.
         if (node != nullptr) layer.assignments.push_back({&setting, node, accepts(setting, *node, errors)});
     }
@@ -133,13 +125,15 @@ void read_group(PolicyLayer& layer, Section& section, const std::string& group, 
 void reject_bare_value(const Node& node, const std::string& group, Diagnostics& errors) {
     const std::string prefix = group + ".";
     Diagnostics ignored;
-    Node arbitrary_value = node;
-    arbitrary_value.text = "no-value-of-any-key";
     for (const auto& setting : policy_settings()) {
         if (!setting.path.starts_with(prefix)) continue;
-        if (!accepts(setting, node, ignored) || accepts(setting, arbitrary_value, ignored)) continue;
-        return errors.add(node, "expected a mapping; use {}: {{ {}: {} }}", group, setting.path.substr(prefix.size()),
-                          yaml_text(node.text));
+        const auto key = setting.path.substr(prefix.size());
+        Node value = node;
+        value.type = &node.type->find(key)->type;
+        if (!accepts(setting, value, ignored)) continue;
+        value.text = "no-value-of-any-key";
+        if (accepts(setting, value, ignored)) continue;
+        return errors.add(node, "expected a mapping; use {}: {{ {}: {} }}", group, key, yaml_text(node.text));
     }
     errors.add(node, "expected a mapping");
 }
@@ -219,10 +213,10 @@ PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& 
     layer.node = &node;
     Section section(node, errors);
     read_preset(layer, section, errors);
-    layer.base_node = section.optional("policy");
+    layer.base_node = section.find("policy");
     read_group(layer, section, "", errors);
     for (const auto& group : groups()) {
-        const Node* inner = section.optional(group);
+        const Node* inner = section.find(group);
         // `fingerprint` can be either `off` or a mapping of nested settings. If it is not a mapping, it has already
         // been validated with the top-level settings.
         if (inner == nullptr || (group == "fingerprint" && inner->kind != Node::Kind::mapping)) continue;

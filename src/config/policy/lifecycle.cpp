@@ -20,12 +20,6 @@ using core::Mode;
 using core::Policy;
 using core::StoreDown;
 using core::UnknownOutcome;
-using std::chrono::hours;
-using std::chrono::seconds;
-
-constexpr milliseconds zero_duration{0};
-constexpr std::uint64_t max_waiters = 1'000'000;
-constexpr milliseconds ten_years = hours(24) * 3650;
 
 const Choice<Mode> modes{core::named_values<Mode>()};
 const Choice<InFlightRule::Action> actions{core::named_values<InFlightRule::Action>()};
@@ -44,7 +38,7 @@ void read_scope_limit(const Node& node, Diagnostics& errors, Policy& policy) {
     } else if (node.text.find_first_not_of("0123456789") != std::string::npos) {
         errors.add(node, "must be auto, off or a number of requests");
     } else {
-        limit = Integer{0, 1'000'000}(node, errors);
+        limit = Integer{}(node, errors);
     }
 }
 
@@ -64,7 +58,7 @@ void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
     const auto errors_before = errors.count();
     Section section(node, errors);
     core::AskRule rule;
-    if (const Node* get = section.required("get")) {
+    if (const Node* get = section.find("get")) {
         rule.get = text(*get, errors).value_or("");
         const bool valid = rule.get.starts_with('/') && rule.get.find("{key}") != std::string::npos &&
                            rule.get.find_first_of(" #\t\r\n") == std::string::npos;
@@ -74,7 +68,7 @@ void read_ask(const Node& node, Diagnostics& errors, Policy& policy) {
     }
     section.read("done", rule.done, one_or_more_statuses);
     section.read("not_done", rule.not_done, one_or_more_statuses);
-    section.read("not_done_after", rule.not_done_after, Duration{zero_duration, hours(24)});
+    section.read("not_done_after", rule.not_done_after, Duration{});
     section.finish();
     if (errors.count() == errors_before && rule.done.overlaps(rule.not_done)) {
         errors.add(node, "a status code cannot be in both ask.done and ask.not_done");
@@ -98,21 +92,18 @@ std::vector<Setting> mode_settings() { return {field<&Policy::mode>("mode", mode
 std::vector<Setting> lifecycle_settings() {
     return {
         field<&Policy::in_flight, &InFlightRule::action>("in_flight.action", actions),
-        shown_if(duplicates_wait,
-                 field<&Policy::in_flight, &InFlightRule::wait>("in_flight.wait", Duration{milliseconds(1), hours(1)})),
-        shown_if(duplicates_wait,
-                 field<&Policy::in_flight, &InFlightRule::waiters>("in_flight.waiters", Integer{1, max_waiters})),
-        field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after",
-                                                              Duration{zero_duration, hours(24)}),
+        shown_if(duplicates_wait, field<&Policy::in_flight, &InFlightRule::wait>("in_flight.wait", Duration{})),
+        shown_if(duplicates_wait, field<&Policy::in_flight, &InFlightRule::waiters>("in_flight.waiters", Integer{})),
+        field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after", Duration{}),
         {"max_in_flight_per_scope", read_scope_limit, show_scope_limit},
-        field<&Policy::lease>("lease", Duration{seconds(1), hours(24)}),
+        field<&Policy::lease>("lease", Duration{}),
         field<&Policy::unknown_outcome>("unknown_outcome", outcomes),
         {"ask", read_ask, show_ask},
-        field<&Policy::ttl>("ttl", Duration{seconds(1), ten_years}),
+        field<&Policy::ttl>("ttl", Duration{}),
         field<&Policy::after_ttl>("after_ttl", after_ttl_actions),
-        field<&Policy::tombstone>("tombstone", Duration{zero_duration, ten_years}),
+        field<&Policy::tombstone>("tombstone", Duration{}),
         field<&Policy::store_down>("store_down", store_down_actions),
-        field<&Policy::suspect_window>("suspect_window", Duration{zero_duration, hours(24)}),
+        field<&Policy::suspect_window>("suspect_window", Duration{}),
         field<&Policy::expose_token>("expose_token", flag),
         field<&Policy::status_endpoint>("status_endpoint", flag),
     };

@@ -1,9 +1,8 @@
 #pragma once
 // Describes how each idempotency policy setting is parsed and formatted. The loader and `explain` iterate over these
-// descriptions instead of handling each setting separately.
+// descriptions instead of handling each setting separately. Each setting also needs a definition in schema/table.cpp.
 
 #include <algorithm>
-#include <cstdint>
 #include <functional>
 #include <string>
 #include <vector>
@@ -24,10 +23,6 @@ struct Setting {
 
     /// Formats the setting's value as YAML. If the result is empty, `oncegate explain` omits the setting.
     std::function<std::string(const core::Policy&)> show;
-
-    /// How a YAML key without a value is treated: as an error, as if it were absent, or as an empty string.
-    enum class Blank : std::uint8_t { invalid, ignored, empty };
-    Blank blank = Blank::invalid;
 };
 
 /// Each function returns one group of related settings. policy_settings() concatenates the groups.
@@ -38,6 +33,9 @@ std::vector<Setting> lifecycle_settings();
 std::vector<Setting> record_settings();
 std::vector<Setting> error_settings();
 std::vector<Setting> delivery_settings();
+
+/// Reads `header:NAME`, `query:NAME`, `json:/POINTER` or `form:NAME`. Returns nullopt after reporting an error.
+std::optional<core::KeyLocation> key_location(const Node& node, Diagnostics& errors);
 
 /// Formats a value as YAML. Uses the reader's format() if it has one (Duration, Size and Choice do).
 std::string format_value(const auto& reader, const auto& value) {
@@ -51,14 +49,14 @@ std::string format_value(const auto& reader, const auto& value) {
 /// Creates a Setting that parses its YAML value with `reader` and stores the result in one field of core::Policy.
 /// `members` are the member pointers that lead to the field, such as `&Policy::replay, &ReplayRule::marker`.
 template <auto... members, class Reader>
-Setting field(std::string path, Reader reader, Setting::Blank blank = Setting::Blank::invalid) {
+Setting field(std::string path, Reader reader) {
     const auto read = [reader](const Node& node, Diagnostics& errors, core::Policy& policy) {
         // This fold expression applies each member pointer in turn, as in (policy.*first).*second.
         auto& target = (policy.*....*members);
         if (auto value = reader(node, errors)) target = std::move(*value);
     };
     const auto show = [reader](const core::Policy& policy) { return format_value(reader, (policy.*....*members)); };
-    return {std::move(path), read, show, blank};
+    return {std::move(path), read, show};
 }
 
 /// Returns a copy of `setting` that `oncegate explain` shows only if `applies(policy)` is true.

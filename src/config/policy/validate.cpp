@@ -6,6 +6,7 @@
 
 #include "config/units.hpp"
 #include "core/key/key.hpp"
+#include "core/record/credentials.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::config {
@@ -31,6 +32,16 @@ void check_key(const ResolvedPolicy& resolved, Diagnostics& errors) {
     if (has_non_header_source && key.syntax == core::KeySyntax::string) {
         errors.add(resolved.node_for("key.syntax", "key.from"),
                    "key.syntax: string applies only to headers; use 'bare' or 'any' for a key in the query or body");
+    }
+}
+
+void check_labels(const ResolvedPolicy& resolved, Diagnostics& errors) {
+    for (const auto& label : resolved.policy.record.labels) {
+        if (label.source != core::LabelRule::Source::request || !core::may_hold_secret(resolved.policy, label.location))
+            continue;
+        errors.add(resolved.node_for("record.labels"),
+                   "the label '{}' cannot use {}, because it may contain a credential", label.name,
+                   yaml_text(label.location));
     }
 }
 
@@ -220,7 +231,7 @@ void check_delivery(const ResolvedPolicy& resolved, Diagnostics& errors) {
 /// Reports settings that would send a gRPC client a response without a gRPC status.
 void check_grpc_policy(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
-    if (policy.preset != "grpc" || policy.mode == core::Mode::off) return;
+    if (!policy.grpc || policy.mode == core::Mode::off) return;
     if (policy.delivery == Delivery::async) {
         errors.add(resolved.node_for("delivery"),
                    "'async' cannot be combined with preset: grpc because the acknowledgment is not a gRPC response");
@@ -241,6 +252,7 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
                    "different clients, or [route] if all clients share one scope");
     }
     check_key(resolved, errors);
+    check_labels(resolved, errors);
     check_in_flight(resolved, errors);
     check_statuses(resolved, errors);
     check_times(resolved, errors);

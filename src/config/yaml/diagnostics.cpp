@@ -39,10 +39,6 @@ void Diagnostics::add(const Node& node, std::string_view message) {
     add(node.location, "{}{}{}", node.path, node.path.empty() ? "" : ": ", message);
 }
 
-void Diagnostics::register_key(const Node& section, std::string_view key) {
-    known_keys_.insert((section.path.empty() ? "" : section.path + ".").append(key));
-}
-
 std::vector<ConfigError> Diagnostics::sorted(const std::string& file) const {
     std::vector<ConfigError> errors;
     for (const auto& [location, message] : messages_) errors.push_back({file, location.line, location.column, message});

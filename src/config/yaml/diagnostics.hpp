@@ -51,10 +51,6 @@ class Diagnostics {
     /// count before and after a step to detect whether the step failed.
     std::size_t count() const { return count_; }
 
-    /// Adds `key` to known_keys() as a valid setting of `section`, whether or not the configuration file sets it.
-    void register_key(const Node& section, std::string_view key);
-    const std::set<std::string>& known_keys() const { return known_keys_; }
-
     /// Returns the errors sorted by source location, without duplicates.
     std::vector<ConfigError> sorted(const std::string& file) const;
 
@@ -62,7 +58,6 @@ class Diagnostics {
     std::set<std::pair<SourceLocation, std::string>> messages_;
     std::set<SourceLocation> muted_;
     std::size_t count_ = 0;
-    std::set<std::string> known_keys_;
 };
 
 /// Returns the Levenshtein distance, except that transposing adjacent characters (a common typo) counts as one edit.

@@ -19,6 +19,8 @@ struct SourceLocation {
     friend auto operator<=>(const SourceLocation&, const SourceLocation&) = default;
 };
 
+struct ValueType;
+
 struct Node {
     enum class Kind : std::uint8_t { blank, scalar, list, mapping };
     enum class Style : std::uint8_t { plain, quoted };
@@ -31,6 +33,8 @@ struct Node {
     std::string text;            ///< A scalar's text, with environment variables expanded.
     std::vector<Node> items;     ///< A list's items.
     std::vector<Entry> entries;  ///< A mapping's entries in source order. Keys are unique.
+    /// The type of the setting that this node holds, or null. See assign_types() in schema/definition.hpp.
+    const ValueType* type = nullptr;
 
     const Node* find(std::string_view key) const;
 };

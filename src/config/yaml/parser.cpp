@@ -28,16 +28,24 @@ Node make_blank(SourceLocation location) {
     return node;
 }
 
-std::size_t count_nodes(const Node& node) {
-    std::size_t nodes = 1;
-    for (const auto& item : node.items) nodes += count_nodes(item);
-    for (const auto& entry : node.entries) nodes += count_nodes(entry.value);
+/// A long scalar or key counts as several nodes, because each alias copies it. A tree that aliases have nested
+/// deeply enough to overflow the stack counts as more than any limit.
+std::size_t count_nodes(const Node& node, std::size_t depth = 0) {
+    constexpr std::size_t max_depth = 256;
+    if (depth > max_depth) return std::size_t{1} << 32;
+    std::size_t nodes = 1 + node.text.size() / sizeof(Node);
+    for (const auto& item : node.items) nodes += count_nodes(item, depth + 1);
+    for (const auto& entry : node.entries)
+        nodes += entry.key.size() / sizeof(Node) + count_nodes(entry.value, depth + 1);
     return nodes;
 }
 
+enum class Tags : std::uint8_t { rejected, ignored };
+
 class TreeBuilder final : public YAML::EventHandler {
  public:
-    explicit TreeBuilder(Diagnostics& errors) : errors_(errors) {}
+    TreeBuilder(std::size_t node_limit, Tags tags, Diagnostics& errors)
+        : node_limit_(node_limit), tags_(tags), errors_(errors) {}
 
     Node take_root() { return std::move(root_); }
 
@@ -56,14 +64,7 @@ class TreeBuilder final : public YAML::EventHandler {
             errors_.add(to_location(mark), "recursive YAML aliases are not supported");
             return attach(make_blank(to_location(mark)));
         }
-        nodes_ += count_nodes(target->second);
-        if (nodes_ > max_nodes) {
-            if (!too_large_)
-                errors_.add(to_location(mark), "the configuration is too large after expanding YAML aliases");
-            too_large_ = true;
-            return attach(make_blank(to_location(mark)));
-        }
-        attach(Node(target->second));
+        attach(copy(target->second, to_location(mark), nodes_));
     }
 
     void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
@@ -102,13 +103,24 @@ class TreeBuilder final : public YAML::EventHandler {
     };
 
     void check_tag(const YAML::Mark& mark, const std::string& tag) {
+        if (tags_ == Tags::ignored) return;
         if (tag != "?" && tag != "!" && tag != "tag:yaml.org,2002:str" && !tag.empty()) {
             errors_.add(to_location(mark), "YAML tags are not supported; to specify a string, quote the value");
         }
     }
 
+    /// Returns a copy of `node` and adds its size to `total`. Above the limit, reports an error and returns a blank.
+    Node copy(const Node& node, SourceLocation location, std::size_t& total) {
+        if (too_large_) return make_blank(location);
+        total += count_nodes(node);
+        if (total <= node_limit_) return node;
+        too_large_ = true;
+        errors_.add(location, "the configuration is too large after expanding YAML aliases");
+        return make_blank(location);
+    }
+
     void save_anchor(YAML::anchor_t anchor, const Node& node) {
-        if (anchor != 0) anchors_[anchor] = node;
+        if (anchor != 0) anchors_[anchor] = copy(node, node.location, anchored_nodes_);
     }
 
     void open(Node::Kind kind, const YAML::Mark& mark, YAML::anchor_t anchor) {
@@ -174,11 +186,14 @@ class TreeBuilder final : public YAML::EventHandler {
         }
     }
 
+    std::size_t node_limit_;
+    Tags tags_;
     Diagnostics& errors_;
     Node root_;
     std::vector<Frame> stack_;
     std::map<YAML::anchor_t, Node> anchors_;
     std::size_t nodes_ = 0;
+    std::size_t anchored_nodes_ = 0;  ///< Nested anchors each hold a copy of the same nodes.
     bool too_large_ = false;
 };
 
@@ -245,12 +260,10 @@ void assign_paths(Node& node, const std::string& path) {
     for (auto& entry : node.entries) assign_paths(entry.value, path.empty() ? entry.key : path + "." + entry.key);
 }
 
-}  // namespace
-
-std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors) {
+std::optional<Node> parse_tree(std::string_view yaml, std::size_t node_limit, Tags tags, Diagnostics& errors) {
     if (!check_characters(yaml, errors)) return std::nullopt;
     std::istringstream input{std::string(yaml)};
-    TreeBuilder builder(errors);
+    TreeBuilder builder(node_limit, tags, errors);
     Node root;
     try {
         YAML::Parser parser(input);
@@ -263,9 +276,21 @@ std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environ
         errors.add(to_location(error.mark), "invalid YAML: {}{}", error.msg, syntax_hint(yaml, error));
         return std::nullopt;
     }
-    assign_paths(root, "");
-    expand_variables(root, environment, errors);
     return root;
+}
+
+}  // namespace
+
+std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors) {
+    auto root = parse_tree(yaml, max_nodes, Tags::rejected, errors);
+    if (!root) return std::nullopt;
+    assign_paths(*root, "");
+    expand_variables(*root, environment, errors);
+    return root;
+}
+
+std::optional<Node> parse_yaml_data(std::string_view yaml, Diagnostics& errors) {
+    return parse_tree(yaml, max_nodes + yaml.size(), Tags::ignored, errors);
 }
 
 }  // namespace oncegate::config

@@ -17,4 +17,8 @@ namespace oncegate::config {
 /// as a number. A scalar that was written without quotes and expands to an empty string becomes a blank node.
 std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors);
 
+/// Parses a YAML document that is not a configuration. Unlike parse_yaml(), it ignores tags, expands no variables,
+/// leaves Node::path empty, and lets aliases expand in proportion to the size of the document.
+std::optional<Node> parse_yaml_data(std::string_view yaml, Diagnostics& errors);
+
 }  // namespace oncegate::config

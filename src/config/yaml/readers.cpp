@@ -11,6 +11,7 @@
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
+#include "config/schema/definition.hpp"
 #include "config/units.hpp"
 #include "core/policy/error_template.hpp"
 
@@ -28,8 +29,9 @@ std::optional<std::string> plain_text(const Node& node, Diagnostics& errors, con
 }
 
 template <class T, class Text>
-std::optional<T> check_range(const Node& node, Diagnostics& errors, std::optional<T> value, T min, T max,
-                             Text to_text) {
+std::optional<T> check_range(const Node& node, Diagnostics& errors, std::optional<T> value, Text to_text) {
+    const T min(node.type->min);
+    const T max(node.type->max);
     if (!value || (*value >= min && *value <= max)) return value;
     return errors.reject(node, "must be between {} and {}, not {}", to_text(min), to_text(max), to_text(*value));
 }
@@ -163,17 +165,17 @@ std::optional<std::uint64_t> Integer::operator()(const Node& node, Diagnostics& 
     const auto input = plain_text(node, errors, "a number");
     if (!input) return std::nullopt;
     if (input->starts_with('-') && parse_integer(input->substr(1))) {
-        return errors.reject(node, "must be between {} and {}, not {}", min, max, *input);
+        return errors.reject(node, "must be between {} and {}, not {}", node.type->min, node.type->max, *input);
     }
-    return check_range(node, errors, parse_scalar(node, errors, parse_integer), min, max, std::identity());
+    return check_range(node, errors, parse_scalar(node, errors, parse_integer), std::identity());
 }
 
 std::optional<milliseconds> Duration::operator()(const Node& node, Diagnostics& errors) const {
-    return check_range(node, errors, parse_scalar(node, errors, parse_duration), min, max, format);
+    return check_range(node, errors, parse_scalar(node, errors, parse_duration), format);
 }
 
 std::optional<std::uint64_t> Size::operator()(const Node& node, Diagnostics& errors) const {
-    return check_range(node, errors, parse_scalar(node, errors, parse_size), min, max, format);
+    return check_range(node, errors, parse_scalar(node, errors, parse_size), format);
 }
 
 Result<std::string, Error> read_file(const std::string& path) {

@@ -70,22 +70,17 @@ std::optional<std::string> http_url(const Node& node, Diagnostics& errors);
 /// Reads a JSON pointer (RFC 6901). The empty pointer refers to the whole document.
 std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors);
 
+/// Integer, Duration and Size check the value against the range in the type of the node.
 struct Integer {
-    std::uint64_t min;
-    std::uint64_t max;
     std::optional<std::uint64_t> operator()(const Node& node, Diagnostics& errors) const;
 };
 
 struct Duration {
-    milliseconds min;
-    milliseconds max;
     std::optional<milliseconds> operator()(const Node& node, Diagnostics& errors) const;
     static std::string format(milliseconds duration) { return duration_text(duration); }
 };
 
 struct Size {
-    std::uint64_t min;
-    std::uint64_t max;
     std::optional<std::uint64_t> operator()(const Node& node, Diagnostics& errors) const;
     static std::string format(std::uint64_t bytes) { return size_text(bytes); }
 };

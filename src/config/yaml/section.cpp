@@ -2,9 +2,11 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <map>
 #include <set>
+
+#include "base/assert.hpp"
+#include "config/schema/definition.hpp"
 
 namespace oncegate::config {
 
@@ -39,46 +41,43 @@ std::string indentation_hint(std::string_view key, std::string_view path) {
 }  // namespace
 
 Section::Section(const Node& node, Diagnostics& errors, std::string_view example) : node_(node), errors_(errors) {
+    base::require(node.type != nullptr, "a configuration section has no type");
     if (node.kind == Node::Kind::mapping) return;
     const auto* message = node.kind == Node::Kind::blank ? "has no value; expected a mapping" : "expected a mapping";
     errors.add(node, "{}{}{}", message, example.empty() ? "" : ", such as ", example);
 }
 
 const Node* Section::find(std::string_view key) {
-    if (std::ranges::find(known_, key) == known_.end()) known_.emplace_back(key);
-    errors_.register_key(node_, key);
-    return node_.find(key);
-}
-
-const Node* Section::nullable(std::string_view key) {
-    const Node* value = find(key);
-    return value == nullptr || value->kind == Node::Kind::blank ? nullptr : value;
-}
-
-const Node* Section::optional(std::string_view key) {
-    const Node* value = nullable(key);
-    if (value != nullptr) return value;
-    if (const Node* blank = node_.find(key)) errors_.add(*blank, "has no value; set a value or remove the key");
-    return nullptr;
-}
-
-const Node* Section::required(std::string_view key) {
-    const Node* value = optional(key);
-    if (node_.kind == Node::Kind::mapping && node_.find(key) == nullptr) {
-        errors_.add(node_, "missing required key '{}'", key);
+    const Definition* definition = node_.type->find(key);
+    base::require(definition != nullptr, "a setting is missing from config/schema/table.cpp");
+    const Node* value = node_.find(key);
+    if (value == nullptr) {
+        if (node_.kind == Node::Kind::mapping && definition->if_absent.kind == Default::Kind::required)
+            errors_.add(node_, "missing required key '{}'", key);
+        return nullptr;
     }
-    return value;
+    const auto blank = definition->type.blank;
+    if (value->kind != Node::Kind::blank || blank == ValueType::Blank::empty) return value;
+    if (blank == ValueType::Blank::invalid) errors_.add(*value, "has no value; set a value or remove the key");
+    return nullptr;
 }
 
 void Section::finish() {
     for (const auto& entry : node_.entries) {
-        if (std::ranges::find(known_, entry.key) != known_.end()) continue;
-        auto hint = name_hint(entry.key, known_);
-        const auto indentation = indentation_hint(entry.key, node_.path);
-        if (!indentation.empty() && !hint.starts_with("; did you mean")) hint = indentation;
-        errors_.add(entry.location, "unknown key '{}'{}{}{}", entry.key, node_.path.empty() ? "" : " in ", node_.path,
-                    hint);
+        if (node_.type->find(entry.key) != nullptr) continue;
+        std::vector<std::string> known;
+        for (const auto& field : node_.type->fields()) known.emplace_back(field.key);
+        report_unknown_key(node_, entry, known, errors_);
     }
+}
+
+void report_unknown_key(const Node& mapping, const Node::Entry& entry, const std::vector<std::string>& known,
+                        Diagnostics& errors) {
+    auto hint = name_hint(entry.key, known);
+    const auto indentation = indentation_hint(entry.key, mapping.path);
+    if (!indentation.empty() && !hint.starts_with("; did you mean")) hint = indentation;
+    errors.add(entry.location, "unknown key '{}'{}{}{}", entry.key, mapping.path.empty() ? "" : " in ", mapping.path,
+               hint);
 }
 
 }  // namespace oncegate::config

@@ -1,6 +1,6 @@
 #pragma once
-// Reads a YAML mapping that has a fixed set of valid keys. The caller looks up every key that it supports and then
-// calls finish(), which reports any other key in the mapping as unknown and suggests the closest valid name.
+// Reads a YAML mapping whose keys are defined in schema/table.cpp. The caller looks up the keys and then calls
+// finish(), which reports undefined keys and suggests the closest valid name.
 
 #include <string>
 #include <string_view>
@@ -13,48 +13,32 @@ namespace oncegate::config {
 
 class Section {
  public:
-    /// If `node` is not a mapping, reports an error that includes `example` and treats all keys as absent.
+    /// `node` must have a type. If it is not a mapping, reports an error that includes `example` and treats all keys as
+    /// absent.
     Section(const Node& node, Diagnostics& errors, std::string_view example = {});
 
-    /// Returns the value of `key`, or null if it is absent or blank. A blank value is reported as an error.
-    const Node* optional(std::string_view key);
-
-    /// Like optional(), but a blank value is not an error.
-    const Node* nullable(std::string_view key);
-
-    /// Returns the value of `key` even if it is blank, or null if the key is absent.
+    /// Returns the value of `key`, which must be defined, or null if it is absent or blank. Reports a missing required
+    /// key, and a blank value unless the definition allows it. A blank value that means an empty string is returned.
     const Node* find(std::string_view key);
-
-    /// Like optional(), but also reports an absent key as an error.
-    const Node* required(std::string_view key);
 
     /// Reads `key` into `target` if it is present. See readers.hpp for the available readers.
     template <class T, class Reader>
     void read(std::string_view key, T& target, const Reader& reader) {
-        if (const Node* node = optional(key)) assign(*node, target, reader);
-    }
-    template <class T, class Reader>
-    void read_nullable(std::string_view key, T& target, const Reader& reader) {
-        if (const Node* node = nullable(key)) assign(*node, target, reader);
+        const Node* node = find(key);
+        if (node == nullptr) return;
+        if (auto value = reader(*node, errors_)) target = static_cast<T>(std::move(*value));
     }
 
-    template <class T, class Reader>
-    void read_required(std::string_view key, T& target, const Reader& reader) {
-        if (const Node* node = required(key)) assign(*node, target, reader);
-    }
-
-    /// Reports every key that was not looked up as unknown. Call this once, after the last lookup.
+    /// Reports every key that is not defined.
     void finish();
 
  private:
-    template <class T, class Reader>
-    void assign(const Node& node, T& target, const Reader& reader) {
-        if (auto value = reader(node, errors_)) target = static_cast<T>(std::move(*value));
-    }
-
     const Node& node_;
     Diagnostics& errors_;
-    std::vector<std::string> known_;
 };
+
+/// Reports `entry` of `mapping` as unknown, with a suggestion from `known`.
+void report_unknown_key(const Node& mapping, const Node::Entry& entry, const std::vector<std::string>& known,
+                        Diagnostics& errors);
 
 }  // namespace oncegate::config

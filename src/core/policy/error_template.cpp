@@ -121,7 +121,7 @@ ProblemResponse render(const Problem& problem, std::string_view policy_page, con
     auto response = render(problem, policy_page);
     const auto found = templates.find(problem.kind);
     if (found == templates.end()) return response;
-    const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
+    const auto detail = client_message(problem);
     response.body = expand_template(found->second, PlaceholderValues{fragment(problem.kind), detail, response.status});
     for (auto fields = std::exchange(response.fields, http::Fields()); const auto field : fields) {
         const bool is_content_type = base::iequals(field.name, "Content-Type");

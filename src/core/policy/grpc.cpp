@@ -104,7 +104,7 @@ void prepare_keyed_grpc_call(const RecordRule& rule, http::Fields& fields) {
 
 http::Fields grpc_trailers(const Problem& problem) {
     const auto code = grpc_code(problem);
-    const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
+    const auto detail = client_message(problem);
     http::Fields fields;
     fields.add("grpc-status", std::to_string(static_cast<int>(code)));
     fields.add("grpc-message",

@@ -163,6 +163,14 @@ struct AskRule {
 
 enum class AcceptEncoding : std::uint8_t { as_is, identity };
 
+/// An entry of `record.labels`: a request value that is stored with the record for operators.
+struct LabelRule {
+    enum class Source : std::uint8_t { request, jwt, key };
+    std::string name;
+    Source source = Source::request;
+    KeyLocation location;  ///< With Source::jwt, `location.name` is the claim. Unused with Source::key.
+};
+
 struct RecordRule {
     StatusSet free_statuses{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
     StatusSet unknown_statuses{502, 504};
@@ -171,6 +179,7 @@ struct RecordRule {
     std::vector<std::string> exclude_headers;
     bool respect_no_store = false;
     AcceptEncoding accept_encoding = AcceptEncoding::as_is;
+    std::vector<LabelRule> labels;
 };
 
 struct ReplayRule {
@@ -215,6 +224,7 @@ struct OrderRule {
 
 struct Policy {
     std::string preset = "ietf";
+    bool grpc = false;  ///< the route serves a unary gRPC method; only a preset sets this
     Mode mode = Mode::enforce;
     KeyRule key;
     std::vector<ScopePart> scope;

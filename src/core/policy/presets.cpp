@@ -90,6 +90,7 @@ void cloudevents(Policy& policy) {
 /// Only UNAUTHENTICATED (401) and PERMISSION_DENIED (403) release the key. ABORTED (409) does not prove that a call
 /// had no effect.
 void grpc(Policy& policy) {
+    policy.grpc = true;
     policy.key.syntax = KeySyntax::bare;
     policy.record.free_statuses = StatusSet{401, 403};
     policy.record.accept_encoding = AcceptEncoding::identity;

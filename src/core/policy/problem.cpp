@@ -77,7 +77,9 @@ static_assert(std::ranges::is_sorted(problem_table, {}, &Entry::kind));
 
 const Entry& entry(ProblemKind kind) { return problem_table.at(static_cast<std::size_t>(kind)); }
 
-std::string document(const Entry& info, int status, std::string_view detail, std::string_view policy_page) {
+std::string document(const Problem& problem, int status, std::string_view policy_page) {
+    const auto& info = entry(problem.kind);
+    const auto detail = client_message(problem);
     boost::json::object body;
     body["type"] = fmt::format("{}#{}", policy_page, info.fragment);
     body["title"] = info.title;
@@ -85,6 +87,7 @@ std::string document(const Entry& info, int status, std::string_view detail, std
     body["detail"] = detail;
     body["code"] = info.fragment;
     body["message"] = detail;
+    if (!problem.reference.empty()) body["reference"] = problem.reference;
     // Without the `errors` array, some SDKs report every error as an internal error with status 500.
     body["error"] = {
         {"type", info.error_type}, {"code", info.fragment}, {"message", detail}, {"errors", boost::json::array()}};
@@ -99,7 +102,13 @@ std::string format_retry_after(std::chrono::milliseconds time) {
 }  // namespace
 
 Problem make_problem(ProblemKind kind, std::string detail, std::optional<int> status) {
-    return {kind, std::move(detail), status, std::nullopt, {}};
+    return {kind, std::move(detail), status, std::nullopt, {}, {}};
+}
+
+std::string client_message(const Problem& problem) {
+    const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
+    return problem.reference.empty() ? std::string(detail)
+                                     : fmt::format("{} Reference: {}.", detail, problem.reference);
 }
 
 std::string_view fragment(ProblemKind kind) { return entry(kind).fragment; }
@@ -129,8 +138,8 @@ ProblemResponse render(const Problem& problem, std::string_view policy_page) {
     response.fields.add("Link", fmt::format(R"(<{}>; rel="describedby"; type="text/html")", policy_page));
     if (problem.retry_after) response.fields.add("Retry-After", format_retry_after(*problem.retry_after));
     if (!problem.www_authenticate.empty()) response.fields.add("WWW-Authenticate", problem.www_authenticate);
-    const auto detail = problem.detail.empty() ? info.explanation : std::string_view(problem.detail);
-    response.body = document(info, response.status, detail, policy_page);
+    if (!problem.reference.empty()) response.fields.add("Idempotency-Reference", problem.reference);
+    response.body = document(problem, response.status, policy_page);
     return response;
 }
 

@@ -53,15 +53,19 @@ struct Problem {
     std::optional<int> status;                             ///< overrides default_status(kind)
     std::optional<std::chrono::milliseconds> retry_after;  ///< rounded up to whole seconds
     std::string www_authenticate;                          ///< the 401 challenge (RFC 9110 §11.6.1), if any
+    std::string reference;  ///< the key_hash of the request, which the client can quote to support; may be empty
 };
+
+/// Returns the message for the client: the detail, followed by the reference because many SDKs show only this text.
+std::string client_message(const Problem& problem);
 
 Problem make_problem(ProblemKind kind, std::string detail = {}, std::optional<int> status = std::nullopt);
 
 struct ProblemResponse {
     int status = 0;
     std::string reason;
-    /// Content-Type, Cache-Control, Link and, if needed, Retry-After and WWW-Authenticate. Content-Length is added
-    /// later.
+    /// Content-Type, Cache-Control, Link and, if needed, Retry-After, WWW-Authenticate and Idempotency-Reference.
+    /// Content-Length is added later.
     http::Fields fields;
     std::string body;
 };

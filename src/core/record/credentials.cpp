@@ -23,19 +23,23 @@ constexpr const char* whole_query = "*";
 
 // The policy reference documents these lists. A change to them rejects the retries of earlier requests that carried an
 // affected value.
-constexpr auto credential_headers = std::to_array<std::string_view>(
-    {"*Authorization",  "*Authentication", "*Auth",        "*Key",          "*Token",
-     "*Secret",         "*Password",       "*JWT",         "*Session",      "*Session-Id",
-     "*-User",          "*User-Id",        "*-Email",      "*Client-Id",    "*SessionId",
-     "*UserId",         "*Username",       "*Consumer-Id", "*Principal-Id", "*Principal",
-     "*Principal-Name", "*Identity",       "*Assertion",   "*Oidc-Data",    "*Userinfo",
-     "*Client-Cert",    "*Key-Id"});
-/// Headers that match `credential_headers` but do not identify a caller and can change between retries.
+constexpr auto secret_headers = std::to_array<std::string_view>(
+    {"*Authorization", "*Authentication", "*Auth", "*Key", "*Token", "*Secret", "*Password", "*JWT", "*Session",
+     "*Session-Id", "*SessionId", "*Identity", "*Principal", "*Assertion", "*Oidc-Data", "*Userinfo", "*Client-Cert"});
+/// Headers that name a caller. They are bound like secrets, but may be stored as labels.
+constexpr auto identifier_headers =
+    std::to_array<std::string_view>({"*-User", "*User-Id", "*UserId", "*Username", "*-Email", "*Client-Id",
+                                     "*Consumer-Id", "*Principal-Id", "*Principal-Name", "*Key-Id"});
+/// Headers that match `secret_headers` but do not identify a caller and can change between retries.
 constexpr auto volatile_headers =
     std::to_array<std::string_view>({"*Idempotency-Key", "*CSRF-Token", "*CSRFToken", "*XSRF-Token", "*Captcha-Token"});
 constexpr auto credential_parameters =
     std::to_array<std::string_view>({"key", "*api_key", "*apikey", "access_key", "subscription_key", "token",
                                      "access_token", "api_token", "auth_token", "private_token", "client_secret"});
+/// Further names that cannot be labels, in any location. They are compared without punctuation.
+constexpr auto secret_words = std::to_array<std::string_view>(
+    {"*token", "*secret", "*password", "*passwd", "*passphrase", "*authorization", "*credential", "*credentials",
+     "*jwt", "*session", "*sessionid", "*cookie", "*assertion", "*apikey", "*accesskey", "*secretkey", "*privatekey"});
 /// Cookies of load balancers, bot filters, analytics and CSRF protection. All other cookies count as credentials.
 constexpr auto volatile_cookies = std::to_array<std::string_view>(
     {"AWSALB*",      "AWSELB",        "AWSELBCORS", "GCLB",    "ARRAffinity*", "ApplicationGatewayAffinity*",
@@ -121,7 +125,8 @@ void add_header_credentials(std::vector<Credential>& out, const Policy& policy, 
         const bool proves_caller = identity.claimed && base::iequals(name, "Authorization");
         if (!proves_caller && is_key_location(policy.key, KeyLocation::Kind::header, name)) continue;
         const bool by_default =
-            matches_any_name(kind, credential_headers, name) && !matches_any_name(kind, volatile_headers, name);
+            (matches_any_name(kind, secret_headers, name) || matches_any_name(kind, identifier_headers, name)) &&
+            !matches_any_name(kind, volatile_headers, name);
         if (proves_caller || is_credential(policy.credentials, kind, name, by_default))
             out.push_back({kind, base::to_lower(name), std::string(value)});
     }
@@ -157,6 +162,22 @@ void add_query_credentials(std::vector<Credential>& out, const Policy& policy, s
 }
 
 }  // namespace
+
+bool may_hold_secret(const Policy& policy, const KeyLocation& location) {
+    if (is_key_location(policy.key, location.kind, location.name) && !base::iequals(location.name, "Authorization"))
+        return false;
+    const bool is_header = location.kind == KeyLocation::Kind::header;
+    const auto kind = is_header ? CredentialKind::header : CredentialKind::query;
+    const std::string_view path = location.name;
+    const auto name = location.kind == KeyLocation::Kind::json ? path.substr(path.rfind('/') + 1) : path;
+    if (is_credential(policy.credentials, kind, name, false)) return true;
+    auto letters = base::to_lower(name);
+    std::erase_if(letters, [](char c) { return !base::is_alpha(c); });
+    if (letters.ends_with("idempotencykey")) return false;
+    return matches_any_name(kind, secret_words, letters) ||
+           (is_header ? matches_any_name(kind, secret_headers, name)
+                      : matches_any_name(kind, credential_parameters, name));
+}
 
 std::optional<std::vector<Credential>> read_credentials(const Policy& policy, const std::vector<ScopeValue>& scope,
                                                         const ScopeSource& source) {

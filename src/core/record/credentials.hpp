@@ -19,6 +19,10 @@ struct Credential {
     std::string value;
 };
 
+/// Returns true if the name of `location` suggests a password, token or session, or `credentials.include` lists it.
+/// Such a value must not be stored as a label. `credentials.ignore` makes no exception.
+bool may_hold_secret(const Policy& policy, const KeyLocation& location);
+
 /// Returns the credentials of a request, sorted by kind and name. If the scope holds a verified identity, only
 /// `credentials.include` applies; if that list is empty, the result is nullopt and the record is not bound.
 /// `scope` must be the result of read_scope() for `policy`.

@@ -27,6 +27,9 @@ class LogIdCodec {
     /// a record. Only the first call has an effect.
     void set_shared_secret(std::string_view secret);
 
+    /// Returns true if set_shared_secret() has taken effect. Earlier log IDs cannot be mapped back to their records.
+    bool is_shared() const { return current_.load(std::memory_order_acquire) != keys_.data(); }
+
     /// Encrypts the ID prefix as one AES-256 block and returns it as 32 hexadecimal digits.
     std::string encode_record(const RecordId& id) const;
 

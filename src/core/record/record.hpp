@@ -72,6 +72,9 @@ struct Record {
     http::SpanContext trace;                         ///< the trace of the latest attempt, without a span ID
     std::shared_ptr<const StoredResponse> response;  ///< set if and only if the state is completed
     bool upstream_committed = false;                 ///< the upstream, not the proxy, stored the response
+    /// The output of encode_summary() for the first attempt. It is empty if none is stored or it cannot be decrypted,
+    /// and may be empty in the result of a claim and in a cached record.
+    std::string summary;
 };
 
 }  // namespace oncegate::core

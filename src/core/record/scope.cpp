@@ -42,15 +42,6 @@ std::optional<std::string> cookie_value(const http::Fields& fields, std::string_
     return non_empty(std::move(values));
 }
 
-/// Returns a string claim unchanged, and a number or Boolean as JSON text. Arrays, objects, null and empty strings
-/// cannot identify a client and count as absent.
-std::optional<std::string> claim_value(const boost::json::object& claims, std::string_view name) {
-    const auto* value = claims.if_contains(boost::json::string_view(name.data(), name.size()));
-    if (value == nullptr || value->is_null() || value->is_structured()) return std::nullopt;
-    if (!value->is_string()) return boost::json::serialize(*value);
-    return non_empty(std::string(value->get_string()));
-}
-
 /// Returns true if the part names a claim that is present but would give different clients the same scope: an array,
 /// an object, or a number that the parser may have rounded.
 bool is_unusable_claim(const ScopePart& part, const ScopeSource& source) {
@@ -97,6 +88,13 @@ base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
 }
 
 }  // namespace
+
+std::optional<std::string> claim_value(const boost::json::object& claims, std::string_view name) {
+    const auto* value = claims.if_contains(boost::json::string_view(name.data(), name.size()));
+    if (value == nullptr || value->is_null() || value->is_structured()) return std::nullopt;
+    if (!value->is_string()) return boost::json::serialize(*value);
+    return non_empty(std::string(value->get_string()));
+}
 
 std::string scope_part_name(const ScopePart& part) {
     switch (part.kind) {

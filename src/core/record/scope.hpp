@@ -39,6 +39,10 @@ Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& 
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
                         const http::Fields& authorization);
 
+/// Returns a string claim unchanged, and a number or Boolean as JSON text. Arrays, objects, null and empty strings
+/// cannot identify a client and count as absent.
+std::optional<std::string> claim_value(const boost::json::object& claims, std::string_view name);
+
 /// Returns the name used in the configuration, such as "route", "header:Authorization" or "jwt:sub".
 std::string scope_part_name(const ScopePart& part);
 

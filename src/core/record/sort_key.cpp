@@ -99,7 +99,7 @@ std::string number_sort_key(std::string_view number) {
     return out;
 }
 
-std::optional<std::string> timestamp_sort_key(std::string_view text) {
+std::optional<Timestamp> parse_timestamp(std::string_view text) {
     TimestampReader reader(text);
     const std::chrono::year year(reader.number(4, 9999));
     reader.expect("-");
@@ -120,7 +120,13 @@ std::optional<std::string> timestamp_sort_key(std::string_view text) {
     const auto offset = read_offset(reader);
     const std::chrono::year_month_day date(year, month, day);
     if (!reader.is_complete() || !date.ok()) return std::nullopt;
-    const std::chrono::sys_seconds time = std::chrono::sys_days(date) + hour + minute + second - offset;
+    return Timestamp{std::chrono::sys_days(date) + hour + minute + second - offset, fraction};
+}
+
+std::optional<std::string> timestamp_sort_key(std::string_view text) {
+    const auto timestamp = parse_timestamp(text);
+    if (!timestamp) return std::nullopt;
+    auto [time, fraction] = *timestamp;
     constexpr std::uint64_t bias = 1ULL << 63;  // makes times before 1970 sort first
     std::string out;
     append_big_endian(out, bias + static_cast<std::uint64_t>(time.time_since_epoch().count()), sizeof bias);

@@ -26,6 +26,7 @@ constexpr std::string_view html_head =
     "table{border-collapse:collapse;width:100%}\n"
     "th,td{text-align:left;vertical-align:top;padding:.3rem .8rem .3rem 0;border-top:1px solid #8886}\n"
     "th{width:11rem;font-weight:600}\ntd{overflow-wrap:anywhere}\n"
+    "pre{overflow-x:auto;padding:.8rem;background:#8882}\n"
     "section:target{outline:2px solid;outline-offset:.5rem}\n.note{border-left:.3rem solid;padding-left:.8rem}\n"
     "@media(max-width:36rem){th,td{display:block;width:auto}td{border-top:0;padding-top:0}}\n"
     "</style>\n</head>\n<body>\n";
@@ -43,7 +44,7 @@ struct PolicyRow {
 };
 
 const std::vector<PolicyRow> policy_rows{
-    {"Requests", {{"", "{/methods} {/host}{/path}"}}},
+    {"Requests", {{"", "{/methods} {/host}{/path}"}, {"/headers", " with specific values in {/headers}"}}},
     {"Signature",
      {{"", "A request without a valid signature in {/signature_header} receives 401 (#unauthorized)."}},
      "/signature_header"},
@@ -226,9 +227,18 @@ std::string route_html(const json::value& route) {
     return out + "</table>\n";
 }
 
+std::string example_html(std::string_view command) {
+    if (command.empty()) return {};
+    return fmt::format(
+        "<p>Send a new key with each operation, and the same key with each retry. Adapt the path, body and credentials "
+        "of this request to the API, and then send it twice. The second request is a retry.</p>\n"
+        "<pre id=\"example\" tabindex=\"0\"><code>{}</code></pre>\n",
+        base::html_escape(command));
+}
+
 }  // namespace
 
-std::string policy_page_html(const config::Config& config) {
+std::string policy_page_html(const config::Config& config, std::string_view example) {
     // Pass an empty page URL so that the page does not link to itself. The Documentation row then appears only for
     // routes that set `documentation`.
     json::parse_options options;
@@ -247,10 +257,10 @@ std::string policy_page_html(const config::Config& config) {
         problems += expand_markup(problem, ". {/explanation}</p>\n</section>\n");
     }
     return fmt::format(
-        "{}<main>\n<h1>Idempotency policy</h1>\n<p>{}</p>\n"
+        "{}<main>\n<h1>Idempotency policy</h1>\n{}<p>{}</p>\n"
         "<nav aria-label=\"Contents\">\n<ul>\n{}<li><a href=\"#errors\">Errors</a></li>\n</ul>\n</nav>\n"
         "<h2>Routes</h2>\n{}<h2 id=\"errors\">Errors</h2>\n{}</main>\n</body>\n</html>\n",
-        html_head, expand_markup(page, "{/promise}"), links, routes, problems);
+        html_head, example_html(example), expand_markup(page, "{/promise}"), links, routes, problems);
 }
 
 }  // namespace oncegate::idempotency

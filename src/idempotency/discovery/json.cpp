@@ -69,6 +69,8 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"mode", to_string(policy.mode)},
             {"host", or_null(route.match.host)},
             {"path", route.match.path ? route.match.path->text() : "/**"},
+            // The values can be secrets, such as one that a CDN adds to each request.
+            {"headers", to_json_array(route.match.headers, [](http::FieldView header) { return header.name; })},
             {"methods", to_json_array(route.enforced_methods, [](const std::string& method) { return method; })},
             {"documentation", custom_page.empty() ? page_url : std::string_view(custom_page)},
             {"signature_header", route.signature ? json::value(route.signature->header) : json::value()},

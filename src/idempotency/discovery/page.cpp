@@ -5,7 +5,9 @@
 
 #include "http/field_list.hpp"
 #include "http/target.hpp"
+#include "idempotency/discovery/example.hpp"
 #include "proxy/request_context.hpp"
+#include "telemetry/trace_context.hpp"
 
 namespace oncegate::idempotency {
 
@@ -48,6 +50,14 @@ double parse_weight(std::string_view parameters) {
     return 1;
 }
 
+/// Each response has its own example key, so that one reader does not receive the response to another's example.
+std::string html_with_example(const proxy::Downstream& client, const config::Config& config) {
+    const auto host = http::effective_host(client.request());
+    const auto example =
+        example_command(config, client.scheme(), host.empty() ? "localhost" : host, telemetry::random_hex(16));
+    return policy_page_html(config, example);
+}
+
 }  // namespace
 
 bool prefers_json(std::string_view accept) {
@@ -79,12 +89,12 @@ Task<void> send_policy_page(proxy::Downstream& client, const config::Config& con
     head.status = 200;
     head.reason = "OK";
     head.fields.add("Content-Type", as_json ? "application/json" : "text/html; charset=utf-8");
-    head.fields.add("Cache-Control", "max-age=60");
+    head.fields.add("Cache-Control", as_json ? "max-age=60" : "private, max-age=60");
     head.fields.add("Vary", "Accept");
     head.fields.add("X-Content-Type-Options", "nosniff");
     if (!as_json) head.fields.add("Content-Security-Policy", content_security_policy);
     const auto body =
-        as_json ? policy_page_json(config, proxy::built_in_policy_page(client)) : policy_page_html(config);
+        as_json ? policy_page_json(config, proxy::built_in_policy_page(client)) : html_with_example(client, config);
     co_await client.send(std::move(head), body);
 }
 

@@ -39,7 +39,7 @@ ResponseOutcome::ResponseOutcome(const proxy::RequestContext& request, const htt
       outcome_field_(received.fields.combined("Idempotency-Outcome").value_or("")),
       retry_after_(http::retry_after(received.fields)) {
     // The request alone must not decide this. A client could then turn any response into an unknown outcome.
-    const bool expects_grpc = request.route.policy->preset == "grpc" || http::is_grpc(received.fields);
+    const bool expects_grpc = request.route.policy->grpc || http::is_grpc(received.fields);
     if (expects_grpc && http::is_grpc(request.head().fields)) grpc_headers_ = received.fields;
 }
 

@@ -19,9 +19,13 @@ bool may_be_applied(const CallResult& result) {
 Task<CallResult> cache_result(ResponseCache& cache, Task<CallResult> read) {
     const auto started = Clock::now();
     auto result = co_await std::move(read);
-    const Record* record = existing_record(result);
-    if (record != nullptr && (record->state == core::State::completed || record->state == core::State::not_replayable))
+    Record* record = existing_record(result);
+    if (record != nullptr &&
+        (record->state == core::State::completed || record->state == core::State::not_replayable)) {
+        auto summary = std::exchange(record->summary, {});  // A replay does not need it.
         cache.insert(std::make_shared<const Record>(*record), started, Clock::now());
+        record->summary = std::move(summary);
+    }
     co_return result;
 }
 

@@ -23,7 +23,7 @@ constexpr std::string_view chunk_marker("\0oncegate piece ", 16);
 constexpr char encrypted_chunk = 'S';
 constexpr char plain_chunk = 'P';
 
-/// The first byte of an encrypted request head. A plaintext head starts with its format version (record_codec).
+/// The first byte of an encrypted request head or summary. The plaintext forms start with their format version.
 constexpr char encrypted_request_marker = '\0';
 
 StoreError encryption_error(const char* subject, const std::string& detail) {
@@ -85,6 +85,8 @@ class EncryptedStore final : public Store {
         auto outcome = co_await std::move(read);
         if (Record* record = existing_record(outcome)) {
             if (const auto result = open(*record); !result) co_return report(result.error());
+            if (std::holds_alternative<ClaimOutcome>(outcome)) record->summary.clear();
+            open_summary(*record);
         }
         if (auto* requests = get_nested<CommandResult, std::vector<DueRequest>>(outcome)) open(*requests);
         if (auto* page = get_nested<CommandResult, ListRecords::Page>(outcome)) open(*page);
@@ -123,6 +125,7 @@ class EncryptedStore final : public Store {
     StoreResult<void> open(DueRequest& due);
     void open(std::vector<DueRequest>& requests);
     void open(ListRecords::Page& page);
+    void open_summary(Record& record);
     /// Decrypts the response head and returns a response without a body.
     StoreResult<StoredResponse> open_head(const Record& record);
 
@@ -149,7 +152,13 @@ StoreResult<void> EncryptedStore::seal(Call& call) {
 
 StoreResult<void> EncryptedStore::seal(Claim& operation) {
     auto& cipher = this->cipher();
-    if (cipher.keys().empty() || !operation.request) return {};
+    if (cipher.keys().empty()) return {};
+    if (!operation.summary.empty()) {
+        const auto summary = cipher.seal(request_part(AssociatedData::Kind::summary, operation.id), operation.summary);
+        if (summary.has_error()) return encryption_error("a request", summary.error().detail);
+        operation.summary = std::string(1, encrypted_request_marker).append(*summary);
+    }
+    if (!operation.request) return {};
     const auto& plain = *operation.request;
     const auto head = cipher.seal(request_part(AssociatedData::Kind::request_head, operation.id), plain.head);
     if (head.has_error()) return encryption_error("a request", head.error().detail);
@@ -235,11 +244,20 @@ StoreResult<void> EncryptedStore::open(Record& record) {
     return {};
 }
 
+/// Decrypts the summary, or removes it if that fails. A record must remain usable without its summary.
+void EncryptedStore::open_summary(Record& record) {
+    if (!record.summary.starts_with(encrypted_request_marker)) return;
+    const auto sealed = std::string_view(record.summary).substr(1);
+    auto plain = cipher().open(request_part(AssociatedData::Kind::summary, record.id), sealed);
+    record.summary = plain ? std::move(*plain) : std::string();
+}
+
 /// Decrypts the response heads of a page. A record that cannot be decrypted is listed without its response. Only the
 /// first error is reported, because there may be many.
 void EncryptedStore::open(ListRecords::Page& page) {
     std::optional<StoreError> first_error;
     for (auto& record : page.records) {
+        open_summary(record);
         if (!is_encrypted(record)) continue;
         auto head = open_head(record);
         record.response = head ? std::make_shared<const StoredResponse>(std::move(*head)) : nullptr;

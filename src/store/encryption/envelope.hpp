@@ -22,10 +22,10 @@ namespace oncegate::store {
 
 /// Identifies the value being encrypted. Decryption fails unless all members match.
 struct AssociatedData {
-    enum class Kind : std::uint8_t { head = 1, body = 2, chunk = 3, request_head = 4, request_body = 5 };
+    enum class Kind : std::uint8_t { head = 1, body = 2, chunk = 3, request_head = 4, request_body = 5, summary = 6 };
     Kind kind = Kind::head;
     core::RecordId id{};
-    std::int64_t created_ms = 0;  ///< with `attempt`, identifies the response; 0 for requests
+    std::int64_t created_ms = 0;  ///< with `attempt`, identifies the response; 0 for requests and summaries
     std::uint32_t attempt = 1;
     std::uint32_t number = 0;      ///< the index of a chunk, or the chunk count for a response head
     std::uint64_t body_bytes = 0;  ///< set only for a response head

@@ -267,8 +267,8 @@ void PgBatch::inspect(std::size_t index, const PgRecord* record) {
         results_[index] = lookup_result(record);
     } else if (const auto* deletion = std::get_if<Delete>(&operation)) {
         if (record == nullptr) return restart(index, Step::invalidate);
-        const bool is_running = transition_for(*deletion, &record->stored, record->now_ms) == Transition::stale;
-        if (!is_running && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
+        const bool is_kept = transition_for(*deletion, &record->stored, record->now_ms) == Transition::stale;
+        if (!is_kept && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
         results_[index] = WriteResult::stale;
     } else if (std::holds_alternative<Claim>(operation)) {
         if (record == nullptr) return restart(index, Step::run);

@@ -6,7 +6,6 @@
 #include <charconv>
 #include <chrono>
 #include <functional>
-#include <limits>
 #include <map>
 #include <utility>
 
@@ -22,7 +21,7 @@ constexpr std::size_t scan_rows_max = 8192;
 
 /// The last record scanned. It is encoded as `CREATED_MS/ID`, with the masked ID in hexadecimal.
 struct ListPosition {
-    std::int64_t created_ms = std::numeric_limits<std::int64_t>::max();
+    std::int64_t created_ms = 0;
     RecordId id{};
     friend auto operator<=>(const ListPosition&, const ListPosition&) = default;
 };
@@ -37,7 +36,7 @@ RecordId pad_id(const std::vector<std::uint8_t>& prefix, std::uint8_t filler) {
 
 /// Returns the position in the command's cursor, or the start of the listing if the cursor is empty or malformed.
 ListPosition start_position(const ListRecords& command) {
-    ListPosition position;
+    ListPosition position{command.created_until_ms, {}};
     const std::string_view cursor = command.cursor;
     const auto slash = cursor.find('/');
     if (slash == std::string_view::npos || cursor.size() - slash - 1 != 2 * position.id.size()) return position;
@@ -103,7 +102,8 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
         const auto found = by_id.find(id);
         if (found == by_id.end()) continue;
         const auto row = read_pg_record(found->second);
-        const auto state = command.listed_state(effective_state(row.stored, row.now_ms), row.stored.route);
+        const auto state =
+            command.listed_state(effective_state(row.stored, row.now_ms), row.stored.route, row.stored.created_ms);
         if (!state) continue;
         // The scan compared only the bytes of the short ID.
         if (std::ranges::mismatch(command.id_prefix, row.id).in1 != command.id_prefix.end()) continue;
@@ -129,6 +129,10 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
         const auto scanned = merge_scans(*results, rows);
         has_more = scanned.size() == rows;
         for (const auto& row : scanned) {
+            if (command.id_prefix.empty() && row.position.created_ms < command.created_from_ms) {
+                has_more = false;
+                break;
+            }
             if (ids.size() >= command.limit) {
                 has_more = true;
                 break;
@@ -136,7 +140,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             position = row.position;
             // A record that changes state between two statements is scanned twice.
             if (!ids.empty() && ids.back() == position.id) continue;
-            if (command.listed_state(row.state, row.route)) ids.push_back(position.id);
+            if (command.listed_state(row.state, row.route, position.created_ms)) ids.push_back(position.id);
         }
         rows = std::min(2 * rows, scan_rows_max);
     } while (has_more && ids.size() < command.limit && std::chrono::steady_clock::now() < deadline);

@@ -20,8 +20,6 @@ constexpr std::size_t side_rows_max = 500;
 constexpr std::int64_t million = 1'000'000;
 /// The intended number of rows in a sample. A sample with less than a quarter of them is repeated with more pages.
 constexpr std::int64_t sample_rows = 4000;
-/// Above this estimate, counting the open records exactly would delay claims.
-constexpr std::uint64_t exact_count_max = 50'000;
 
 std::string unique_name() {
     std::array<char, 256> host{};
@@ -87,6 +85,7 @@ std::pair<RecordCounts, std::int64_t> read_counts(const PgResult& rows, std::int
         const auto estimate = static_cast<std::uint64_t>(number * million / ppm);
         seen += number;
         if (!state) continue;
+        if (is_queued) counts.queued += estimate;
         switch (*state) {
             case core::State::in_flight: counts.in_flight += estimate; break;
             case core::State::unknown: (is_queued ? counts.in_flight : counts.unknown) += estimate; break;
@@ -138,6 +137,12 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryR
         const auto exact = read_counts(*open, million).first;
         counts.in_flight = exact.in_flight;
         counts.unknown = exact.unknown;
+        counts.queued = exact.queued;
+    }
+    if (counts.unknown > 0) {
+        const auto dead_letters = co_await database.query(Sql::count_dead_letters, exact_count_max);
+        if (!dead_letters) co_return dead_letters.error();
+        counts.dead_letters = std::min(counts.unknown, static_cast<std::uint64_t>(PgRow(*dead_letters).integer()));
     }
     co_return std::optional(counts);
 }

@@ -13,7 +13,8 @@ namespace {
 
 auto parameter_values(const Claim& claim) {
     return std::tuple(claim.id, claim.owner, PgText(claim.route), encode_fingerprint(claim.fingerprint),
-                      PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone, full_id(claim.id));
+                      PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone, full_id(claim.id),
+                      std::string_view(claim.summary));
 }
 
 const core::StoredResponse* response_of(const Complete& operation) {

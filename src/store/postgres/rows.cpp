@@ -75,6 +75,7 @@ PgRecord read_pg_record(PgRow row) {
     stored.reason = row.bytes();
     stored.upstream_committed = row.boolean();
     stored.trace = read_trace(row.bytes());
+    stored.summary = row.bytes();
     record.is_queued = row.boolean();
     stored.awaits_delivery = row.boolean();
     record.chunks = row.count();

@@ -144,6 +144,17 @@ constexpr std::string_view put_checkpoint_sql =
 
 constexpr std::string_view get_checkpoint_sql = "SELECT name, state FROM checkpoints WHERE id = ?1 AND created_at = ?2";
 
+/// Counts up to ?2 open records. The columns are the total, and the unknown, queued and dead-lettered records.
+std::string count_open_records_sql() {
+    return join(
+        {"SELECT count(*), sum(NOT running AND given_up IS NOT 0), sum(given_up IS 0),"
+         " sum(NOT running AND given_up IS 1) FROM (SELECT ",
+         is_running,
+         " AS running, q.given_up FROM records r INDEXED BY records_open"
+         " LEFT JOIN requests q ON q.id = r.id AND q.created_at = r.created_at WHERE r.state < 2 AND ",
+         is_unexpired(), " LIMIT ?2)"});
+}
+
 }  // namespace
 
 StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection) {
@@ -265,8 +276,19 @@ StoreResult<CommandResult> SqliteCommands::run(const ListRecords& command, std::
     return command_result(listing_.page(command, now_ms));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t) {
-    return CommandResult(CountRecords::Output());
+StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t now_ms) {
+    const auto read = [](const SqliteStatement& row) {
+        const auto number = [&](int column) { return static_cast<std::uint64_t>(row.integer(column)); };
+        RecordCounts counts;
+        counts.unknown = number(1);
+        counts.in_flight = number(0) - counts.unknown;
+        counts.queued = number(2);
+        counts.dead_letters = number(3);
+        counts.open_only = true;
+        return counts;
+    };
+    return command_result(
+        db_->query_one(sql_.count_open_records, read, now_ms, static_cast<std::int64_t>(exact_count_max)));
 }
 
 /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the file
@@ -299,6 +321,7 @@ StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConn
         {&statements.purge_entity_locks, purge_entity_locks_sql()},
         {&statements.put_checkpoint, put_checkpoint_sql},
         {&statements.get_checkpoint, get_checkpoint_sql},
+        {&statements.count_open_records, count_open_records_sql()},
     });
     if (!prepared) return prepared.error();
     return statements;

@@ -31,6 +31,7 @@ struct SqliteCommandStatements {
     SqliteStatement purge_entity_locks;  ///< deletes a limited number of expired locks that are not held
     SqliteStatement put_checkpoint;
     SqliteStatement get_checkpoint;
+    SqliteStatement count_open_records;
 };
 
 class SqliteCommands {

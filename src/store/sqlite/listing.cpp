@@ -45,6 +45,7 @@ StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) 
     const std::string select = "SELECT " + std::string(row_columns) + " FROM records WHERE ";
     const auto prepared = connection.prepare_all({
         {&listing.by_age_, select + "rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
+        {&listing.open_by_age_, select + "state < 2 AND (state < 2) = 1 AND rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
         {&listing.by_id_, select + "id > ?1 AND id <= ?3 ORDER BY id LIMIT ?2"},
         {&listing.head_, "SELECT head FROM records WHERE rowid = ?1"},
     });
@@ -55,7 +56,11 @@ StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) 
 StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, std::int64_t now_ms) {
     const auto position = parse_row_cursor(command);
     const bool by_id = !command.id_prefix.empty();
-    auto& rows = by_id ? by_id_ : by_age_;
+    const bool is_open_only = !command.matches_state(core::State::completed) &&
+                              !command.matches_state(core::State::not_replayable) &&
+                              !command.matches_state(core::State::tombstone);
+    auto& by_age = is_open_only ? open_by_age_ : by_age_;
+    auto& rows = by_id ? by_id_ : by_age;
     const StatementUse use(rows);
     rows.bind(2, rows_per_page);
     if (by_id) {
@@ -83,7 +88,8 @@ StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, s
 
 StoreResult<std::optional<Record>> SqliteListing::read_if_matching(const ListRecords& command, const SqliteRow& row,
                                                                    std::int64_t now_ms) {
-    const auto state = command.listed_state(effective_state(row.record, now_ms), row.record.route);
+    const auto state =
+        command.listed_state(effective_state(row.record, now_ms), row.record.route, row.record.created_ms);
     if (!state) return std::optional<Record>();
     auto record = make_record(row.id, row.record, *state);
     if (!record) return std::optional<Record>();

@@ -27,9 +27,10 @@ class SqliteListing {
                                                         std::int64_t now_ms);
 
     SqliteConnection* connection_;
-    SqliteStatement by_age_;  ///< selects rows below a rowid, in descending order
-    SqliteStatement by_id_;   ///< selects rows in an ID range, excluding the lower bound
-    SqliteStatement head_;    ///< selects a response head by rowid
+    SqliteStatement by_age_;       ///< selects rows below a rowid, in descending order
+    SqliteStatement open_by_age_;  ///< like by_age_, but only the in-flight and `unknown` rows
+    SqliteStatement by_id_;        ///< selects rows in an ID range, excluding the lower bound
+    SqliteStatement head_;         ///< selects a response head by rowid
 };
 
 }  // namespace oncegate::store

@@ -51,14 +51,15 @@ StoreResult<std::size_t> SqliteRecords::store_request(const Claim& operation, co
 
 StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const StoredRecord& row,
                                                       const std::optional<SqliteRow>& previous) {
-    const auto write = [&](SqliteStatement& statement, const auto& key) {
+    const auto write = [&](SqliteStatement& statement, const auto&... rest) {
         return db_->execute(statement, row.route, row.attempt, row.owner, Blob{row.fingerprint}, row.created_ms,
                             row.lease_until_ms, row.expires_ms, row.tombstone_until_ms, row.due_ms, row.trace.trace(),
-                            key);
+                            rest...);
     };
-    if (!previous) return write(sql_.insert, id);
+    if (!previous) return write(sql_.insert, id, Blob{row.summary});
     // A takeover keeps the chunks, because the earlier attempt can own the record again (MarkUnknown::restore_attempt).
     if (auto replaced = write(sql_.replace, previous->rowid); !replaced || row.attempt > 1) return replaced;
+    if (auto set = db_->execute(sql_.set_summary, previous->rowid, Blob{row.summary}); !set) return set;
     return db_->execute(sql_.remove_other_chunks, id, row.owner);
 }
 

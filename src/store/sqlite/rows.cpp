@@ -26,6 +26,7 @@ enum : int {
     chunks,
     body_bytes,
     trace_id,
+    summary,
     awaits_delivery,
     count,
 };
@@ -36,9 +37,9 @@ static_assert(row_column::count == row_columns_count);
 
 const std::string_view row_columns =
     "rowid, id, route, state, attempt, owner, fingerprint, created_at, lease_until, expires_at, remembered_until,"
-    " due_at, completed_at, reason, committed_owner = owner, chunks, body_bytes, trace_id, CASE WHEN state < 2 THEN"
-    " EXISTS (SELECT 1 FROM requests q WHERE q.id = records.id AND q.created_at = records.created_at AND"
-    " q.acknowledged = 1 AND q.given_up = 0) ELSE 0 END AS awaits_delivery";
+    " due_at, completed_at, reason, committed_owner = owner, chunks, body_bytes, trace_id, summary,"
+    " CASE WHEN state < 2 THEN EXISTS (SELECT 1 FROM requests q WHERE q.id = records.id AND"
+    " q.created_at = records.created_at AND q.acknowledged = 1 AND q.given_up = 0) ELSE 0 END AS awaits_delivery";
 
 SqliteRow read_row(const SqliteStatement& statement) {
     SqliteRow row;
@@ -59,6 +60,7 @@ SqliteRow read_row(const SqliteStatement& statement) {
     record.reason = statement.bytes(row_column::reason);
     record.upstream_committed = statement.integer(row_column::upstream_committed) != 0;
     record.trace = read_trace(statement.bytes(row_column::trace_id));
+    record.summary = statement.bytes(row_column::summary);
     record.awaits_delivery = statement.integer(row_column::awaits_delivery) != 0;
     row.chunks = static_cast<std::uint32_t>(statement.integer(row_column::chunks));
     row.body_bytes = static_cast<std::uint64_t>(statement.integer(row_column::body_bytes));

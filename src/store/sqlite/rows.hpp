@@ -14,7 +14,7 @@ namespace oncegate::store {
 
 /// The select list that read_row() expects. A statement may append further columns.
 extern const std::string_view row_columns;
-inline constexpr int row_columns_count = 19;
+inline constexpr int row_columns_count = 20;
 
 struct SqliteRow {
     std::int64_t rowid = 0;

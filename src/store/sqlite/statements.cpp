@@ -40,13 +40,16 @@ constexpr std::string_view find_pending_request_sql =
 
 constexpr std::string_view insert_sql =
     "INSERT INTO records (route, state, attempt, owner, fingerprint, created_at, lease_until, expires_at,"
-    " remembered_until, due_at, trace_id, id) VALUES (?1, 0, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)";
+    " remembered_until, due_at, trace_id, id, summary)"
+    " VALUES (?1, 0, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)";
 
 constexpr std::string_view replace_sql =
     "UPDATE records SET route = ?1, state = 0, attempt = ?2, owner = ?3, fingerprint = ?4, created_at = ?5,"
-    " lease_until = ?6, expires_at = ?7, remembered_until = ?8, due_at = ?9, trace_id = ?10, completed_at = NULL, "
-    "reason = '',"
-    " chunks = 0, body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?11";
+    " lease_until = ?6, expires_at = ?7, remembered_until = ?8, due_at = ?9, trace_id = ?10,"
+    " completed_at = NULL, reason = '', chunks = 0, body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?11";
+
+/// This is separate from replace_sql, because the trigger clear_summary runs after that statement.
+constexpr std::string_view set_summary_sql = "UPDATE records SET summary = ?2 WHERE rowid = ?1";
 
 constexpr std::string_view complete_sql =
     "UPDATE records SET state = ?2, completed_at = ?3, reason = ?4, chunks = ?5, body_bytes = ?6, head = ?7, body = ?8,"
@@ -103,6 +106,7 @@ StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connec
         {&statements.response, response_sql},
         {&statements.insert, insert_sql},
         {&statements.replace, replace_sql},
+        {&statements.set_summary, set_summary_sql},
         {&statements.insert_request, insert_request_sql},
         {&statements.upsert_request, upsert_request_sql},
         {&statements.insert_contents, insert_contents_sql},

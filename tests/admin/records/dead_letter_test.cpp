@@ -88,6 +88,21 @@ TEST_CASE("redelivering a dead letter schedules it for immediate delivery", "[R6
     CHECK(fixture.send("POST", "/v1/records/" + hex_id(3) + "/redeliver", R"({"reason":"r"})").status == 404);
 }
 
+TEST_CASE("releasing a dead letter does not discard a concurrently requested redelivery", "[R67]") {
+    AdminFixture fixture;
+    const auto token = fixture.proxy.claim_with_request(1);
+    make_dead_letter(fixture, token);
+    const auto redeliver = [&] {
+        const store::Reschedule command{token.id, token.created_ms, 0ms, "another operator"};
+        test::run(fixture.proxy.io, fixture.proxy.store->execute(command));
+    };
+    const auto path = "/v1/records/" + hex_id(1);
+    // The endpoint has read the record and its delivery status after two operations.
+    CHECK(fixture.post_interleaved(path + "/release", R"({"reason":"r"})", redeliver, 2).status == 409);
+    CHECK(fixture.get(path).at("attempt") == 1);
+    CHECK(dequeue_due(fixture) == 1);
+}
+
 TEST_CASE("redelivering a possibly executed request requires a retry policy or confirmation", "[R62][R67]") {
     const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry);
     const bool allows_duplicates = rule == core::UnknownOutcome::retry;

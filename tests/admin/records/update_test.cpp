@@ -49,6 +49,51 @@ TEST_CASE("an operator cannot release or resolve a record that a retry has just 
     CHECK(record_state(fixture) == "in_flight");
 }
 
+TEST_CASE("an operator's change does not apply to an attempt that ran after the record was read", "[R67]") {
+    const auto [action, body] =
+        GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
+    AdminFixture fixture;
+    const auto first = fixture.proxy.claim(1);
+    fixture.proxy.mark_unknown(first);
+    store::FencingToken second;
+    const auto response = fixture.post_interleaved("/v1/records/" + hex_id(1) + action, body, [&] {
+        second = fixture.proxy.claim(1);
+        fixture.proxy.mark_unknown(second);
+    });
+    CHECK(response.status == 409);
+    fixture.proxy.complete(first, "late");  // The record must not have returned to the first attempt.
+    CHECK(record_state(fixture) == "unknown");
+    fixture.proxy.complete(second, "late");
+    CHECK(record_state(fixture) == "completed");
+}
+
+TEST_CASE("an operator's change does not apply to a record that returned to an earlier attempt", "[R67]") {
+    AdminFixture fixture;
+    const auto first = fixture.proxy.claim(1);
+    fixture.proxy.mark_unknown(first);
+    const auto probe = fixture.proxy.claim(1, 1s);
+    fixture.database.advance(2s);
+    const auto response = fixture.post_interleaved("/v1/records/" + hex_id(1) + "/release", release, [&] {
+        test::run(fixture.proxy.io, fixture.proxy.store->mark_unknown(store::MarkUnknown{probe, "no result", first}));
+    });
+    CHECK(response.status == 409);
+    CHECK(record_state(fixture) == "unknown");
+}
+
+TEST_CASE("releasing a completed record does not delete a newer record with the same key", "[R67]") {
+    AdminFixture fixture;
+    const auto first = fixture.proxy.claim(1);
+    fixture.proxy.complete(first, "old");
+    const auto path = "/v1/records/" + hex_id(1);
+    const auto response = fixture.post_interleaved(path + "/release", R"({"reason":"r","state":"completed"})", [&] {
+        test::run(fixture.proxy.io, fixture.proxy.store->delete_record(store::Delete{first.id, "another operator"}));
+        fixture.database.advance(1s);
+        fixture.proxy.complete(fixture.proxy.claim(1), "new");
+    });
+    CHECK(response.status == 409);
+    CHECK(fixture.get(path).at("body") == "bmV3");
+}
+
 TEST_CASE("a late upstream response cannot overwrite a record that an operator resolved", "[R67][R68]") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim(1);

@@ -54,7 +54,7 @@ bool html_contains(const config::Config& config, std::string_view text) {
 TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and omits pass-through routes", "[R103]") {
     const auto route = only_route(make_config());
     const auto expected = json::parse(R"({
-        "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "methods": ["POST"],
+        "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "headers": [], "methods": ["POST"],
         "documentation": "http://a/.well-known/idempotency",
         "key": {"from": [["header:Idempotency-Key"]], "required": true, "required_from": null, "syntax": "any",
                 "min_length": 1, "max_length": 255, "pattern": null, "reject_personal_data": false,

@@ -29,8 +29,8 @@ struct Expectation {
 constexpr const char* sample = "Sample Scan";
 
 const std::map<Sql, Expectation> expectations = {
-    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea"}},
-    {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[]"}},
+    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea, bytea"}},
+    {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::complete, {"bytea, bytea, int8, text, text, bool, int8, int8"}},
     {Sql::put_response, {"bytea, bytea, int8, bytea, bytea"}},
     {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], int8[], int8[], bytea[], bytea[]"}},
@@ -75,6 +75,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::delete_expired_locks, {"bytea[], int8"}},
     {Sql::find_old_invalidations, {"int8, int8", {"invalidations_by_time"}}},
     {Sql::delete_old_invalidations, {"bytea[], int8"}},
+    {Sql::count_dead_letters, {"int8", {"requests_dead_letters"}}},
     {Sql::count_open_records, {"", {"records_by_state"}}},
     {Sql::sample_records, {"int8", {sample}}},
 

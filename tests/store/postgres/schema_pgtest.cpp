@@ -95,6 +95,21 @@ TEST_CASE("a PostgreSQL schema from a much newer release is rejected") {
     CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
+TEST_CASE("version 6 is upgraded in place, unless a development build created it without the responses table") {
+    auto& server = PostgresServer::shared();
+    const auto schema = new_schema();
+    const auto database = open(schema);
+    const auto downgrade = "SET search_path TO " + schema +
+                           "; DELETE FROM schema_migrations WHERE version > 6; ALTER TABLE records DROP COLUMN summary";
+    REQUIRE(database->migrate().has_value());
+    server.query(downgrade);
+    CHECK(database->migrate().has_value());
+    server.query(downgrade + "; DROP TABLE responses");
+    CHECK(test::error_message(database->migrate()).find("cannot be upgraded") != std::string::npos);
+    Client client(*database);
+    CHECK(client.claim(make_claim(make_id(1))).has_error());
+}
+
 TEST_CASE("the next release's schema is usable during a rolling upgrade") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();

@@ -172,7 +172,8 @@ CommandResult MemoryDatabase::run(const store::ListRecords& command) {
         if (cursor <= command.cursor) continue;
         if (scanned++ == rows_per_page || page.records.size() >= command.limit) return page;
         page.next = cursor;
-        const auto state = command.listed_state(store::effective_state(row.record, now_ms_), row.record.route);
+        const auto state =
+            command.listed_state(store::effective_state(row.record, now_ms_), row.record.route, row.record.created_ms);
         if (!state) continue;
         if (!std::equal(command.id_prefix.begin(), command.id_prefix.end(), id.begin())) continue;
         auto record = read(id, row, *state);

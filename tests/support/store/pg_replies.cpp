@@ -53,6 +53,7 @@ PgValues record_row(std::int64_t now_ms, const store::RecordId& id, const store:
             stored.reason,
             int8(stored.upstream_committed ? 1 : 0),
             std::string(stored.trace.trace()),
+            stored.summary,
             int8(stored.awaits_delivery ? 1 : 0),
             int8(stored.awaits_delivery ? 1 : 0),
             int8(0),

@@ -87,12 +87,17 @@ class Oncegate(HttpEndpoint):
 
     def _spawn(self):
         self._exit_expected = False
-        self._write_config()
+        arguments = self._prepare_command()
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
-            self.process = subprocess.Popen([*LAUNCHER, binary(), "serve", "-c", self.config_path], stdout=out,
-                                            stderr=err, stdin=subprocess.DEVNULL, cwd=self._directory,
+            self.process = subprocess.Popen([*LAUNCHER, binary(), *arguments], stdout=out, stderr=err,
+                                            stdin=subprocess.DEVNULL, cwd=self._directory,
                                             env={**os.environ, **SANITIZER_OPTIONS, **self._environment},
                                             preexec_fn=parent_death_signal())
+
+    def _prepare_command(self):
+        """Writes the configuration for the current ports and returns the program's arguments."""
+        self._write_config()
+        return ["serve", "-c", self.config_path]
 
     def _write_config(self):
         config = copy.deepcopy(self._config)
@@ -186,6 +191,11 @@ class Oncegate(HttpEndpoint):
     def keys(self, *arguments):
         """Runs `oncegate keys` against this proxy's admin API."""
         return run_command("keys", *arguments, "--admin", f"http://127.0.0.1:{self.admin_port}")
+
+    def keys_confirmed(self, *arguments):
+        """Runs a bulk `oncegate keys` command as a dry run, and then with the confirmation value of that run."""
+        preview = json.loads(self.keys(*arguments, "--dry-run", "--json").stdout)
+        return self.keys(*arguments, "--confirm", preview["confirm"])
 
     # --- Logs, metrics and resource usage
 

@@ -1,66 +1,142 @@
-// Drives the admin console in a browser. One operator signs in and records a response for an unknown outcome, while a
-// second operator tries to release the same record. Prints the observed page text as JSON.
-// Usage: node console.mjs CHROMIUM URL TOKEN [SCREENSHOT]
+// Drives the admin console in a browser through an incident; see ../console_test.py. Each output line is a JSON object.
+// `{ "step": NAME }` asks the test to do something and waits for its result on standard input. The last line is the
+// report, with the observed page text.
+// Usage: node console.mjs CHROMIUM URL TOKEN
+import { createInterface } from 'node:readline';
 import { chromium } from 'playwright-core';
 
-const [, , executablePath, url, token, screenshot] = process.argv;
+const [, , executablePath, url, token] = process.argv;
 const args = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 const browser = await chromium.launch({ executablePath, args });
-const report = { errors: [], observed: {} };
+const input = createInterface({ input: process.stdin });
+const replies = input[Symbol.asyncIterator]();
+const errors = [];
+const observed = {};
 
-async function openConsole() {
-  const page = await browser.newPage();
-  page.on('pageerror', (error) => report.errors.push(String(error)));
-  page.on('console', (message) => {
-    if (/Content Security Policy/.test(message.text())) report.errors.push(message.text());
-  });
-  page.on('request', (request) => {
-    if (!request.url().startsWith(url)) report.errors.push(`unexpected external request: ${request.url()}`);
-  });
-  await page.goto(url);
-  return page;
+async function step(name) {
+  console.log(JSON.stringify({ step: name }));
+  return JSON.parse((await replies.next()).value);
 }
 
-const page = await openConsole();
-await page.getByLabel('Token').fill('wrong');
-await page.getByRole('button', { name: 'Sign in' }).click();
-report.observed.wrong_token = await page.getByText('The token is invalid.').textContent();
-await page.getByLabel('Token').fill(token);
-await page.keyboard.press('Enter');
-
-const records = page.locator('#records tbody tr');
-await records.first().waitFor();
-report.observed.row = await records.first().innerText();
-await records.first().getByRole('button').focus();
-await page.keyboard.press('Enter');
-await page.locator('#timeline li').first().waitFor();
-report.observed.timeline = await page.locator('#timeline').innerText();
-report.observed.details = await page.locator('#record dl').innerText();
-if (screenshot) await page.screenshot({ path: screenshot, fullPage: true });
-
-const colleague = await openConsole();
-await colleague.getByLabel('Token').fill(token);
-await colleague.keyboard.press('Enter');
-await colleague.getByLabel('Record ID').fill('0'.repeat(64));
-await colleague.keyboard.press('Enter');
-await colleague.locator('#by-id ~ .error:not(:empty)').waitFor();
-await colleague.getByLabel('Record ID')
-  .fill(await page.locator('#record dt:text-is("Key hash") + dd').innerText());
-await colleague.keyboard.press('Enter');
-await colleague.getByRole('button', { name: 'Release key…' }).click();
-await colleague.locator('#change').getByLabel('Reason').fill('not in the ledger');
-
-await page.getByRole('button', { name: 'Resolve…' }).click();
+const page = await browser.newPage();
+page.on('pageerror', (error) => errors.push(String(error)));
+page.on('console', (message) => {
+  // The browser also logs the error responses and refused connections that the scenario causes.
+  const expected = /^Failed to load resource/.test(message.text()) && message.location().url.startsWith(`${url}/v1/`);
+  if (['error', 'warning'].includes(message.type()) && !expected) errors.push(message.text());
+});
+page.on('request', (request) => {
+  if (!request.url().startsWith(url)) errors.push(`unexpected external request: ${request.url()}`);
+});
+const text = (selector) => page.locator(selector).innerText();
+const filled = (selector) => page.locator(`${selector}:not(:empty)`).innerText();
+const rows = (selector) => page.locator(`${selector} tbody tr`).allInnerTexts();
+const button = (name) => page.getByRole('button', { name, exact: true });
+const tile = (title) => page.locator('.tile', { hasText: title }).locator('strong');
 const change = page.locator('#change');
-await change.getByLabel('Body').fill('{"id":"pay_1"}');
-await change.getByRole('button', { name: 'Resolve record' }).click();
-report.observed.reason_required = await change.isVisible();
-await change.getByLabel('Reason').fill('found in the ledger');
-await change.getByRole('button', { name: 'Resolve record' }).click();
-await change.waitFor({ state: 'hidden' });
-await page.locator('#records + .empty').waitFor();
-report.observed.remaining_records = await records.count();
-await colleague.locator('#change').getByRole('button', { name: 'Release key' }).click();
-report.observed.conflict = await colleague.getByText('The record was not released').textContent();
+const bulk = page.locator('#bulk');
+
+async function search(value) {
+  await page.keyboard.insertText(value);
+  await page.keyboard.press('Enter');
+}
+
+async function signIn() {
+  await page.goto(url);
+  await page.getByLabel('Token').fill('wrong');
+  await page.keyboard.press('Enter');
+  observed.wrong_token = await filled('#login .error');
+  await page.getByLabel('Token').fill(token);
+  await page.keyboard.press('Enter');
+}
+
+async function watchCrash() {
+  await tile('Keys that need attention').getByText('1', { exact: true }).waitFor();
+  observed.duplicates = await tile('Duplicates prevented').innerText();
+  observed.charted = await page.evaluate(() => Object.fromEntries(
+    Chart.getChart(document.querySelector('#outcomes canvas')).data.datasets
+      .map(({ label, data }) => [label, data.reduce((sum, count) => sum + count, 0)])));
+  await step('crash');
+  observed.outage = await filled('#outage');
+  await step('restart');
+  await tile('Keys that need attention').getByText('4', { exact: true }).waitFor();
+  await page.locator('#attention tbody tr').nth(3).waitFor();
+  observed.restart = await text('#notice');
+  observed.duplicates_after_restart = await tile('Duplicates prevented').innerText();
+  observed.attention = await rows('#attention');
+}
+
+async function resolveFromErrorBody() {
+  await page.keyboard.press('/');
+  await search('0'.repeat(32));
+  observed.not_found = await filled('#error');
+  await search(await step('retry'));
+  await page.locator('#timeline li').first().waitFor();
+  await page.reload();
+  await page.locator('#timeline li').first().waitFor();
+  observed.record = await text('#record');
+  observed.injected_elements = await page.locator('main img').count();
+
+  await button('Resolve…').press('Enter');
+  await change.getByLabel('Body').fill('{"id":');
+  await button('Resolve record').click();
+  observed.reason_required = await change.getByLabel('Reason').evaluate((field) => field === document.activeElement);
+  await change.getByLabel('Reason').fill('found in the ledger');
+  await page.keyboard.press('Enter');
+  observed.malformed = await filled('#change .error');
+  await change.getByLabel('Body').fill('{"id":"pay_1"}');
+  await button('Resolve record').click();
+  await page.locator('#record-state').getByText('completed').waitFor();
+}
+
+async function releaseInBulk() {
+  await page.getByRole('link', { name: 'Records' }).click();
+  await page.getByLabel('Created since').fill('1h');
+  await page.locator('#filter').getByLabel('Label').fill('account=acme');
+  await page.keyboard.press('Enter');
+  await page.waitForURL(/label=/);
+  await page.reload();
+  await page.locator('#results tbody tr').first().waitFor();
+  observed.filter = new URL(page.url()).hash;
+  observed.filtered = await rows('#results');
+
+  await button('Release matching…').click();
+  await bulk.getByLabel('Reason').fill('not in the ledger');
+  await bulk.getByLabel('Type 2 to confirm').fill('3');
+  observed.wrong_count_accepted = await button('Release 2 keys').isEnabled();
+  await step('change after the preview');
+  await bulk.getByLabel('Type 2 to confirm').fill('2');
+  await page.keyboard.press('Enter');
+  observed.release = await bulk.getByText('Finished:').innerText();
+  observed.release_results = await rows('#bulk');
+  await button('Close').click();
+}
+
+async function redeliverInBulk() {
+  await step('dead letter');
+  await page.goto(`${url}/console#/records?state=undelivered`);
+  await page.locator('#results').getByText('/hooks').waitFor();
+  observed.redeliver = [];
+  for (const acceptRisk of [false, true]) {
+    await button('Redeliver matching…').click();
+    await bulk.getByLabel('Reason').fill('the receiver is repaired');
+    await bulk.getByRole('checkbox').setChecked(acceptRisk);
+    await bulk.getByLabel('Type 1 to confirm').fill('1');
+    await page.keyboard.press('Enter');
+    observed.redeliver.push(await bulk.getByText('Finished:').innerText());
+    await page.keyboard.press('Escape');
+  }
+}
+
+try {
+  for (const part of [signIn, watchCrash, resolveFromErrorBody, releaseInBulk, redeliverInBulk]) await part();
+  await page.setViewportSize({ width: 360, height: 740 });
+  await page.getByRole('link', { name: 'Overview' }).click();
+  await page.locator('#routes table').waitFor();
+  observed.phone_overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+} catch (error) {
+  errors.push(error.stack, await text('body'));
+}
 await browser.close();
-console.log(JSON.stringify(report));
+input.close();
+console.log(JSON.stringify({ errors, observed }));

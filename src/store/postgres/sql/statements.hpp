@@ -66,6 +66,7 @@ enum class Sql : std::uint8_t {
     find_old_invalidations,
     delete_old_invalidations,
     count_open_records,
+    count_dead_letters,
     sample_records,
 
     // listing/

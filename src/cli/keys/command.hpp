@@ -8,7 +8,7 @@ class App;
 namespace oncegate::cli {
 
 /// Adds the `keys` subcommand to `program`. If the user invokes it, it runs inside program.parse(), so `exit_code` must
-/// stay valid until that call returns. On failure, `exit_code` is set to 1 if the admin API rejects the request, or 2
+/// stay valid until that call returns. On failure, `exit_code` is set to 1 if the admin API rejects a request, or 2
 /// if the admin listener or the store is unavailable.
 void add_keys_command(CLI::App& program, int& exit_code);
 

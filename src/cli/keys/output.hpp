@@ -1,6 +1,6 @@
 #pragma once
-// Formats records for a terminal. Control characters in routes, headers and bodies are replaced to prevent escape
-// sequence injection.
+// Formats records for a terminal. Clients choose paths and labels, so control characters are escaped. They could
+// otherwise inject terminal commands, forge rows or reorder the text.
 
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>

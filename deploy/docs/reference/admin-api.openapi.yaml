@@ -1,0 +1,648 @@
+openapi: 3.1.0
+info:
+  title: Oncegate admin API
+  version: "1"
+  description: >-
+    Inspects and changes the records of an Oncegate store. admin-api.md explains the rules of each operation.
+    Later versions may add members to responses. Unknown members in a request are errors.
+servers:
+  - url: http://127.0.0.1:9901
+# The token is required only if admin.token_file is set.
+security: [{adminToken: []}, {}]
+
+paths:
+  /healthz:
+    get:
+      operationId: getHealth
+      summary: Check that the process is running
+      security: []
+      responses:
+        "200": {description: The process is running., content: {text/plain: {}}}
+  /readyz:
+    get:
+      operationId: getReadiness
+      summary: Check that the instance can accept traffic
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Readiness"}
+        "503": {$ref: "#/components/responses/Readiness"}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Get the Prometheus metrics
+      responses:
+        "200": {description: The metrics in the Prometheus text format., content: {text/plain: {}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/policies:
+    get:
+      operationId: getPolicies
+      summary: Get the policy page as JSON
+      responses:
+        "200":
+          description: The effective policies.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Policies"}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/log:
+    get:
+      operationId: getLog
+      summary: Get the temporary logging settings
+      responses:
+        "200": {$ref: "#/components/responses/Log"}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      operationId: putLog
+      summary: Override the logging settings temporarily
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Log"}}}
+      responses:
+        "200": {$ref: "#/components/responses/Log"}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /:
+    get:
+      operationId: redirectToConsole
+      summary: Redirect to the console
+      security: []
+      responses:
+        "302": {description: The console is at /console., content: {text/plain: {}}}
+  /console:
+    get:
+      operationId: getConsole
+      summary: Get the web console
+      security: []
+      responses:
+        "200": {description: The console page., content: {text/html: {}}}
+  /console/{file}:
+    get:
+      operationId: getConsoleFile
+      summary: Get a script, style sheet or image of the console
+      security: []
+      parameters:
+        - {name: file, in: path, required: true, schema: {type: string}}
+      responses:
+        "200": {description: The file., content: {text/css: {}, text/javascript: {}, image/svg+xml: {}, text/html: {}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/overview:
+    get:
+      operationId: getOverview
+      summary: Get the figures of the console
+      parameters:
+        - {name: window, in: query, schema: {enum: [5m, 15m, 60m], default: 5m}}
+      responses:
+        "200":
+          description: The figures. All but store.records describe this instance.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /v1/records:
+    get:
+      operationId: listRecords
+      summary: List the records that match all filters, approximately newest first
+      parameters:
+        - name: state
+          in: query
+          description: Matches any of these states. A value may also be a comma-separated list.
+          schema: {type: array, items: {$ref: "#/components/schemas/State"}}
+        - {name: route, in: query, description: A route name or ID., schema: {type: string}}
+        - name: since
+          in: query
+          description: The earliest creation time, as an RFC 3339 timestamp or a duration before now, such as 15m.
+          schema: {type: string}
+        - {name: until, in: query, description: The exclusive end of the creation time range., schema: {type: string}}
+        - name: reason
+          in: query
+          description: A case-insensitive substring of the reason of the record or its delivery.
+          schema: {type: string}
+        - name: label
+          in: query
+          description: NAME=VALUE. All labels must match exactly.
+          schema: {type: array, items: {type: string}}
+        - {name: request_id, in: query, schema: {type: string}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: cursor, in: query, description: The value of next in the previous page., schema: {type: string}}
+      responses:
+        "200":
+          description: One page. Even an empty page can be followed by another.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [records, next]
+                properties:
+                  records: {type: array, items: {$ref: "#/components/schemas/Record"}}
+                  next: {type: [string, "null"]}
+                  unknown_route: {const: true, description: Present if no configured route matches the route filter.}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/lookup:
+    post:
+      operationId: lookUpRecord
+      summary: Find a record by its route, scope and key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [route, key]
+              properties:
+                route: {type: string}
+                scope: {$ref: "#/components/schemas/Scope"}
+                key: {type: [string, array], items: {type: string}, description: An array is a compound key.}
+      responses:
+        "200": {$ref: "#/components/responses/Record"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/erase:
+    post:
+      operationId: eraseRecords
+      summary: Delete the records of a scope or route
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [route, reason]
+              properties:
+                route: {type: string}
+                scope: {$ref: "#/components/schemas/Scope"}
+                all: {type: boolean, description: Selects every scope of the route.}
+                cursor: {type: string}
+                reason: {$ref: "#/components/schemas/Reason"}
+                actor: {$ref: "#/components/schemas/Actor"}
+      responses:
+        "200":
+          description: The progress. If more is true, repeat the call with next as the cursor.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [erased, in_flight, more, next]
+                properties:
+                  erased: {type: integer}
+                  in_flight: {type: integer, description: Records that were kept because they are running or queued.}
+                  more: {type: boolean}
+                  next: {type: [string, "null"]}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/{id}:
+    parameters: [{$ref: "#/components/parameters/Id"}]
+    get:
+      operationId: getRecord
+      summary: Get a record with its response
+      responses:
+        "200": {$ref: "#/components/responses/Record"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/{id}/events:
+    parameters: [{$ref: "#/components/parameters/Id"}]
+    get:
+      operationId: listRecordEvents
+      summary: List the recent requests that this instance handled for a record
+      responses:
+        "200":
+          description: The requests.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [events]
+                properties:
+                  events: {type: array, items: {$ref: "#/components/schemas/Event"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/{id}/release:
+    parameters: [{$ref: "#/components/parameters/Id"}]
+    post:
+      operationId: releaseRecord
+      summary: Delete a record, so that the next retry executes
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [reason]
+              properties:
+                reason: {$ref: "#/components/schemas/Reason"}
+                actor: {$ref: "#/components/schemas/Actor"}
+                if: {$ref: "#/components/schemas/Precondition"}
+                state:
+                  $ref: "#/components/schemas/State"
+                  description: Confirms the current state. Required unless the state is unknown or undelivered.
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "412": {$ref: "#/components/responses/PreconditionFailed"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/{id}/resolve:
+    parameters: [{$ref: "#/components/parameters/Id"}]
+    post:
+      operationId: resolveRecord
+      summary: Supply the response for a request whose outcome is unknown
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [reason, status]
+              properties:
+                reason: {$ref: "#/components/schemas/Reason"}
+                actor: {$ref: "#/components/schemas/Actor"}
+                if: {$ref: "#/components/schemas/Precondition"}
+                status: {type: integer, minimum: 200, maximum: 599}
+                headers: {$ref: "#/components/schemas/SuppliedFields"}
+                trailers: {$ref: "#/components/schemas/SuppliedFields"}
+                body: {type: string, contentEncoding: base64}
+                body_text: {type: string, description: An alternative to body.}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "412": {$ref: "#/components/responses/PreconditionFailed"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/records/{id}/redeliver:
+    parameters: [{$ref: "#/components/parameters/Id"}]
+    post:
+      operationId: redeliverRecord
+      summary: Schedule a stored request for immediate delivery
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [reason]
+              properties:
+                reason: {$ref: "#/components/schemas/Reason"}
+                actor: {$ref: "#/components/schemas/Actor"}
+                if: {$ref: "#/components/schemas/Precondition"}
+                maybe_executed: {type: boolean, description: Accepts the risk of executing the request twice.}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "412": {$ref: "#/components/responses/PreconditionFailed"}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /v1/attempts/{token}:
+    parameters: [{$ref: "#/components/parameters/Token"}]
+    get:
+      operationId: getAttempt
+      summary: Get the state of an attempt
+      security: []
+      parameters:
+        - name: derive
+          in: query
+          description: The names for which to derive idempotency keys.
+          schema: {type: array, maxItems: 100, items: {type: string}}
+      responses:
+        "200": {$ref: "#/components/responses/Attempt"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/attempts/{token}/response:
+    parameters: [{$ref: "#/components/parameters/Token"}]
+    put:
+      operationId: putAttemptResponse
+      summary: Save the response of an attempt
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [status]
+              properties:
+                status: {type: integer, minimum: 200, maximum: 599}
+                headers: {$ref: "#/components/schemas/SuppliedFields"}
+                trailers: {$ref: "#/components/schemas/SuppliedFields"}
+                body: {type: string, contentEncoding: base64}
+                body_text: {type: string, description: An alternative to body.}
+      responses:
+        "200": {$ref: "#/components/responses/Attempt"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/attempts/{token}/checkpoint:
+    parameters: [{$ref: "#/components/parameters/Token"}]
+    put:
+      operationId: putAttemptCheckpoint
+      summary: Save the progress of an attempt
+      security: []
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/Checkpoint"}}}
+      responses:
+        "200": {$ref: "#/components/responses/Attempt"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Problem"}
+
+components:
+  securitySchemes:
+    adminToken: {type: http, scheme: bearer}
+
+  parameters:
+    Id:
+      name: id
+      in: path
+      required: true
+      description: The id or key_hash of a record. The reference in a problem response is a key_hash.
+      schema: {type: string}
+    Token:
+      name: token
+      in: path
+      required: true
+      description: The Idempotency-Token header of the forwarded request.
+      schema: {type: string}
+
+  responses:
+    Problem:
+      description: The request failed.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Conflict:
+      description: The current state of the record does not allow the operation.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    PreconditionFailed:
+      description: The record does not match the member if. Nothing was changed.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Readiness:
+      description: The readiness of the instance.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [ready, reasons]
+            properties:
+              ready: {type: boolean}
+              reasons: {type: array, items: {type: string}}
+    Log:
+      description: The current logging settings.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Log"}}}
+    Record:
+      description: The record.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Record"}}}
+    Change:
+      description: The record was changed.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [id, route, was, now]
+            properties:
+              id: {type: string}
+              route: {type: string}
+              was: {$ref: "#/components/schemas/State"}
+              now: {enum: [released, completed, due]}
+    Attempt:
+      description: The attempt.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [route, attempt, state, recovery_point]
+            properties:
+              route: {type: string}
+              attempt: {type: integer}
+              state: {$ref: "#/components/schemas/State"}
+              recovery_point: {oneOf: [{$ref: "#/components/schemas/Checkpoint"}, {type: "null"}]}
+              derived_keys: {type: object, additionalProperties: {type: string}}
+
+  schemas:
+    Problem:
+      type: object
+      description: Problem details (RFC 9457).
+      required: [title, status, detail]
+      properties:
+        title: {type: string}
+        status: {type: integer}
+        detail: {type: string}
+    State: {enum: [in_flight, unknown, undelivered, completed, not_replayable, tombstone]}
+    Reason: {type: string, minLength: 1, maxLength: 1000, description: The reason for the audit log.}
+    Actor: {type: string, maxLength: 200, description: The operator's name for the audit log.}
+    Strings: {type: array, items: {type: string}}
+    Scope:
+      type: object
+      description: Maps each scope component to its value. Null means that the client did not send it.
+      additionalProperties: {type: [string, number, boolean, "null"]}
+    FieldPairs:
+      type: array
+      description: HTTP fields as [name, value] pairs.
+      items: {type: array, items: {type: string}, minItems: 2, maxItems: 2}
+    SuppliedFields:
+      oneOf: [{$ref: "#/components/schemas/FieldPairs"}, {type: object, additionalProperties: {type: string}}]
+    Precondition:
+      type: object
+      description: The values that the record must still have.
+      properties:
+        state: {$ref: "#/components/schemas/State"}
+        attempt: {type: integer, minimum: 1}
+        created_at: {type: string, format: date-time}
+    Checkpoint:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string, minLength: 1, maxLength: 255}
+        state: {description: Any JSON value.}
+    Log:
+      type: object
+      properties:
+        level: {enum: [debug, info, warning, error]}
+        route: {type: [string, "null"], description: The route for which debug logging is enabled.}
+        duration: {type: [string, "null"], description: The remaining lifetime of the override.}
+    OutcomeCounts: {type: object, additionalProperties: {type: integer}, description: Counts of 0 are omitted.}
+    Latency:
+      type: [object, "null"]
+      description: Percentiles in milliseconds, or null if nothing was measured.
+      required: [p50, p95, p99]
+      properties: {p50: {type: number}, p95: {type: number}, p99: {type: number}}
+    Interval:
+      type: object
+      required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors]
+      properties:
+        start: {type: string, format: date-time}
+        end: {type: string, format: date-time}
+        outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
+        latency_ms: {$ref: "#/components/schemas/Latency"}
+        store_latency_ms: {$ref: "#/components/schemas/Latency"}
+        store_errors: {type: integer}
+    Overview:
+      type: object
+      required: [instance, store, routes, upstreams, window, step_seconds, history]
+      properties:
+        instance:
+          type: object
+          required: [host, version, started_at, not_ready]
+          properties:
+            host: {type: string}
+            version: {type: string}
+            started_at: {type: string, format: date-time}
+            not_ready: {$ref: "#/components/schemas/Strings"}
+        store:
+          type: object
+          required: [type, up, records]
+          properties:
+            type: {enum: [sqlite, postgresql]}
+            up: {type: boolean}
+            records:
+              type: [object, "null"]
+              description: Store-wide counts that do not overlap, or null if there is no recent count.
+              required: [unknown, undelivered, running, queued]
+              properties:
+                unknown: {type: integer}
+                undelivered: {type: integer}
+                running: {type: integer}
+                queued: {type: integer}
+        routes:
+          type: array
+          description: Totals since startup. The name is empty for the requests that matched no route.
+          items:
+            type: object
+            required: [name, mode, outcomes, would_be, unprotected, latency_ms]
+            properties:
+              name: {type: string}
+              mode: {enum: [enforce, shadow, "off"]}
+              outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
+              would_be: {$ref: "#/components/schemas/OutcomeCounts"}
+              unprotected: {type: integer}
+              latency_ms: {$ref: "#/components/schemas/Latency"}
+        upstreams:
+          type: array
+          items:
+            type: object
+            required: [name, servers, failures, latency_ms]
+            properties:
+              name: {type: string}
+              servers:
+                type: array
+                items:
+                  type: object
+                  required: [address, up]
+                  properties: {address: {type: string}, up: {type: boolean}}
+              failures: {type: integer}
+              latency_ms: {$ref: "#/components/schemas/Latency"}
+        window: {$ref: "#/components/schemas/Interval"}
+        step_seconds: {type: integer}
+        history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
+    Event:
+      type: object
+      required: [time, outcome, status, attempt, replayed]
+      properties:
+        time: {type: string, format: date-time}
+        outcome: {type: string}
+        status: {type: integer}
+        attempt: {type: integer}
+        replayed: {type: boolean}
+    Record:
+      type: object
+      description: Lists omit headers, trailers and body.
+      required: [id, key_hash, route, state, reason, attempt, request, labels, created_at, lease_until, completed_at,
+                 expires_at, fingerprint, trace_id, recovery_point, delivery, status, body_bytes]
+      properties:
+        id: {type: string, pattern: "^[0-9a-f]{64}$"}
+        key_hash: {type: string, pattern: "^[0-9a-f]{32}$"}
+        route: {type: string}
+        state: {$ref: "#/components/schemas/State"}
+        reason: {type: [string, "null"]}
+        attempt: {type: integer, minimum: 1}
+        request:
+          type: [object, "null"]
+          description: The first request with this key. The client chooses most of these values.
+          required: [method, host, path, upstream, request_id]
+          properties:
+            method: {type: string}
+            host: {type: string}
+            path: {type: string}
+            upstream: {type: string}
+            request_id: {type: string}
+        labels: {type: object, additionalProperties: {type: string}}
+        created_at: {type: string, format: date-time}
+        lease_until: {type: [string, "null"], format: date-time}
+        completed_at: {type: [string, "null"], format: date-time}
+        expires_at: {type: string, format: date-time}
+        fingerprint: {type: string}
+        trace_id: {type: [string, "null"]}
+        recovery_point: {oneOf: [{$ref: "#/components/schemas/Checkpoint"}, {type: "null"}]}
+        delivery:
+          type: [object, "null"]
+          required: [attempts, next_attempt_at, reason, maybe_executed]
+          properties:
+            attempts: {type: integer}
+            next_attempt_at: {type: [string, "null"], format: date-time}
+            reason: {type: [string, "null"]}
+            maybe_executed: {type: boolean}
+        status: {type: [integer, "null"]}
+        body_bytes: {type: [integer, "null"]}
+        headers: {oneOf: [{$ref: "#/components/schemas/FieldPairs"}, {type: "null"}]}
+        trailers: {$ref: "#/components/schemas/FieldPairs"}
+        body: {type: [string, "null"], contentEncoding: base64, description: Null above 8 MiB.}
+    Policies:
+      type: object
+      required: [promise, draft, limits, routes, problems]
+      properties:
+        promise: {type: string}
+        draft: {type: string}
+        limits: {type: object, properties: {request_head: {type: integer}, request_body: {type: integer}}}
+        routes: {type: array, items: {$ref: "#/components/schemas/Policy"}}
+        problems:
+          type: array
+          items:
+            type: object
+            properties:
+              type: {type: string}
+              code: {type: string}
+              status: {type: integer}
+              title: {type: string}
+              explanation: {type: string}
+    Policy:
+      type: object
+      description: The effective policy of one route. policy.md describes the settings.
+      properties:
+        route: {type: string}
+        mode: {type: string}
+        host: {type: [string, "null"]}
+        path: {type: string}
+        headers: {type: array, items: {type: string}}
+        methods: {$ref: "#/components/schemas/Strings"}
+        documentation: {type: string}
+        signature_header: {type: [string, "null"]}
+        key:
+          type: object
+          properties:
+            from: {type: array, items: {$ref: "#/components/schemas/Strings"}}
+            required: {type: boolean}
+            required_from: {type: [string, "null"], format: date}
+            syntax: {type: string}
+            min_length: {type: integer}
+            max_length: {type: integer}
+            pattern: {type: [string, "null"]}
+            reject_personal_data: {type: boolean}
+            ignore_uuid_case: {type: boolean}
+        scope: {$ref: "#/components/schemas/Strings"}
+        fingerprint:
+          type: [object, "null"]
+          properties:
+            include: {$ref: "#/components/schemas/Strings"}
+            body: {type: string}
+            ignore: {$ref: "#/components/schemas/Strings"}
+            mismatch_status: {type: integer}
+        in_flight:
+          type: object
+          properties: {action: {type: string}, wait_ms: {type: integer}, retry_after_ms: {type: integer}}
+        unknown_outcome: {type: string}
+        delivery: {type: string}
+        accepted_status: {type: [integer, "null"]}
+        background_retry: {type: boolean}
+        request_body_limit: {type: integer}
+        record:
+          type: object
+          properties:
+            free_statuses: {type: string}
+            unknown_statuses: {type: string}
+            upstream_decides: {type: boolean}
+            body_limit: {type: integer}
+            respect_no_store: {type: boolean}
+        replay:
+          type: object
+          properties: {mode: {type: string}, marker: {type: [string, "null"]}, date: {type: string}}
+        ttl_ms: {type: integer}
+        after_ttl: {type: string}
+        tombstone_ms: {type: integer}
+        store_down: {type: string}
+        status_endpoint: {type: boolean}
+        errors: {type: object, additionalProperties: {type: string}}

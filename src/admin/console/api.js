@@ -1,0 +1,63 @@
+// The client of the admin API.
+const token_name = 'oncegate admin token';
+const timeout_ms = 15000;
+
+/** A failed call. `status` is 0 if no response arrived. */
+export class ApiError extends Error {
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+export const has_token = () => sessionStorage.getItem(token_name) !== null;
+export const set_token = (token) => sessionStorage.setItem(token_name, token);
+export const forget_token = () => sessionStorage.removeItem(token_name);
+
+/** Sends a GET request, or a POST request if there is a `payload`. Returns the parsed response or throws ApiError. */
+export async function call_api(path, payload) {
+  const headers = {};
+  if (has_token()) headers.Authorization = `Bearer ${sessionStorage.getItem(token_name)}`;
+  if (payload) headers['Content-Type'] = 'application/json';
+  const options = { method: payload ? 'POST' : 'GET', headers, body: payload && JSON.stringify(payload) };
+  let response, text;
+  try {
+    response = await fetch(path, { ...options, signal: AbortSignal.timeout(timeout_ms) });
+    text = await response.text();
+  } catch {
+    throw new ApiError(0, 'The admin API did not respond.');
+  }
+  // A gateway in front of the admin listener can send an error page of its own.
+  const body = response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null;
+  if (response.ok && body) return body;
+  throw new ApiError(response.status, body?.detail ?? `The admin API responded with status ${response.status}.`);
+}
+
+/**
+ * Lists up to `limit` records that match `filter`, a URLSearchParams, and returns `{ records, next }`. A page can be
+ * empty in a large store, so this function reads further pages for as long as `keep_going(count)` returns true.
+ */
+export async function list_records(filter, { limit, cursor = null, keep_going = () => false }) {
+  const records = new Map();
+  do {
+    const query = new URLSearchParams(filter);
+    query.set('limit', Math.min(limit - records.size, 200));
+    if (cursor) query.set('cursor', cursor);
+    const page = await call_api(`/v1/records?${query}`);
+    for (const record of page.records) records.set(record.id, record);
+    cursor = page.next;
+  } while (cursor && records.size < limit && keep_going(records.size));
+  return { records: [...records.values()], next: cursor };
+}
+
+/** Releases, resolves or redelivers a record, unless it has changed since `record` was read. */
+export async function change_record(record, action, members) {
+  const { state, attempt, created_at } = record;
+  const payload = { ...members, actor: 'console', if: { state, attempt, created_at } };
+  try {
+    return await call_api(`/v1/records/${record.id}/${action}`, payload);
+  } catch (error) {
+    if (error.status === 0) error.message += ' The change may have been applied, so check the record.';
+    throw error;
+  }
+}

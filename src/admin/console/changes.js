@@ -1,0 +1,198 @@
+// The dialogs that change records. A change applies only if the record is still as the operator saw it.
+import { change_record, list_records } from './api.js';
+import { $, $$, fill, format_count, make, plural, words } from './dom.js';
+import { attention_states, make_identifiers, make_record_table, request_line } from './record_table.js';
+
+const bulk_max = 2000;
+const actions = {
+  release: {
+    verb: 'Release', noun: 'key', done: 'released',
+    warning: 'After a release, the next request with the same key is forwarded. If the upstream has executed the '
+      + 'request or is still processing it, the operation is executed twice.',
+  },
+  resolve: {
+    verb: 'Resolve', noun: 'record', done: 'resolved',
+    warning: 'All retries will receive this response. The response cannot be edited afterwards.',
+  },
+  redeliver: {
+    verb: 'Redeliver', noun: 'request', done: 'queued for delivery',
+    warning: 'A redelivery sends the stored request to the upstream again.',
+  },
+};
+const executed_warning = 'The upstream has already executed the request, so a retry will execute it a second time.';
+const release_warnings = {
+  completed: executed_warning,
+  not_replayable: executed_warning,
+  undelivered: 'The stored request of an undelivered record is discarded and can no longer be redelivered.',
+  in_flight: 'A queued request is discarded and will not be delivered.',
+};
+
+function show_warning(dialog, action, records) {
+  const specific = action === 'release' ? records.map((record) => release_warnings[record.state] ?? '') : [];
+  fill($('.warning', dialog), [actions[action].warning, ...new Set(specific)].join(' '));
+  $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.maybe_executed);
+}
+
+/** Resets and opens a dialog. Returns a promise that is fulfilled when the dialog closes. */
+function open_dialog(dialog) {
+  $('form', dialog).reset();
+  fill($('.error', dialog), '');
+  $('[data-close]', dialog).onclick = () => dialog.close();
+  dialog.showModal();
+  return new Promise((resolve) => dialog.addEventListener('close', resolve, { once: true }));
+}
+
+/** Returns the members of the API request for the values in a dialog's form. */
+function read_members(action, record, values) {
+  const members = { reason: values.reason };
+  if (action === 'release') members.state = record.state;
+  if (action === 'redeliver' && values.maybe_executed) members.maybe_executed = true;
+  if (action === 'resolve') {
+    const headers = values.type ? [['Content-Type', values.type]] : [];
+    Object.assign(members, { status: Number(values.status), headers, body_text: values.body });
+  }
+  return members;
+}
+
+/** Asks the operator to confirm a change and applies it. Returns a message, or null if nothing was changed. */
+export async function confirm_change(action, record) {
+  const dialog = $('#change');
+  const { verb, noun, done } = actions[action];
+  const submit = $('[type=submit]', dialog);
+  fill($('h2', dialog), `${verb} ${noun}`);
+  fill(submit, `${verb} ${noun}`);
+  submit.className = action === 'release' ? 'danger' : 'primary';
+  fill($('.subject', dialog), [make('code', request_line(record)), ' ', make_identifiers(record)]);
+  show_warning(dialog, action, [record]);
+  $('fieldset', dialog).hidden = $('fieldset', dialog).disabled = action !== 'resolve';
+  let message = null;
+  let pending = null;
+  const apply = async (values) => {
+    try {
+      await change_record(record, action, read_members(action, record, values));
+      message = `The ${noun} was ${done}: ${request_line(record)}`;
+      dialog.close();
+    } catch (error) {
+      fill($('.error', dialog), error.message);
+    }
+    pending = null;
+  };
+  $('form', dialog).onsubmit = (event) => {
+    event.preventDefault();
+    pending ??= apply(Object.fromEntries(new FormData(event.target)));
+  };
+  const closed = open_dialog(dialog);
+  $(action === 'resolve' ? '[name=body]' : '[name=reason]', dialog).focus();
+  await closed;
+  await pending;
+  return message;
+}
+
+/** Returns whether a bulk change includes a record. A finished or queued record is released only on request. */
+function is_eligible(action, record, filter) {
+  if (action === 'redeliver') return Boolean(record.delivery);
+  if (record.state === 'in_flight' && !record.delivery) return false;
+  return attention_states.split(',').includes(record.state) || filter.get('state') === record.state;
+}
+
+/** Shows the parts of the bulk dialog that belong to a stage: 'listing', 'preview', 'running' or 'finished'. */
+function show_stage(dialog, stage) {
+  $('.warning', dialog).hidden = $('fieldset', dialog).hidden = $('[type=submit]', dialog).hidden = stage !== 'preview';
+  $('progress', dialog).hidden = stage !== 'listing' && stage !== 'running';
+  $('[data-stop]', dialog).hidden = stage !== 'running';
+  $('[data-close]', dialog).hidden = stage === 'running';
+  $({ preview: '[name=reason]', running: '[data-stop]' }[stage] ?? '[data-close]', dialog).focus();
+}
+
+/** Lists and shows the records of a bulk change. Returns an empty list if `run.stopped` is set in the meantime. */
+async function show_preview(dialog, action, filter, run) {
+  const keep_going = (count) => {
+    fill($('.result', dialog), `Searching: ${plural(count, 'record')} so far`);
+    return !run.stopped;
+  };
+  const { records, next } = await list_records(filter, { limit: bulk_max, keep_going });
+  if (run.stopped) return [];
+  const selected = records.filter((record) => is_eligible(action, record, filter));
+  const rule = action === 'redeliver' ? 'Only a stored request can be redelivered.'
+    : 'A running request is never released, and a finished or queued one only if the filter selects its state.';
+  fill($('.result', dialog), [
+    `Selected ${plural(selected.length, 'record')}. Nothing has been changed yet.`,
+    selected.length < records.length && ` Left out ${plural(records.length - selected.length, 'record')}. ${rule}`,
+    next && ` The preview ends after ${format_count(bulk_max)} matches. Repeat the operation for the rest.`,
+  ]);
+  if (selected.length === 0) return selected;
+  const Result = ({ delivery }) =>
+    make('td.outcome', delivery?.maybe_executed ? 'pending; may have executed' : 'pending');
+  fill($('.scroll', dialog), make_record_table(selected, ['Request', 'Labels', 'State', 'Created'], { Result }));
+  show_warning(dialog, action, selected);
+  const count = String(selected.length);
+  fill($('.prompt', dialog), `Type ${count} to confirm`);
+  const submit = $('[type=submit]', dialog);
+  fill(submit, `${actions[action].verb} ${plural(selected.length, actions[action].noun)}`);
+  submit.disabled = true;
+  $('[name=count]', dialog).oninput = (event) => { submit.disabled = event.target.value.trim() !== count; };
+  return selected;
+}
+
+/** Changes the records one by one. A rejected change is skipped, and any other error ends the run. */
+async function apply_all(dialog, action, records, values, run) {
+  const { done } = actions[action];
+  const cells = $$('td.outcome', dialog);
+  const progress = Object.assign($('progress', dialog), { max: records.length, value: 0 });
+  const counts = { [done]: 0, skipped: 0, failed: 0 };
+  for (const [index, record] of records.entries()) {
+    if (run.stopped) break;
+    try {
+      await change_record(record, action, read_members(action, record, values));
+      counts[done] += 1;
+      fill(cells[index], make('span.good', done));
+    } catch (error) {
+      const result = [404, 409, 412].includes(error.status) ? 'skipped' : 'failed';
+      counts[result] += 1;
+      run.stopped ||= result === 'failed';
+      fill(cells[index], [make(result === 'failed' ? 'span.bad' : 'span.warn', `${result}: `), error.message]);
+    }
+    progress.value = index + 1;
+    fill($('.result', dialog), `${format_count(index + 1)} of ${format_count(records.length)}`);
+  }
+  for (const cell of cells.slice(progress.value)) fill(cell, 'not attempted');
+  counts['not attempted'] = records.length - progress.value;
+  const parts = Object.entries(counts).filter(([name, count]) => count > 0 || name === done);
+  fill($('.result', dialog), `Finished: ${parts.map(([name, count]) => `${format_count(count)} ${name}`).join(', ')}.`);
+}
+
+/** Previews a change of the records that match `filter`, and applies it on confirmation. Returns when it has ended. */
+export async function start_bulk_change(action, filter) {
+  const dialog = $('#bulk');
+  const run = { stopped: false, finished: null };
+  const conditions = [...filter].map(([name, value]) => make('span.label', [make('span', `${words(name)}: `), value]));
+  fill($('h2', dialog), `${actions[action].verb} matching records`);
+  fill($('.subject', dialog), conditions.length > 0 ? conditions : 'No filter is set, so all records match.');
+  for (const part of $$('.scroll, .result', dialog)) fill(part, '');
+  $('progress', dialog).removeAttribute('value');
+  const stop = () => { run.stopped = true; };
+  $('[data-stop]', dialog).onclick = stop;
+  // While changes are being applied, Escape stops the run but leaves the results visible.
+  dialog.oncancel = (event) => {
+    if (!$('[data-stop]', dialog).hidden) event.preventDefault();
+    stop();
+  };
+  const closed = open_dialog(dialog).then(stop);
+  show_stage(dialog, 'listing');
+  let records = [];
+  try {
+    records = await show_preview(dialog, action, filter, run);
+  } catch (error) {
+    if (!run.stopped) fill($('.error', dialog), error.message);
+  }
+  if (run.stopped) return;
+  show_stage(dialog, records.length > 0 ? 'preview' : 'finished');
+  $('form', dialog).onsubmit = (event) => {
+    event.preventDefault();
+    const values = Object.fromEntries(new FormData(event.target));
+    show_stage(dialog, 'running');
+    run.finished ??= apply_all(dialog, action, records, values, run).then(() => show_stage(dialog, 'finished'));
+  };
+  await closed;
+  await run.finished;
+}

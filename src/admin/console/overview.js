@@ -1,0 +1,125 @@
+// The overview page. It shows GET /v1/overview and the newest records that need attention.
+import { list_records } from './api.js';
+import { count_group, draw_charts, outcome_groups } from './charts.js';
+import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
+import { attention_states, make_record_table, records_url } from './record_table.js';
+
+const { replayed, conflict, failed } = outcome_groups;
+const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+const count_all = (counts) => sum(Object.values(counts));
+const count_duplicates = (counts) => count_group(counts, replayed) + count_group(counts, conflict);
+
+/** Returns the number of keys that need attention in the whole store, or undefined if it is not known. */
+export const count_attention = ({ store: { records } }) =>
+  (records ? records.unknown + records.undelivered : undefined);
+
+function make_tile(title, count, note, { href, warn = false } = {}) {
+  const content = [make('span.title', title), make('strong', count === undefined ? '–' : format_count(count)),
+    make('span.muted', count === undefined ? 'Not available' : note)];
+  const classes = warn && count > 0 ? 'tile.warn' : 'tile';
+  return href ? make(`a.${classes}`, content, { href }) : make(`div.${classes}`, content);
+}
+
+function show_store_tiles(overview) {
+  const { up, records } = overview.store;
+  fill($('#store-note'), up ? 'Current records of all instances' : 'Last known values');
+  const in_flight = { href: records_url({ state: 'in_flight' }) };
+  fill($('#store-tiles'), [
+    make_tile('Keys that need attention', count_attention(overview),
+      records && `${format_count(records.unknown)} unknown, ${format_count(records.undelivered)} undelivered`,
+      { href: records_url({ state: attention_states }), warn: true }),
+    make_tile('Delivery backlog', records?.queued, 'queued requests', in_flight),
+    make_tile('In progress', records?.running, 'keys with a valid lease', in_flight),
+  ]);
+}
+
+function show_instance_tiles({ instance, window, routes }) {
+  fill($('#instance-note'), ['Started ', make_time(instance.started_at)]);
+  $('#instance-title').title = `${instance.host}, version ${instance.version}`;
+  const requests = count_all(window.outcomes);
+  const seconds = Math.max(1, (Date.parse(window.end) - Date.parse(window.start)) / 1000);
+  const duplicates = sum(routes.map((route) => count_duplicates(route.outcomes)));
+  fill($('#instance-tiles'), [
+    make_tile('Requests', requests, `${(requests / seconds).toFixed(1)} per second`),
+    make_tile('Duplicates prevented', count_duplicates(window.outcomes), `${format_count(duplicates)} since startup`),
+    make_tile('Unprotected requests', sum(routes.map((route) => route.unprotected)), 'with a key, since startup',
+      { warn: true }),
+  ]);
+}
+
+const make_entry = (name, status, ...lines) =>
+  make('li', [make('div', [make('b', name), status]), lines.flat().map((line) => line && make('p.muted', line))]);
+
+const describe_p95 = (subject, latency) => (latency ? `, ${subject} p95 of ${format_ms(latency.p95)}` : '');
+
+function show_health({ instance, store, window, upstreams }) {
+  const ready = instance.not_ready.length === 0;
+  const entries = upstreams.map(({ name, servers, failures, latency_ms }) => {
+    const down = servers.filter((server) => !server.up).map((server) => server.address);
+    const color = down.length === 0 ? 'good' : down.length < servers.length ? 'warn' : 'bad';
+    return make_entry(`Upstream ${name}`,
+      make(`span.pill.${color}`, `${servers.length - down.length} of ${servers.length} up`),
+      `Since startup: ${plural(failures, 'failure')}${describe_p95('response', latency_ms)}`,
+      down.length > 0 && `Down: ${down.join(', ')}`);
+  });
+  fill($('#health'), [
+    make_entry(`Store (${store.type === 'sqlite' ? 'SQLite' : 'PostgreSQL'})`,
+      store.up ? make('span.pill.good', 'available') : make('span.pill.bad', 'unavailable'),
+      `This period: ${plural(window.store_errors, 'error')}${describe_p95('claim', window.store_latency_ms)}`),
+    entries,
+    make_entry(`Oncegate ${instance.version}`,
+      ready ? make('span.pill.good', 'ready') : make('span.pill.bad', 'not ready'), `Host ${instance.host}`),
+  ]);
+}
+
+function show_routes({ routes }) {
+  const number = (count, color = 'plain') =>
+    make('td.number', make(count ? `span.${color}` : 'span.muted', format_count(count)));
+  fill($('#routes'), make_table({
+    Route: ({ name, mode }) =>
+      make('td', mode === 'off' ? name || '(no route)' : make('a', name, { href: records_url({ route: name }) })),
+    Mode: ({ mode }) => make('td.muted', mode === 'off' ? 'pass-through' : mode),
+    Requests: (route) => number(count_all(route.outcomes)),
+    Duplicates: (route) => number(count_duplicates(route.outcomes)),
+    Failed: (route) => number(count_group(route.outcomes, failed), 'bad'),
+    Unprotected: (route) => number(route.unprotected, 'warn'),
+    p95: (route) => make('td.number', format_ms(route.latency_ms?.p95)),
+  }, routes));
+}
+
+function show_shadow({ routes }) {
+  const shadowed = routes.filter((route) => route.mode === 'shadow' || count_all(route.would_be) > 0);
+  const entries = shadowed.map(({ name, outcomes, would_be }) => {
+    const replays = count_group(would_be, replayed);
+    const rejections = Object.entries(would_be).filter(([outcome]) => !replayed.outcomes.includes(outcome));
+    return make_entry(name, make('span.muted', plural(count_all(outcomes), 'request')),
+      `Would have replayed ${format_count(replays)}`,
+      rejections.map(([outcome, count]) => `Would have rejected ${format_count(count)}: ${words(outcome)}`));
+  });
+  fill($('#shadow'), entries.length > 0 ? entries : make('li.muted', 'No route is in shadow mode.'));
+}
+
+export function show_overview(overview, window) {
+  for (const link of $$('#windows a')) link.ariaCurrent = link.hash.endsWith(`=${window}`) ? 'true' : null;
+  show_store_tiles(overview);
+  show_instance_tiles(overview);
+  draw_charts(overview);
+  show_health(overview);
+  show_routes(overview);
+  show_shadow(overview);
+}
+
+/** Lists the first few records that need attention. */
+export async function show_attention() {
+  const filter = { state: attention_states };
+  try {
+    const { records, next } = await list_records(filter, { limit: 5 });
+    fill($('#attention'), [
+      records.length > 0 && make_record_table(records, ['Request', 'Labels', 'State', 'Created']),
+      next && make('footer', make('a', 'Show all', { href: records_url(filter) })),
+      !next && records.length === 0 && make('p.empty', 'No key is waiting for an operator.'),
+    ]);
+  } catch (error) {
+    fill($('#attention'), make('p.empty', `The records cannot be listed. ${error.message}`));
+  }
+}

@@ -1,0 +1,136 @@
+// The page of one record, with its request, its timeline and the changes that its state allows.
+import { ApiError, call_api } from './api.js';
+import { confirm_change } from './changes.js';
+import { $, $$, fill, make, make_time, words } from './dom.js';
+import { attention_states, make_labels, make_state, records_url, request_line } from './record_table.js';
+
+const displayed_body_bytes = 65536;
+const advice = {
+  unknown: 'The upstream may have executed this request. If it did, resolve the record with the response that the '
+    + 'client should receive. If it did not, release the key so that the next retry executes.',
+  undelivered: 'Background delivery has stopped. Fix the cause, then redeliver the request.',
+  in_flight: 'The request is running or queued. If its instance has crashed, the outcome becomes unknown when the '
+    + 'lease expires.',
+  completed: 'Retries receive the recorded response.',
+  not_replayable: 'The request was executed, but its response was not stored.',
+  tombstone: 'The key has expired. Only a marker of its earlier use remains.',
+};
+
+let wanted_id = null;
+let displayed = null;
+
+const needs_attention = (record) => attention_states.split(',').includes(record.state);
+
+function allowed_actions(record) {
+  const running = record.state === 'in_flight' && !record.delivery;
+  return { resolve: needs_attention(record), redeliver: Boolean(record.delivery), release: !running };
+}
+
+/** Returns the events that follow from the store's timestamps, as pairs of a time and a text. */
+function store_events(record) {
+  const lease_expired = record.state === 'unknown' && Date.parse(record.lease_until) <= Date.now();
+  return [
+    [record.created_at, 'The record was created.'],
+    [record.state === 'in_flight' && !record.delivery && record.lease_until, 'The lease expires unless it is renewed.'],
+    [lease_expired && record.lease_until, 'The lease ended without a recorded response.'],
+    [record.delivery?.next_attempt_at, 'The next delivery attempt is due.'],
+    [record.completed_at, record.status ? `A ${record.status} response was recorded.` : 'The request ended.'],
+    [record.expires_at, record.state === 'tombstone' ? 'The key expired.' : 'The key expires.'],
+  ].filter(([time]) => time);
+}
+
+/** Merges the store's timestamps with this instance's requests, and combines consecutive entries that are equal. */
+function build_timeline(record, requests) {
+  const describe = ({ outcome, status }) =>
+    `A request ended with ${status ? `status ${status}` : 'no response'} (${words(outcome)}).`;
+  const events = [
+    ...store_events(record).map(([time, text]) => ({ time, text, source: 'Store' })),
+    ...requests.map((request) => ({ time: request.time, text: describe(request), source: 'This instance' })),
+  ].sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+  const timeline = [];
+  for (const event of events) {
+    const last = timeline.at(-1);
+    if (last?.text === event.text) Object.assign(last, { count: last.count + 1, until: event.time });
+    else timeline.push({ ...event, count: 1 });
+  }
+  return timeline;
+}
+
+const make_event = ({ time, text, source, count, until }) => make(Date.parse(time) > Date.now() ? 'li.future' : 'li', [
+  make('div.muted', [make_time(time), ` · ${source}`]), text,
+  count > 1 && make('span.muted', [` ${count} times, until `, make_time(until)]),
+]);
+
+const make_terms = (pairs) => Object.entries(pairs).filter(([, value]) => value && value.length !== 0)
+  .map(([name, value]) => [make('dt', name), make('dd', value)]);
+
+function format_response(record) {
+  const lines = (fields) => (fields ?? []).map(([name, value]) => `${name}: ${value}\n`).join('');
+  const bytes = Uint8Array.from(atob(record.body ?? '').slice(0, displayed_body_bytes), (byte) => byte.charCodeAt(0));
+  const omitted = record.body_bytes > bytes.length ? `\n(${record.body_bytes - bytes.length} more bytes)` : '';
+  const body = new TextDecoder().decode(bytes).replaceAll('\r\n', '\n');
+  return `${record.status}\n${lines(record.headers)}\n${body}${omitted}\n${lines(record.trailers)}`;
+}
+
+function show_record(record, requests) {
+  const { request, delivery } = record;
+  fill($('#record h1'), request_line(record));
+  fill($('#record-state'), make_state(record.state));
+  fill($('#advice'), advice[record.state]);
+  fill($('#request'), make_terms({
+    Labels: make_labels(record), Method: request?.method, Host: request?.host, Path: request?.path,
+    Route: make('a', record.route, { href: records_url({ route: record.route }) }), Upstream: request?.upstream,
+    'Request ID': request?.request_id,
+  }));
+  fill($('#details'), make_terms({
+    Reason: record.reason, Attempt: record.attempt, 'Recovery point': record.recovery_point?.name,
+    'Delivery attempts': delivery?.attempts, 'Last delivery': delivery?.reason !== record.reason && delivery?.reason,
+    Reference: make('code', record.key_hash), 'Trace ID': record.trace_id && make('code', record.trace_id),
+    'Record ID': make('code', record.id), Fingerprint: make('code', record.fingerprint),
+  }));
+  fill($('#timeline'), build_timeline(record, requests).map(make_event));
+  $('#response').hidden = !record.status;
+  fill($('#response pre'), record.status && format_response(record));
+  for (const button of $$('#record [data-action]')) button.hidden = !allowed_actions(record)[button.dataset.action];
+}
+
+async function load(id) {
+  const path = `/v1/records/${id}`;
+  try {
+    const [record, { events }] = await Promise.all([call_api(path), call_api(`${path}/events`)]);
+    if (id !== wanted_id) return;
+    displayed = record;
+    show_record(record, events);
+  } catch (error) {
+    if (id !== wanted_id) return;
+    if (error.status === 404) displayed = null;
+    throw error;
+  } finally {
+    $('#record').classList.toggle('unloaded', !displayed);
+  }
+}
+
+export async function open_record({ id }) {
+  wanted_id = id;
+  displayed = null;
+  $('#record').classList.add('unloaded');
+  if (!/^([0-9a-f]{32}){1,2}$/.test(id)) throw new ApiError(404, 'The URL has no valid record ID or reference.');
+  await load(id);
+}
+
+/** Reloads a record that can still change. A finished record is not reloaded, because its response can be large. */
+export async function refresh_record() {
+  if (displayed && (needs_attention(displayed) || displayed.state === 'in_flight')) await load(wanted_id);
+}
+
+export function set_up_record({ navigate, report_errors }) {
+  for (const button of $$('#record [data-action]')) {
+    button.addEventListener('click', () => report_errors(async () => {
+      const { action } = button.dataset;
+      const notice = await confirm_change(action, displayed);
+      if (!notice) return;
+      await navigate(action === 'release' ? records_url({ state: attention_states }) : location.hash);
+      fill($('#notice'), notice);
+    }));
+  }
+}

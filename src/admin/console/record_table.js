@@ -1,0 +1,43 @@
+// The table of records and its parts, which several pages and dialogs show.
+import { make, make_table, make_time, words } from './dom.js';
+
+/** The states in which a record waits for an operator, as a value of the `state` filter. */
+export const attention_states = 'unknown,undelivered';
+
+const state_colors = { unknown: 'warn', undelivered: 'bad', completed: 'good', in_flight: 'info' };
+
+export const records_url = (filter) => `#/records?${new URLSearchParams(filter)}`.replaceAll('%2C', ',');
+export const record_url = (record) => `#/records/${record.id}`;
+
+export const make_state = (state) =>
+  make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
+
+/** Returns the method and path. Tombstones and the records of earlier versions have only a reference. */
+export const request_line = ({ request, key_hash }) => (request ? `${request.method} ${request.path}` : key_hash);
+
+export const make_labels = ({ labels }) => Object.entries(labels).map(([name, value]) =>
+  make('a.label', [make('span', `${name}=`), value], { href: records_url({ label: `${name}=${value}` }) }));
+
+/** Returns the labels or, if there are none, the request ID, so that requests to one path can be told apart. */
+export function make_identifiers(record) {
+  const labels = make_labels(record);
+  if (labels.length > 0 || !record.request?.request_id) return labels;
+  return make('span.label', [make('span', 'request '), record.request.request_id]);
+}
+
+const record_columns = {
+  Request: (record) => make('td.request', make('a', request_line(record), { href: record_url(record) })),
+  Labels: (record) => make('td.labels', make_identifiers(record)),
+  Route: (record) => make('td.route', record.route),
+  State: (record) => make('td', make_state(record.state)),
+  Created: (record) => make('td', make_time(record.created_at)),
+  Reason: (record) => make('td.reason', record.reason),
+};
+
+/** Creates a table with the named columns of `record_columns`, followed by `extra_columns`. */
+export function make_record_table(records, names = Object.keys(record_columns), extra_columns = {}) {
+  const columns = Object.fromEntries(names.map((name) => [name, record_columns[name]]));
+  const table = make_table({ ...columns, ...extra_columns }, records);
+  table.className = 'records';
+  return table;
+}

@@ -1,0 +1,207 @@
+#include "admin/overview.hpp"
+
+#include <algorithm>
+#include <boost/asio/ip/host_name.hpp>
+#include <boost/asio/this_coro.hpp>
+#include <boost/json/array.hpp>
+#include <boost/json/object.hpp>
+#include <cmath>
+#include <functional>
+#include <map>
+#include <numeric>
+
+#include "admin/records/json.hpp"
+
+namespace oncegate::admin {
+
+namespace json = boost::json;
+using telemetry::DurationHistogram;
+using telemetry::Metrics;
+
+namespace {
+
+/// The number of samples in each interval of a window.
+const std::map<std::string, std::size_t> window_strides{{"5m", 1}, {"15m", 3}, {"60m", 12}};
+static_assert(TrafficHistory::interval * TrafficHistory::points == std::chrono::minutes(5));
+
+std::uint64_t sum_of(const auto& counts) { return std::accumulate(counts.begin(), counts.end(), std::uint64_t{0}); }
+
+/// Adds the counts of `histogram` to `total`, and returns their sum.
+std::uint64_t add_buckets(TrafficSample::Buckets& total, const DurationHistogram& histogram) {
+    const auto before = sum_of(total);
+    for (std::size_t i = 0; i < total.size(); ++i) total[i] += histogram.buckets[i];
+    return sum_of(total) - before;
+}
+
+template <class Counts>
+Counts increase(const Counts& from, Counts to) {
+    std::ranges::transform(to, from, to.begin(), std::minus());
+    return to;
+}
+
+TrafficSample take_sample(const Metrics& metrics) {
+    TrafficSample sample;
+    sample.unix_ms = std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
+    metrics.read([&sample](const Metrics::View& view) {
+        for (const auto& [name, route] : view.routes) {
+            for (std::size_t i = 0; i < sample.outcomes.size(); ++i)
+                sample.outcomes[i] += add_buckets(sample.requests, route.requests.values[i]);
+        }
+        add_buckets(sample.claims, view.claims);
+        sample.store_errors = view.store_errors;
+    });
+    return sample;
+}
+
+/// Estimates a quantile in milliseconds by linear interpolation within its bucket, like Prometheus's
+/// histogram_quantile(). `buckets` must have at least one observation.
+double quantile_ms(const TrafficSample::Buckets& buckets, double quantile) {
+    double rank = quantile * static_cast<double>(sum_of(buckets));
+    double lower = 0;
+    for (std::size_t i = 0; i < DurationHistogram::bounds.size(); ++i) {
+        const auto upper = static_cast<double>(DurationHistogram::bounds[i]);
+        const auto count = static_cast<double>(buckets[i]);
+        if (rank <= count) return std::round(lower + (upper - lower) * rank / count) / 1000;
+        rank -= count;
+        lower = upper;
+    }
+    return lower / 1000;
+}
+
+json::value latency_json(const TrafficSample::Buckets& buckets) {
+    if (sum_of(buckets) == 0) return nullptr;
+    return json::object{
+        {"p50", quantile_ms(buckets, 0.5)}, {"p95", quantile_ms(buckets, 0.95)}, {"p99", quantile_ms(buckets, 0.99)}};
+}
+
+/// Converts counts that are indexed by telemetry::Outcome to an object. Omits the counts that are 0.
+json::object outcomes_json(const auto& counts) {
+    json::object out;
+    for (std::size_t i = 0; i < counts.size(); ++i) {
+        if (const std::uint64_t count = counts[i]; count > 0) out[telemetry::outcome_names[i]] = count;
+    }
+    return out;
+}
+
+json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
+    return {{"start", format_time(from.unix_ms)},
+            {"end", format_time(to.unix_ms)},
+            {"outcomes", outcomes_json(increase(from.outcomes, to.outcomes))},
+            {"latency_ms", latency_json(increase(from.requests, to.requests))},
+            {"store_latency_ms", latency_json(increase(from.claims, to.claims))},
+            {"store_errors", to.store_errors - from.store_errors}};
+}
+
+json::array route_totals_json(const Metrics::View& view, const config::Config& config) {
+    json::array routes;
+    for (const auto& [name, route] : view.routes) {
+        TrafficSample totals;
+        for (std::size_t i = 0; i < totals.outcomes.size(); ++i)
+            totals.outcomes[i] = add_buckets(totals.requests, route.requests.values[i]);
+        const auto configured = std::ranges::find(config.routes, name, &config::Route::name);
+        const bool exists = configured != config.routes.end();
+        if (!exists && sum_of(totals.outcomes) == 0) continue;
+        const auto mode = exists && configured->policy ? configured->policy->mode : core::Mode::off;
+        const char* shadow_or_off = mode == core::Mode::shadow ? "shadow" : "off";
+        routes.push_back(json::object{{"name", name},
+                                      {"mode", mode == core::Mode::enforce ? "enforce" : shadow_or_off},
+                                      {"outcomes", outcomes_json(totals.outcomes)},
+                                      {"would_be", outcomes_json(route.shadowed.values)},
+                                      {"unprotected", route.unprotected.load()},
+                                      {"latency_ms", latency_json(totals.requests)}});
+    }
+    return routes;
+}
+
+json::array upstream_health_json(const Metrics::View& view) {
+    json::array upstreams;
+    for (const auto& [name, upstream] : view.upstreams) {
+        json::array servers;
+        for (const auto& [names, up] : view.servers_up) {
+            if (names.first == name) servers.push_back(json::object{{"address", names.second}, {"up", up}});
+        }
+        if (servers.empty()) continue;  // A reload has removed the upstream.
+        TrafficSample::Buckets durations{};
+        add_buckets(durations, upstream.duration);
+        upstreams.push_back(json::object{{"name", name},
+                                         {"servers", std::move(servers)},
+                                         {"failures", sum_of(upstream.failures.values)},
+                                         {"latency_ms", latency_json(durations)}});
+    }
+    return upstreams;
+}
+
+json::value record_counts_json(const std::optional<store::RecordCounts>& counts) {
+    if (!counts) return nullptr;
+    // The store's counts overlap. The API reports each record once.
+    const auto except = [](std::uint64_t all, std::uint64_t part) { return all - std::min(all, part); };
+    return json::object{{"unknown", except(counts->unknown, counts->dead_letters)},
+                        {"undelivered", counts->dead_letters},
+                        {"running", except(counts->in_flight, counts->queued)},
+                        {"queued", counts->queued}};
+}
+
+json::object overview_json(const Services& services, std::size_t stride) {
+    const auto samples = services.history.samples(stride);
+    json::array history;
+    for (std::size_t i = 1; i < samples.size(); ++i) history.push_back(interval_json(samples[i - 1], samples[i]));
+    const auto config = services.status.config();
+    const auto reasons = services.status.reasons_not_ready();
+    json::object out;
+    services.metrics.read([&](const Metrics::View& view) {
+        out["instance"] = json::object{{"host", asio::ip::host_name()},
+                                       {"version", view.version},
+                                       {"started_at", format_time(services.history.started_ms())},
+                                       {"not_ready", json::array(reasons.begin(), reasons.end())}};
+        out["store"] = json::object{{"type", config->store.url.starts_with("sqlite:") ? "sqlite" : "postgresql"},
+                                    {"up", services.metrics.store_up.load()},
+                                    {"records", record_counts_json(view.records)}};
+        out["routes"] = route_totals_json(view, *config);
+        out["upstreams"] = upstream_health_json(view);
+    });
+    out["window"] = interval_json(samples.front(), samples.back());
+    out["step_seconds"] = stride * static_cast<std::size_t>(TrafficHistory::interval.count());
+    out["history"] = std::move(history);
+    return out;
+}
+
+}  // namespace
+
+TrafficHistory::TrafficHistory(const Metrics& metrics) : metrics_(metrics) {
+    add_sample();
+    started_ms_ = samples_.front().unix_ms;
+}
+
+Task<void> TrafficHistory::run() {
+    Timer timer(co_await asio::this_coro::executor);
+    for (;;) {
+        timer.expires_after(interval);
+        co_await timer.async_wait(use_task);
+        add_sample();
+    }
+}
+
+void TrafficHistory::add_sample() {
+    samples_.push_back(take_sample(metrics_));
+    ++taken_;
+}
+
+std::vector<TrafficSample> TrafficHistory::samples(std::size_t stride) const {
+    std::vector<TrafficSample> selected{take_sample(metrics_)};
+    for (auto age = (taken_ - 1) % stride; age < samples_.size() && selected.size() <= points; age += stride)
+        selected.push_back(samples_[samples_.size() - 1 - age]);
+    std::ranges::reverse(selected);
+    return selected;
+}
+
+Task<Response> show_overview(const Request& request) {
+    std::size_t stride = 1;
+    for (const auto& [name, value] : query_parameters(request.head)) {
+        if (name != "window" || !window_strides.contains(value))
+            co_return problem(400, "The only parameter is \"window\", which must be 5m, 15m or 60m.");
+        stride = window_strides.at(value);
+    }
+    co_return json_response(overview_json(request.services, stride));
+}
+
+}  // namespace oncegate::admin

@@ -1,0 +1,57 @@
+#pragma once
+// The figures of the console's overview page, and the traffic history behind its charts.
+
+#include <array>
+#include <boost/circular_buffer.hpp>
+#include <chrono>
+#include <cstdint>
+#include <vector>
+
+#include "admin/api/request.hpp"
+#include "admin/api/response.hpp"
+#include "async/task.hpp"
+#include "telemetry/metrics.hpp"
+
+namespace oncegate::admin {
+
+/// The counters of the process at one moment, summed over all routes.
+struct TrafficSample {
+    /// The counts of a telemetry::DurationHistogram.
+    using Buckets = std::array<std::uint64_t, telemetry::DurationHistogram::bounds.size() + 1>;
+    std::int64_t unix_ms = 0;
+    std::array<std::uint64_t, telemetry::outcome_names.size()> outcomes{};
+    Buckets requests{};
+    Buckets claims{};
+    std::uint64_t store_errors = 0;
+};
+
+/// The samples of the last hour, about 300 KiB. Use it only on the admin listener's thread.
+class TrafficHistory {
+ public:
+    static constexpr std::chrono::seconds interval{5};
+    /// The maximum number of intervals that samples() describes.
+    static constexpr std::size_t points = 60;
+
+    /// Takes the first sample. `metrics` must outlive the history.
+    explicit TrafficHistory(const telemetry::Metrics& metrics);
+
+    /// Calls add_sample() every `interval`. Never returns.
+    Task<void> run();
+    void add_sample();
+    /// Returns the latest of every `stride`-th sample, oldest first, followed by the current values. The selection
+    /// counts from the first sample, so an interval that has ended is the same in every call.
+    std::vector<TrafficSample> samples(std::size_t stride) const;
+    std::int64_t started_ms() const { return started_ms_; }
+
+ private:
+    const telemetry::Metrics& metrics_;
+    boost::circular_buffer<TrafficSample> samples_{std::chrono::hours(1) / interval};
+    std::size_t taken_ = 0;
+    std::int64_t started_ms_ = 0;
+};
+
+/// Returns the traffic and health of this instance, and the record counts of the whole store. Does not query the store,
+/// so it also works during an outage.
+Task<Response> show_overview(const Request& request);
+
+}  // namespace oncegate::admin

@@ -1,0 +1,110 @@
+#include "cli/keys/api.hpp"
+
+#include <pwd.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <boost/json/parse.hpp>
+#include <boost/url/encode.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
+#include <cstdlib>
+#include <utility>
+
+#include <fmt/format.h>
+#include "base/json/document.hpp"
+
+namespace oncegate::cli {
+
+namespace json = boost::json;
+
+namespace {
+
+std::string user_name() {
+    for (const char* name : {"SUDO_USER", "USER", "LOGNAME"}) {
+        if (const char* value = std::getenv(name); value != nullptr && *value != '\0') return value;
+    }
+    const auto* user = ::getpwuid(::geteuid());
+    return user != nullptr ? user->pw_name : std::string();
+}
+
+std::string page_target(const KeysFilter& filter, std::size_t limit, const std::string& cursor) {
+    constexpr std::size_t page_max = 1000;
+    auto target = fmt::format("/v1/records?limit={}&cursor={}", std::min(limit, page_max), url_encode(cursor));
+    const auto add = [&](std::string_view name, const std::string& value) {
+        target += fmt::format("&{}={}", name, url_encode(value));
+    };
+    for (const auto& state : filter.states) add("state", state);
+    for (const auto& label : filter.labels) add("label", label);
+    add("route", filter.route);
+    add("since", filter.since);
+    add("until", filter.until);
+    add("reason", filter.reason);
+    add("request_id", filter.request_id);
+    return target;
+}
+
+/// Returns the text between the brackets of `records` in a page, which has the form `{"records":[...],"next":...}`.
+std::string_view records_text(std::string_view page) {
+    const auto begin = page.find('[') + 1;
+    return page.substr(begin, page.rfind(R"(],"next":)") - begin);
+}
+
+}  // namespace
+
+std::string url_encode(const std::string& text) { return boost::urls::encode(text, boost::urls::unreserved_chars); }
+
+std::string string_at(const json::object& object, std::string_view name) {
+    const auto* value = object.if_contains(name);
+    return value != nullptr && value->is_string() ? std::string(value->get_string()) : std::string();
+}
+
+json::object parse_response(const AdminReply& reply) {
+    json::parse_options options;
+    options.max_depth = 2 * base::json_depth_max;  // A record contains the upstream's recovery point.
+    boost::system::error_code error;
+    auto value = json::parse(reply.body, error, {}, options);
+    if (error || !value.is_object())
+        throw AdminUnreachable("the response is not a JSON object; the server may not be an admin listener");
+    if (reply.status < 300) return std::move(value.get_object());
+    auto detail = string_at(value.get_object(), "detail");
+    if (detail.empty())
+        detail = fmt::format("the server returned status {}; check that the address is that of the admin listener",
+                             reply.status);
+    if (reply.status >= 500) throw AdminUnreachable(detail);
+    throw BadInput(detail);
+}
+
+json::object change_body(const KeysOptions& options, json::object body) {
+    body["reason"] = options.reason;
+    body["actor"] = options.actor.empty() ? user_name() : options.actor;
+    if (options.allow_duplicate) body["maybe_executed"] = true;
+    return body;
+}
+
+RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, std::size_t limit,
+                            const std::string& cursor) {
+    RecordListing listing;
+    listing.next = cursor;
+    bool unknown_route = false;
+    do {
+        const auto reply = admin.get(page_target(filter, limit - listing.records.size(), listing.next));
+        auto page = parse_response(reply);
+        auto& records = page.at("records").as_array();
+        if (!records.empty()) listing.text.append(listing.text.empty() ? "" : ",").append(records_text(reply.body));
+        for (auto& record : records) listing.records.push_back(std::move(record));
+        listing.next = string_at(page, "next");
+        unknown_route = page.contains("unknown_route");
+    } while (!listing.next.empty() && listing.records.size() < limit);
+    if (!unknown_route || !listing.records.empty()) return listing;
+
+    // A route that was removed from the configuration remains a valid filter for as long as it has records.
+    KeysFilter whole_route;
+    whole_route.route = filter.route;
+    if (filter == whole_route && cursor.empty())
+        throw BadInput(fmt::format(
+            "unknown route '{}': no route with a policy has this name, and no record belongs to it", filter.route));
+    fetch_records(admin, whole_route, 1);
+    return listing;
+}
+
+}  // namespace oncegate::cli

@@ -1,0 +1,235 @@
+#include "cli/keys/bulk.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <boost/json/serialize.hpp>
+#include <iostream>
+#include <limits>
+#include <set>
+#include <utility>
+
+#include <fmt/format.h>
+#include "admin/records/json.hpp"
+#include "base/crypto/sha256.hpp"
+#include "base/text/ascii.hpp"
+#include "cli/keys/api.hpp"
+#include "cli/keys/output.hpp"
+
+namespace oncegate::cli {
+
+namespace json = boost::json;
+
+namespace {
+
+std::string_view action_name(BulkAction action) { return action == BulkAction::release ? "release" : "redeliver"; }
+
+std::string records_count(std::size_t count) { return fmt::format("{} record{}", count, count == 1 ? "" : "s"); }
+
+/// Returns the `if` member that restricts a change to the record as it was listed.
+json::object precondition_of(const json::object& record) {
+    return {{"state", record.at("state")}, {"attempt", record.at("attempt")}, {"created_at", record.at("created_at")}};
+}
+
+/// Lists the records to change, without duplicates. By default, a release selects only the states that need no
+/// confirmation with --state, and a redelivery selects dead letters and pending retries.
+json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAction action) {
+    const bool is_release = action == BulkAction::release;
+    if (filter.states.empty()) filter.states = {is_release ? "unknown" : "in_flight", "undelivered"};
+    auto listing = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max());
+    json::array preview;
+    std::set<std::string> ids;
+    for (auto& value : listing.records) {
+        auto& record = value.as_object();
+        if (!is_release && record.at("delivery").is_null()) continue;  // There is no stored request to resend.
+        record.erase("recovery_point");                                // Parsing may have rounded its numbers.
+        if (ids.insert(string_at(record, "id")).second) preview.push_back(std::move(value));
+    }
+    return preview;
+}
+
+/// Returns the value for --confirm: the number of records, and a digest of the action and the records. A count alone
+/// would also confirm a different set of the same size.
+std::string confirmation_value(const json::array& preview, BulkAction action) {
+    constexpr std::size_t digest_digits = 16;
+    std::set<std::string> entries;  // The order of a listing is not stable.
+    for (const auto& record : preview)
+        entries.insert(string_at(record.as_object(), "id") + json::serialize(precondition_of(record.as_object())));
+    base::Sha256 hash;
+    hash.update_prefixed(action_name(action));
+    for (const auto& entry : entries) hash.update_prefixed(entry);
+    return fmt::format("{}-{}", preview.size(), base::to_hex(hash.finish()).substr(0, digest_digits));
+}
+
+/// Quotes an argument for a POSIX shell, if necessary.
+std::string shell_argument(std::string_view text) {
+    const auto is_plain = [](char c) {
+        return base::is_alpha(c) || base::is_digit(c) ||
+               std::string_view("-_.,:/=@+").find(c) != std::string_view::npos;
+    };
+    if (std::ranges::all_of(text, is_plain)) return std::string(text);
+    std::string quoted = "'";
+    for (const char c : text) quoted += c == '\'' ? std::string(R"('\'')") : std::string(1, c);
+    return quoted + "'";
+}
+
+/// Returns the command that changes the records of a non-empty preview. Its time range is that of these records, so
+/// that neither a relative time nor a newer record alters the set.
+std::string confirming_command(const KeysOptions& options, const json::array& preview, BulkAction action) {
+    std::set<std::string> times;  // These timestamps sort in time order.
+    for (const auto& record : preview) times.insert(string_at(record.as_object(), "created_at"));
+    auto command = fmt::format("oncegate keys {}", action_name(action));
+    const auto add = [&](std::string_view option, std::string_view value) {
+        if (!value.empty()) command += fmt::format(" {} {}", option, shell_argument(value));
+    };
+    add("--admin", options.admin_url);
+    add("--token-file", options.token_file);
+    add("--config", options.config_file);
+    add("--route", options.filter.route);
+    for (const auto& state : options.filter.states) add("--state", state);
+    for (const auto& label : options.filter.labels) add("--label", label);
+    add("--reason-contains", options.filter.reason);
+    add("--request-id", options.filter.request_id);
+    add("--since", *times.begin());
+    add("--until", admin::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1));
+    if (options.allow_duplicate) command += " --allow-duplicate";
+    if (options.json) command += " --json";
+    add("--actor", options.actor);
+    add("--reason", options.reason);
+    add("--confirm", confirmation_value(preview, action));
+    return command;
+}
+
+void print_preview(std::ostream& out, const json::array& preview) {
+    out << format_table(preview) << '\n' << records_count(preview.size()) << " selected.\n";
+    const auto uncertain = std::ranges::count_if(preview, [](const json::value& record) {
+        const auto& delivery = record.at("delivery");
+        return record.at("state").as_string() == "unknown" ||
+               (!delivery.is_null() && delivery.at("maybe_executed").as_bool());
+    });
+    if (uncertain > 0) out << "The upstream may already have executed " << uncertain << " of them.\n";
+    const auto executed = std::ranges::count_if(preview, [](const json::value& record) {
+        const auto& state = record.at("state").as_string();
+        return state == "completed" || state == "not_replayable" || state == "tombstone";
+    });
+    if (executed > 0) out << "The upstream has executed " << executed << " of them. A retry will execute again.\n";
+}
+
+void print_dry_run(const KeysOptions& options, const json::array& preview, BulkAction action) {
+    const auto command = preview.empty() ? std::string() : confirming_command(options, preview, action);
+    if (options.json) {
+        const json::object result{{"selected", preview.size()},
+                                  {"confirm", confirmation_value(preview, action)},
+                                  {"command", preview.empty() ? json::value() : json::value(command)},
+                                  {"records", preview}};
+        std::cout << json::serialize(result) << '\n';
+    } else if (preview.empty()) {
+        std::cout << "No records match.\n";
+    } else {
+        print_preview(std::cout, preview);
+        std::cout << fmt::format("Nothing was changed. To {} exactly these records, run{}:\n\n{}\n",
+                                 action_name(action), options.reason.empty() ? " this command with --reason TEXT" : "",
+                                 command);
+    }
+}
+
+/// Throws BadInput unless the operator confirms the preview, with --confirm or at a prompt.
+void require_confirmation(const KeysOptions& options, const json::array& preview, BulkAction action) {
+    if (!options.confirm.empty()) {
+        if (options.confirm == confirmation_value(preview, action)) return;
+        if (options.confirm.find('-') == std::string::npos)
+            throw BadInput("--confirm needs the whole value that --dry-run prints, not only the count");
+        throw BadInput(fmt::format(
+            "nothing was changed, because the filter now selects other records, or they have changed since the dry run "
+            "({} selected); run the command with --dry-run again",
+            records_count(preview.size())));
+    }
+    if (preview.empty()) return;
+    if (::isatty(STDIN_FILENO) == 0) {
+        throw BadInput(fmt::format("{} selected, but nothing was changed; use --dry-run to get a value for --confirm",
+                                   records_count(preview.size())));
+    }
+    print_preview(std::cerr, preview);
+    std::cerr << "To " << action_name(action) << " these records, type their number: ";
+    std::string answer;
+    std::getline(std::cin, answer);
+    if (base::trim_ows(answer) != std::to_string(preview.size())) throw BadInput("cancelled; nothing was changed");
+}
+
+struct BulkOutcome {
+    enum class Kind : std::uint8_t { changed, skipped, failed };
+    Kind kind = Kind::failed;
+    std::string detail;
+    bool stop = false;  ///< the failure would also affect the remaining records
+};
+
+BulkOutcome change_previewed(const AdminClient& admin, const KeysOptions& options, const json::object& record,
+                             BulkAction action) {
+    auto body = change_body(options);
+    body["if"] = precondition_of(record);
+    // A state counts as confirmed only if the operator named it in the filter.
+    const bool named = std::ranges::count(options.filter.states, string_at(record, "state")) > 0;
+    if (action == BulkAction::release && named) body["state"] = record.at("state");
+    int status = 0;
+    try {
+        const auto reply =
+            admin.post(fmt::format("/v1/records/{}/{}", string_at(record, "id"), action_name(action)), body);
+        status = reply.status;
+        const auto result = parse_response(reply);
+        return {BulkOutcome::Kind::changed, string_at(result, "was") + " -> " + string_at(result, "now")};
+    } catch (const std::exception& error) {
+        if (status == 404 || status == 409 || status == 412)
+            return {BulkOutcome::Kind::skipped, fmt::format("skipped: {}", error.what())};
+        return {BulkOutcome::Kind::failed, fmt::format("failed: {}", error.what()), status != 500};
+    }
+}
+
+ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& options, const json::array& preview,
+                              BulkAction action) {
+    std::size_t changed = 0;
+    std::size_t done = 0;
+    json::array skipped;
+    json::array failed;
+    for (const auto& value : preview) {
+        const auto& record = value.as_object();
+        const auto outcome = change_previewed(admin, options, record, action);
+        std::cerr << fmt::format("[{}/{}] {}: {}\n", ++done, preview.size(), string_at(record, "key_hash"),
+                                 outcome.detail);
+        if (outcome.kind == BulkOutcome::Kind::changed) {
+            ++changed;
+        } else {
+            auto& list = outcome.kind == BulkOutcome::Kind::skipped ? skipped : failed;
+            list.push_back(json::object{{"id", record.at("id")}, {"detail", outcome.detail}});
+        }
+        if (outcome.stop) break;
+    }
+    const auto remaining = preview.size() - done;
+    if (options.json) {
+        const json::object summary{{"selected", preview.size()},
+                                   {"changed", changed},
+                                   {"skipped", skipped},
+                                   {"failed", failed},
+                                   {"not_attempted", remaining}};
+        std::cout << json::serialize(summary) << '\n';
+    } else {
+        std::cout << fmt::format("{} of {} {}, {} skipped, {} failed{}\n", changed, records_count(preview.size()),
+                                 action == BulkAction::release ? "released" : "queued for redelivery", skipped.size(),
+                                 failed.size(), remaining > 0 ? fmt::format(", {} not attempted", remaining) : "");
+    }
+    if (!failed.empty()) return exit_runtime_error;
+    return skipped.empty() ? exit_ok : exit_bad_input;
+}
+
+}  // namespace
+
+ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
+    const auto preview = preview_records(admin, options.filter, action);
+    if (options.dry_run) {
+        print_dry_run(options, preview, action);
+        return exit_ok;
+    }
+    require_confirmation(options, preview, action);
+    return change_all_previewed(admin, options, preview, action);
+}
+
+}  // namespace oncegate::cli

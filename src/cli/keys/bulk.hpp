@@ -1,0 +1,20 @@
+#pragma once
+// `keys release` and `keys redeliver` with a filter. The command lists the matching records, which is the preview, and
+// has the operator confirm it. It then calls the single-record endpoint for each record with a precondition, so the
+// guards and the audit entries are those of a single change.
+
+#include <cstdint>
+
+#include "cli/admin_client.hpp"
+#include "cli/exit_code.hpp"
+#include "cli/keys/options.hpp"
+
+namespace oncegate::cli {
+
+enum class BulkAction : std::uint8_t { release, redeliver };
+
+/// Previews the change and, if it is confirmed, applies it. Returns exit_ok after a dry run or if every record was
+/// changed. Throws BadInput or AdminUnreachable only before the first change.
+ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action);
+
+}  // namespace oncegate::cli

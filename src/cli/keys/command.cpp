@@ -1,0 +1,362 @@
+#include "cli/keys/command.hpp"
+
+#include <CLI/CLI.hpp>
+#include <boost/json/array.hpp>
+#include <boost/json/serialize.hpp>
+#include <fstream>
+#include <functional>
+#include <iostream>
+#include <iterator>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include "base/text/ascii.hpp"
+#include "base/text/base64.hpp"
+#include "cli/admin_client.hpp"
+#include "cli/config_commands.hpp"
+#include "cli/exit_code.hpp"
+#include "cli/keys/api.hpp"
+#include "cli/keys/bulk.hpp"
+#include "cli/keys/output.hpp"
+#include "config/yaml/environment.hpp"
+
+namespace oncegate::cli {
+
+namespace json = boost::json;
+
+namespace {
+
+std::string read_file(const std::string& path) {
+    std::ifstream file(path, std::ios::binary);
+    if (!file) throw BadInput(fmt::format("cannot read file '{}'", path));
+    return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
+}
+
+AdminClient make_client(const KeysOptions& options) {
+    config::Admin admin;
+    if (!options.config_file.empty()) {
+        auto config = load_or_report(options.config_file);
+        if (!config) throw BadInput(options.config_file + " has errors");
+        admin = std::move(config->admin);
+    }
+    // A configuration file takes precedence over the environment, which may describe another instance.
+    const bool has_file = !options.config_file.empty();
+    auto server = admin_endpoint(has_file && options.admin_url.empty() ? admin.bind : options.admin_url);
+    if (!server) throw BadInput(server.error().message);
+    auto token_file = options.token_file;
+    if (token_file.empty() && !has_file) token_file = config::process_environment()(token_file_variable).value_or("");
+    if (!token_file.empty()) {
+        admin.token = read_file(token_file);
+        while (admin.token.ends_with('\n') || admin.token.ends_with('\r')) admin.token.pop_back();
+    }
+    return AdminClient(std::move(*server), std::move(admin.token));
+}
+
+json::object scope_body(const KeysOptions& options) {
+    if (options.filter.route.empty()) throw BadInput("--route is required");
+    json::object values;
+    for (const auto& part : options.scope) {
+        const auto equals = part.find('=');
+        if (equals == std::string::npos) throw BadInput("--scope must be PART=VALUE, such as 'caller=...'");
+        values[part.substr(0, equals)] = part.substr(equals + 1);
+    }
+    return {{"route", options.filter.route}, {"scope", std::move(values)}};
+}
+
+/// Returns the admin API path of the record that `options` selects. If the user gave --key instead of a record ID, this
+/// function first requests the ID from the admin API.
+std::string record_path(const AdminClient& admin, const KeysOptions& options) {
+    if (options.key.empty() == options.id.empty())
+        throw BadInput("specify either a record ID or --route, --scope and --key");
+    if (options.key.empty()) return "/v1/records/" + url_encode(options.id);
+    auto body = scope_body(options);
+    json::array parts(options.key.begin(), options.key.end());
+    body["key"] = parts.size() == 1 ? parts.front() : json::value(std::move(parts));
+    return "/v1/records/" + url_encode(string_at(parse_response(admin.post("/v1/records/lookup", body)), "id"));
+}
+
+json::array field_pairs(const std::vector<std::string>& lines, const std::string& option) {
+    json::array pairs;
+    for (const std::string_view line : lines) {
+        const auto colon = line.find(':');
+        if (colon == std::string_view::npos) throw BadInput(option + " must have the form 'Name: value'");
+        pairs.push_back(json::array{line.substr(0, colon), base::trim_ows(line.substr(colon + 1))});
+    }
+    return pairs;
+}
+
+json::object supplied_response(const KeysOptions& options) {
+    auto headers = field_pairs(options.headers, "--header");
+    auto trailers = field_pairs(options.trailers, "--trailer");
+    const auto body = options.body_file.empty() ? options.body : read_file(options.body_file);
+    return {{"status", options.status},
+            {"headers", std::move(headers)},
+            {"trailers", std::move(trailers)},
+            {"body", base::encode_base64(body)}};
+}
+
+/// Prints the body of a successful admin API response unchanged. Serialising the parsed JSON again could round the
+/// numbers in a recovery point (progress data that the upstream saved in the record).
+ExitCode print_json(const AdminReply& reply) {
+    parse_response(reply);
+    std::cout << reply.body << '\n';
+    return exit_ok;
+}
+
+ExitCode list_records(const AdminClient& admin, const KeysOptions& options) {
+    if (options.limit == 0) throw BadInput("--limit must be at least 1");
+    const auto listing = fetch_records(admin, options.filter, options.limit, options.cursor);
+    if (options.json) {
+        const auto next = listing.next.empty() ? json::value() : json::value(listing.next);
+        fmt::print("{{\"records\":[{}],\"next\":{}}}\n", listing.text, json::serialize(next));
+        return exit_ok;
+    }
+    std::cout << format_table(listing.records);
+    if (listing.records.empty()) std::cerr << "No records match.\n";
+    if (!listing.next.empty())
+        std::cerr << "There may be more records. Increase --limit or continue with --cursor '" << listing.next << "'\n";
+    return exit_ok;
+}
+
+ExitCode show_record(const AdminClient& admin, const KeysOptions& options) {
+    const auto reply = admin.get(record_path(admin, options));
+    if (options.json) return print_json(reply);
+    std::cout << format_record(parse_response(reply));
+    return exit_ok;
+}
+
+ExitCode update_record(const AdminClient& admin, const KeysOptions& options, const char* action, json::object body) {
+    const auto reply = admin.post(record_path(admin, options) + action, change_body(options, std::move(body)));
+    if (options.json) return print_json(reply);
+    const auto result = parse_response(reply);
+    const auto route = string_at(result, "route");  // empty if the server could not decode the stored record
+    if (!route.empty()) fmt::print("{} ", route);
+    const auto id = options.id.empty() ? string_at(result, "id") : options.id;
+    fmt::print("{}: {} -> {}\n", id, string_at(result, "was"), string_at(result, "now"));
+    return exit_ok;
+}
+
+/// Implements `keys release` and `keys redeliver`, for one record or for a filter.
+ExitCode change_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
+    if (options.reason.empty() && !options.dry_run) throw BadInput("--reason is required");
+    const auto& filter = options.filter;
+    if (options.id.empty() && options.key.empty()) {
+        if (!options.scope.empty()) throw BadInput("--scope requires --key");
+        if (filter == KeysFilter() && !options.all) throw BadInput("specify a record ID, a filter or --all");
+        return change_matching_records(admin, options, action);
+    }
+    // An option that was ignored here, such as --dry-run, could cause a change that the operator did not intend.
+    const bool is_release = action == BulkAction::release;
+    KeysFilter allowed;
+    allowed.route = filter.route;
+    if (is_release && filter.states.size() == 1) allowed.states = filter.states;
+    if (filter != allowed || options.all || options.dry_run || !options.confirm.empty())
+        throw BadInput("filters, --all, --dry-run and --confirm cannot be combined with a record ID or --key");
+    json::object body;
+    if (!filter.states.empty()) body["state"] = filter.states.front();
+    return update_record(admin, options, is_release ? "/release" : "/redeliver", std::move(body));
+}
+
+ExitCode erase_records(const AdminClient& admin, const KeysOptions& options) {
+    if (options.scope.empty() && !options.all)
+        throw BadInput("specify --scope, or --all to erase every record of the route");
+    if (!options.scope.empty() && options.all) throw BadInput("--all and --scope are mutually exclusive");
+    auto body = change_body(options, scope_body(options));
+    body["all"] = options.all;
+    if (options.all) body.erase("scope");
+    std::int64_t erased = 0;
+    std::int64_t in_flight = 0;
+    for (bool rescan = true; rescan;) {
+        const auto before = erased;
+        in_flight = 0;
+        int requests = 0;
+        for (body["cursor"] = ""; !body["cursor"].is_null(); ++requests) {
+            const auto result = parse_response(admin.post("/v1/records/erase", body));
+            erased += result.at("erased").to_number<std::int64_t>();
+            in_flight += result.at("in_flight").to_number<std::int64_t>();
+            body["cursor"] = result.at("next");
+        }
+        // A scan that takes several requests can miss records that are updated in the meantime. Scan again until a pass
+        // erases nothing or needs only one request.
+        rescan = requests > 1 && erased > before;
+    }
+    const json::object counts{{"erased", erased}, {"in_flight", in_flight}};
+    if (options.json) {
+        std::cout << json::serialize(counts) << '\n';
+        return exit_ok;
+    }
+    std::cout << erased << (erased == 1 ? " record erased\n" : " records erased\n");
+    if (in_flight > 0) std::cout << in_flight << " in-flight records skipped; run erase again after they finish\n";
+    return exit_ok;
+}
+
+ExitCode release_records(const AdminClient& admin, const KeysOptions& options) {
+    return change_records(admin, options, BulkAction::release);
+}
+
+ExitCode redeliver_records(const AdminClient& admin, const KeysOptions& options) {
+    return change_records(admin, options, BulkAction::redeliver);
+}
+
+ExitCode resolve_record(const AdminClient& admin, const KeysOptions& options) {
+    return update_record(admin, options, "/resolve", supplied_response(options));
+}
+
+using Command = std::function<ExitCode(const AdminClient&, const KeysOptions&)>;
+
+int run_command(const Command& command, const KeysOptions& options) {
+    try {
+        return command(make_client(options), options);
+    } catch (const AdminUnreachable& failure) {
+        const bool uses_default_address = options.admin_url.empty() && options.config_file.empty();
+        std::cerr << "oncegate: admin API request failed: " << failure.what()
+                  << (uses_default_address ? "; set the admin address with -c FILE or --admin URL" : "") << '\n';
+        return exit_runtime_error;
+    } catch (const std::exception& failure) {
+        std::cerr << "oncegate: " << failure.what() << '\n';
+        return exit_bad_input;
+    }
+}
+
+void add_common_options(CLI::App& command, KeysOptions& options) {
+    command
+        .add_option("--admin", options.admin_url,
+                    "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)")
+        ->type_name("URL");
+    command.add_option("--token-file", options.token_file, "File with the admin token (default: ONCEGATE_TOKEN_FILE)")
+        ->type_name("FILE");
+    command.add_option("-c,--config", options.config_file, "Read the admin address and token from this configuration")
+        ->type_name("FILE");
+    command.add_flag("--json", options.json, "Print the result as JSON");
+}
+
+void add_scope_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--scope", options.scope, "Scope value, such as 'caller=Bearer ...' (repeatable)")
+        ->type_name("PART=VALUE")
+        ->allow_extra_args(false);
+}
+
+void add_record_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("ID", options.id,
+                       "Record ID, or a reference from an error response or a log; or use --route, --scope and --key");
+    add_scope_options(command, options);
+    command.add_option("--key", options.key, "Idempotency key; repeat for each part of a compound key")
+        ->type_name("KEY")
+        ->allow_extra_args(false);
+}
+
+void add_audit_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--reason", options.reason, "Reason for the change, for the audit log");
+    command.add_option("--actor", options.actor, "Operator name, for the audit log (default: the current user)");
+}
+
+void add_filter_options(CLI::App& command, KeysFilter& filter) {
+    const auto add = [&](const char* name, auto& value, const char* type, const char* help) {
+        // An empty value, such as an unset shell variable, would select every record.
+        const auto not_empty = [](const std::string& text) {
+            return std::string(text.empty() ? "the value is empty" : "");
+        };
+        return command.add_option(name, value, help)
+            ->check(not_empty)
+            ->type_name(type)
+            ->allow_extra_args(false)
+            ->group("Filters");
+    };
+    add("--state", filter.states, "STATE",
+        "in_flight, unknown, undelivered, completed, not_replayable or tombstone (repeatable)")
+        ->delimiter(',');
+    add("--route", filter.route, "NAME", "Route name");
+    add("--since", filter.since, "TIME", "Created at or after this RFC 3339 time, or within a duration such as 15m");
+    add("--until", filter.until, "TIME", "Created before this RFC 3339 time, or more than a duration ago");
+    add("--label", filter.labels, "NAME=VALUE", "Has this label (repeatable)");
+    add("--reason-contains", filter.reason, "TEXT", "The record's reason contains this text, ignoring case");
+    add("--request-id", filter.request_id, "ID", "Has this request ID");
+}
+
+void add_bulk_options(CLI::App& command, KeysOptions& options) {
+    command.add_flag("--all", options.all, "Select records without a filter");
+    auto* dry_run = command.add_flag("--dry-run", options.dry_run,
+                                     "List the selected records, and print the command that changes exactly these");
+    command.add_option("--confirm", options.confirm, "Confirm with the value from --dry-run instead of at a prompt")
+        ->type_name("COUNT-DIGEST")
+        ->excludes(dry_run);
+}
+
+void add_response_options(CLI::App& command, KeysOptions& options) {
+    command.add_option("--status", options.status, "Response status code")->required();
+    command.add_option("--header", options.headers, "Response header as 'Name: value' (repeatable)")
+        ->type_name("LINE")
+        ->allow_extra_args(false);
+    command.add_option("--trailer", options.trailers, "Response trailer as 'Name: value' (repeatable)")
+        ->type_name("LINE")
+        ->allow_extra_args(false);
+    auto* body = command.add_option("--body", options.body, "Response body")->type_name("TEXT");
+    command.add_option("--body-file", options.body_file, "Read the response body from this file")
+        ->type_name("FILE")
+        ->excludes(body);
+}
+
+}  // namespace
+
+void add_keys_command(CLI::App& program, int& exit_code) {
+    // The subcommand callbacks share ownership of the options, because they run after this function returns.
+    const auto parsed = std::make_shared<KeysOptions>();
+    auto& options = *parsed;
+    auto* keys = program.add_subcommand("keys", "Inspect and manage records through the admin API");
+    keys->require_subcommand(1);
+    keys->footer(
+        "Examples:\n  oncegate keys list --state unknown\n  oncegate keys show ID\n  oncegate keys resolve --help");
+    const auto add = [&](const Command& run, const char* name, const char* help,
+                         std::initializer_list<std::string_view> examples) -> CLI::App& {
+        auto& command = *keys->add_subcommand(name, help);
+        add_common_options(command, options);
+        command.footer("Examples:");
+        for (const auto arguments : examples)
+            command.footer(fmt::format("{}\n  oncegate keys {} {}", command.get_footer(), name, arguments));
+        return *command.callback([run, parsed, &exit_code] { exit_code = run_command(run, *parsed); });
+    };
+
+    auto& list = add(list_records, "list", "List records, approximately newest first",
+                     {"--state unknown,undelivered", "--route create-payment --since 15m", "--label order=1042"});
+    list.add_option("--limit", options.limit, "Maximum number of records")->capture_default_str();
+    list.add_option("--cursor", options.cursor, "Continue from the cursor returned with the previous page");
+
+    auto& show = add(show_record, "show", "Show a record with its request and response",
+                     {"ID", "--route create-payment --scope 'caller=Bearer a' --key order-7"});
+
+    auto& release = add(release_records, "release",
+                        "Delete records so that retries are executed; states other than unknown and undelivered "
+                        "require --state",
+                        {"ID --reason 'not in the ledger'", "ID --state completed --reason 'no payment made'",
+                         "--route create-payment --since 1h --reason 'not in the ledger' --dry-run"});
+
+    auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome",
+                        {"ID --status 204 --reason 'found in the ledger'",
+                         "ID --status 201 --header 'Content-Type: application/json' --body '{\"id\":\"pay_1\"}' \\\n"
+                         "      --reason 'found in the ledger'"});
+    add_response_options(resolve, options);
+
+    auto& redeliver = add(redeliver_records, "redeliver", "Resend dead letters or pending retries to the upstream",
+                          {"ID --reason 'receiver restored'", "--all --reason 'receiver restored'",
+                           "--state undelivered --route hooks --reason 'receiver restored' --dry-run"});
+    redeliver.add_flag("--allow-duplicate", options.allow_duplicate,
+                       "Also resend requests that may have been executed; check the upstream first");
+
+    auto& erase = add(erase_records, "erase", "Delete all records of a scope or route",
+                      {"--route create-payment --scope 'caller=Bearer a' --reason 'account closed'",
+                       "--route create-payment --all --reason 'incorrect scope'"});
+    add_scope_options(erase, options);
+    erase.add_flag("--all", options.all, "Erase the route's records in every scope (instead of --scope)");
+
+    for (auto* command : {&show, &release, &resolve, &redeliver}) add_record_options(*command, options);
+    for (auto* command : {&release, &resolve, &redeliver, &erase}) add_audit_options(*command, options);
+    for (auto* command : {&resolve, &erase}) command->get_option("--reason")->required();
+    for (auto* command : {&release, &redeliver}) add_bulk_options(*command, options);
+    for (auto* command : {&list, &release, &redeliver}) add_filter_options(*command, options.filter);
+    for (auto* command : {&show, &resolve, &erase})
+        command->add_option("--route", options.filter.route, "Route name")->type_name("NAME");
+}
+
+}  // namespace oncegate::cli

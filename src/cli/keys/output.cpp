@@ -1,0 +1,170 @@
+#include "cli/keys/output.hpp"
+
+#include <algorithm>
+#include <array>
+#include <bit>
+#include <boost/json/serialize.hpp>
+#include <cstdint>
+#include <set>
+#include <string_view>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include "base/text/base64.hpp"
+#include "base/text/utf8.hpp"
+
+namespace oncegate::cli {
+
+namespace json = boost::json;
+
+namespace {
+
+constexpr std::size_t max_displayed_body = 16U << 10;
+
+/// Returns true for C0 and C1 controls, DEL, the line and paragraph separators, and the bidirectional controls.
+bool is_control_character(std::uint32_t c) {
+    return c < 0x20 || (c >= 0x7F && c < 0xA0) || c == 0x061C || c == 0x200E || c == 0x200F ||
+           (c >= 0x2028 && c <= 0x202E) || (c >= 0x2066 && c <= 0x2069);
+}
+
+/// Replaces each control character that is not in `kept` with an escape such as \u001b. `text` must be valid UTF-8.
+std::string sanitize(std::string_view text, std::string_view kept = {}) {
+    std::string out;
+    while (!text.empty()) {
+        const auto ones = std::countl_one(static_cast<unsigned char>(text.front()));
+        const auto character = text.substr(0, static_cast<std::size_t>(std::max(ones, 1)));
+        std::uint32_t code_point = static_cast<unsigned char>(character.front()) & (0x7FU >> ones);
+        for (const char c : character.substr(1)) code_point = code_point << 6 | (static_cast<unsigned char>(c) & 0x3FU);
+        const bool escaped = is_control_character(code_point) && kept.find(character) == std::string_view::npos;
+        out += escaped ? fmt::format("\\u{:04x}", code_point) : std::string(character);
+        text.remove_prefix(character.size());
+    }
+    return out;
+}
+
+std::string display_text(const json::value& value) {
+    if (value.is_string()) return sanitize(value.get_string());
+    return value.is_null() ? "" : sanitize(json::serialize(value));
+}
+
+/// Returns the member `name` of `record` as display text, or an empty string if the member is missing or null.
+std::string text_at(const json::object& record, std::string_view name) {
+    return record.contains(name) ? display_text(record.at(name)) : "";
+}
+
+/// Converts "2026-01-31T12:00:00.250Z" to "2026-01-31 12:00:00".
+std::string display_time(std::string text) {
+    if (const auto fraction = text.find('.'); fraction != std::string::npos) text.resize(fraction);
+    std::replace(text.begin(), text.end(), 'T', ' ');
+    return text;
+}
+
+/// Returns a member of the record's request summary as display text, or an empty string if there is no summary.
+std::string request_text(const json::object& record, std::string_view name) {
+    const auto* request = record.if_contains("request");
+    return request != nullptr && request->is_object() ? text_at(request->get_object(), name) : "";
+}
+
+std::string request_line(const json::object& record, bool with_host) {
+    const auto method = request_text(record, "method");
+    if (method.empty()) return {};
+    return fmt::format("{} {}{}", method, with_host ? request_text(record, "host") : "", request_text(record, "path"));
+}
+
+/// Formats NAME=VALUE. A value that could be mistaken for several pairs is quoted.
+std::string format_pair(std::string_view name, const json::value& value) {
+    const auto text = display_text(value);
+    const bool is_plain = !text.empty() && text.find_first_of(" \"=") == std::string::npos;
+    return fmt::format("{}={}", sanitize(name), is_plain ? text : sanitize(json::serialize(value)));
+}
+
+std::vector<std::string> label_pairs(const json::object& record) {
+    std::vector<std::string> pairs;
+    if (const auto* labels = record.if_contains("labels")) {
+        for (const auto& label : labels->as_object()) pairs.push_back(format_pair(label.key(), label.value()));
+    }
+    return pairs;
+}
+
+/// Returns the labels. Without labels, only the request ID distinguishes requests to the same path.
+std::string labels_cell(const json::object& record) {
+    const auto pairs = label_pairs(record);
+    if (!pairs.empty() || request_text(record, "request_id").empty()) return fmt::format("{}", fmt::join(pairs, " "));
+    return format_pair("request_id", record.at("request").at("request_id"));
+}
+
+void append_line(std::string& out, std::string_view name, const std::string& value) {
+    if (!value.empty()) out += fmt::format("{:16}{}\n", name, value);
+}
+
+void append_response(std::string& out, const json::object& record) {
+    for (const auto* fields : {record.if_contains("headers"), record.if_contains("trailers")}) {
+        if (fields == nullptr || !fields->is_array()) continue;
+        for (const auto& pair : fields->get_array()) {
+            if (!pair.is_array() || pair.get_array().size() != 2) continue;
+            out += fmt::format("  {}: {}\n", display_text(pair.at(0)), display_text(pair.at(1)));
+        }
+    }
+    const auto encoded = text_at(record, "body");
+    if (encoded.empty()) return;
+    const auto body = base::decode_base64(encoded);
+    if (body.has_error() || body->size() > max_displayed_body || !base::is_utf8(*body)) {
+        out.append("\n(the body is binary or too large to display; use --json to get it as base64)\n");
+    } else {
+        out += fmt::format("\n{}\n", sanitize(*body, "\n\t"));
+    }
+}
+
+}  // namespace
+
+std::string format_table(const json::array& records) {
+    std::set<std::string> hosts;
+    for (const auto& record : records) hosts.insert(request_text(record.as_object(), "host"));
+    hosts.erase("");
+    constexpr std::size_t columns = 8;
+    using Row = std::array<std::string, columns>;
+    std::vector<Row> rows{{"REFERENCE", "STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "REQUEST", "LABELS"}};
+    for (const auto& value : records) {
+        const auto& record = value.as_object();
+        rows.push_back({text_at(record, "key_hash"), text_at(record, "state"), text_at(record, "attempt"),
+                        display_time(text_at(record, "created_at")), text_at(record, "route"),
+                        text_at(record, "status"), request_line(record, hosts.size() > 1), labels_cell(record)});
+        std::ranges::replace(rows.back(), std::string(), std::string("-"));
+    }
+    std::array<std::size_t, columns> widths{};
+    for (const auto& row : rows) {
+        for (std::size_t i = 0; i < columns; ++i) widths[i] = std::max(widths[i], row[i].size());
+    }
+    std::string out;
+    for (const auto& row : rows) {
+        for (std::size_t i = 0; i + 1 < columns; ++i) out.append(row[i]).append(widths[i] + 2 - row[i].size(), ' ');
+        out.append(row.back()).push_back('\n');
+    }
+    return out;
+}
+
+std::string format_record(const json::object& record) {
+    std::string out;
+    append_line(out, "reference", text_at(record, "key_hash"));
+    for (const char* name : {"id", "route", "state", "reason", "attempt"})
+        append_line(out, name, text_at(record, name));
+    append_line(out, "request", request_line(record, true));
+    for (const auto& pair : label_pairs(record)) append_line(out, "label", pair);
+    append_line(out, "upstream", request_text(record, "upstream"));
+    append_line(out, "request_id", request_text(record, "request_id"));
+    append_line(out, "created", display_time(text_at(record, "created_at")));
+    append_line(out, "lease until", display_time(text_at(record, "lease_until")));
+    append_line(out, "completed", display_time(text_at(record, "completed_at")));
+    append_line(out, "expires", display_time(text_at(record, "expires_at")));
+    append_line(out, "trace_id", text_at(record, "trace_id"));
+    append_line(out, "recovery point", text_at(record, "recovery_point"));
+    append_line(out, "delivery", text_at(record, "delivery"));
+    const auto status = text_at(record, "status");
+    if (!status.empty())
+        append_line(out, "response", fmt::format("{}, {} bytes", status, text_at(record, "body_bytes")));
+    append_response(out, record);
+    return out;
+}
+
+}  // namespace oncegate::cli

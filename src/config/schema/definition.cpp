@@ -1,0 +1,42 @@
+#include "config/schema/definition.hpp"
+
+namespace oncegate::config {
+
+namespace {
+
+void assign_field_types(Node& node, const ValueType& type) {
+    node.type = &type;
+    for (auto& entry : node.entries) {
+        if (const auto* field = type.find(entry.key)) assign_types(entry.value, field->type);
+    }
+}
+
+}  // namespace
+
+std::span<const Definition> ValueType::fields() const { return {first_field, field_count}; }
+
+const Definition* ValueType::find(std::string_view key) const {
+    for (const auto& field : fields()) {
+        if (field.key == key) return &field;
+    }
+    return nullptr;
+}
+
+std::vector<std::string> ValueType::keyword_list() const {
+    std::vector<std::string> list;
+    for (std::size_t begin = 0; begin < keywords.size(); begin += list.back().size() + 1)
+        list.emplace_back(keywords.substr(begin, keywords.find(' ', begin) - begin));
+    return list;
+}
+
+void assign_types(Node& node, const ValueType& type) {
+    if (type.shape == ValueType::Shape::by_name || type.shape == ValueType::Shape::by_problem_type) {
+        node.type = &type;
+        for (auto& entry : node.entries) assign_field_types(entry.value, type);
+        return;
+    }
+    assign_field_types(node, type);
+    for (auto& item : node.items) assign_field_types(item, type);
+}
+
+}  // namespace oncegate::config

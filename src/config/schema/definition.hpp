@@ -1,0 +1,89 @@
+#pragma once
+// The table that defines every setting. The loader takes the valid keys, required keys and numeric ranges from it.
+// `oncegate schema` and the type, default and first sentence of each entry in the reference are generated from it.
+
+#include <cstddef>
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "config/yaml/node.hpp"
+
+namespace oncegate::config {
+
+struct Definition;
+
+/// The values that a setting accepts. A value is a scalar, a keyword or a mapping with `fields`, and `shape` determines
+/// whether the setting holds one such value or a collection.
+struct ValueType {
+    enum class Scalar : std::uint8_t {
+        none,
+        keyword,  ///< Only `keywords`. Unlike with the other kinds, a keyword such as 422 or true may be quoted.
+        text,
+        boolean,
+        integer,
+        fraction,
+        duration,
+        duration_range,
+        size,
+        status,
+        date,
+    };
+    enum class Shape : std::uint8_t {
+        single,
+        list,
+        single_or_list,
+        by_name,          ///< A mapping whose keys the operator chooses.
+        by_problem_type,  ///< A mapping whose keys are problem types. The keywords are alternatives to this mapping.
+    };
+    /// How a key without a value is treated: as an error, as if it were absent, or as an empty string.
+    enum class Blank : std::uint8_t { invalid, absent, empty };
+
+    Scalar scalar = Scalar::none;
+    Shape shape = Shape::single;
+    Blank blank = Blank::invalid;
+    /// The name of the type in the reference, in Markdown. `{}` stands for the range, or else for the keywords.
+    std::string_view label{};
+    /// Space-separated keywords. A colon introduces an argument with an upper-case placeholder, as in `header:NAME`.
+    std::string_view keywords{};
+    /// The inclusive range of an integer, a duration (in milliseconds) or a size (in bytes).
+    std::uint64_t min = 0;
+    std::uint64_t max = 0;
+    const Definition* first_field = nullptr;
+    std::size_t field_count = 0;
+
+    std::span<const Definition> fields() const;
+    /// Returns the field with this key, or null.
+    const Definition* find(std::string_view key) const;
+    std::vector<std::string> keyword_list() const;
+};
+
+/// What applies if a setting is absent.
+struct Default {
+    enum class Kind : std::uint8_t {
+        value,      ///< `text` is the default, in YAML.
+        described,  ///< `text` describes the behavior, as in "any host".
+        required,
+        inherited,  ///< The setting is required, but a named policy can supply it.
+    };
+    Kind kind;
+    std::string_view text{};
+};
+
+struct Definition {
+    std::string_view key;
+    ValueType type;
+    Default if_absent;
+    std::string_view summary;  ///< One sentence in Markdown, without links.
+};
+
+/// Returns the type of a configuration file, whose fields are the top-level sections.
+const ValueType& configuration_type();
+
+/// Sets Node::type in `node` and in every descendant that `type` defines. The items of a collection receive the type of
+/// the collection.
+void assign_types(Node& node, const ValueType& type);
+
+}  // namespace oncegate::config

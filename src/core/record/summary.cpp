@@ -1,0 +1,112 @@
+#include "core/record/summary.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text/ascii.hpp"
+#include "base/text/utf8.hpp"
+#include "core/key/source.hpp"
+#include "core/record/scope.hpp"
+#include "http/content_coding.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+/// The stored form is this byte, followed by values that each end with a zero byte: the five members of RequestSummary,
+/// and then the name and value of each label. The byte must not be zero, which marks an encrypted summary.
+constexpr char summary_version = 1;
+constexpr std::size_t summary_members = 5;
+
+bool is_control_byte(char c) { return static_cast<unsigned char>(c) < 0x20 || c == 0x7F; }
+bool is_continuation_byte(char c) { return (static_cast<unsigned char>(c) & 0xC0) == 0x80; }
+
+void append_summary_value(std::string& out, std::string_view value, std::size_t limit = summary_value_bytes_max) {
+    const bool is_text = base::is_utf8(value);
+    const auto end = out.size() + limit;
+    for (const char c : value) {
+        const auto byte = static_cast<unsigned char>(c);
+        const bool is_escaped = is_control_byte(c) || (!is_text && byte >= 0x80);
+        if (out.size() + (is_escaped ? 3 : 1) > end) {
+            // Remove the start of a character that does not fit.
+            for (char last = c; is_text && is_continuation_byte(last); out.pop_back()) last = out.back();
+            break;
+        }
+        if (is_escaped) {
+            out += fmt::format("%{:02X}", byte);
+        } else {
+            out.push_back(c);
+        }
+    }
+    out.push_back('\0');
+}
+
+/// Servlet containers append the session ID to the path if the client does not accept cookies.
+std::string_view without_session_id(std::string_view path) {
+    return path.find(';') == std::string_view::npos ? path : path.substr(0, base::to_lower(path).find(";jsessionid="));
+}
+
+bool is_body_label(const LabelRule& label) {
+    const auto kind = label.location.kind;
+    return label.source == LabelRule::Source::request &&
+           (kind == KeyLocation::Kind::json || kind == KeyLocation::Kind::form);
+}
+
+/// Returns an empty string if the request has no value for the label.
+std::string read_label(const LabelRule& label, const SummarySource& source, std::string_view content) {
+    switch (label.source) {
+        case LabelRule::Source::request: return extract(label.location, source.head, content).text;
+        case LabelRule::Source::jwt:
+            return source.claims == nullptr ? "" : claim_value(*source.claims, label.location.name).value_or("");
+        case LabelRule::Source::key: return std::string(source.key);
+    }
+    return {};
+}
+
+}  // namespace
+
+bool reads_body(const std::vector<LabelRule>& labels) { return std::ranges::any_of(labels, is_body_label); }
+
+std::string encode_summary(const SummarySource& source, const std::vector<LabelRule>& labels) {
+    const auto& head = source.head;
+    std::string out;
+    out.reserve(summary_value_bytes_max);
+    out.push_back(summary_version);
+    append_summary_value(out, head.method);
+    append_summary_value(out, http::effective_host(head));
+    append_summary_value(out, without_session_id(http::split_target(head.target).path), summary_path_bytes_max);
+    append_summary_value(out, source.upstream);
+    const auto request_id = head.fields.find("X-Request-Id").value_or("");
+    append_summary_value(out, request_id.empty() ? source.trace_id : request_id);
+
+    std::string decoded;
+    std::string_view content;
+    if (source.body.size() <= label_body_bytes_max && reads_body(labels)) {
+        if (const auto readable = http::readable_content(head.fields, source.body, decoded)) content = *readable;
+    }
+    for (const auto& label : labels) {
+        const auto value = read_label(label, source, content);
+        if (value.empty()) continue;
+        append_summary_value(out, label.name);
+        append_summary_value(out, value);
+    }
+    return out;
+}
+
+std::optional<RequestSummary> decode_summary(std::string_view bytes) {
+    if (!base::consume(bytes, summary_version) || !bytes.ends_with('\0') || !base::is_utf8(bytes)) return std::nullopt;
+    std::vector<std::string> values;
+    while (!bytes.empty()) {
+        const auto& value = values.emplace_back(bytes.substr(0, bytes.find('\0')));
+        if (std::ranges::any_of(value, is_control_byte)) return std::nullopt;
+        bytes.remove_prefix(value.size() + 1);
+    }
+    if (values.size() < summary_members || (values.size() - summary_members) % 2 != 0) return std::nullopt;
+    RequestSummary summary{values[0], values[1], values[2], values[3], values[4], {}};
+    for (auto i = summary_members; i < values.size(); i += 2) summary.labels.push_back({values[i], values[i + 1]});
+    return summary;
+}
+
+}  // namespace oncegate::core

@@ -1,0 +1,62 @@
+#pragma once
+// The description of a request that is stored with its claim, so that an operator can tell which request a record
+// belongs to. It has no effect on how retries are handled.
+
+#include <boost/json/fwd.hpp>
+#include <cstddef>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "core/policy/policy.hpp"
+#include "http/message.hpp"
+
+namespace oncegate::core {
+
+inline constexpr std::size_t labels_max = 8;
+inline constexpr std::size_t label_name_bytes_max = 32;
+/// Longer values are truncated. The first limit applies to every value except the path.
+inline constexpr std::size_t summary_value_bytes_max = 128;
+inline constexpr std::size_t summary_path_bytes_max = 256;
+/// Labels are not read from a larger body, because parsing it would delay other requests.
+inline constexpr std::size_t label_body_bytes_max = 1U << 20;
+
+struct Label {
+    std::string name;
+    std::string value;
+
+    friend bool operator==(const Label&, const Label&) = default;
+};
+
+/// After decoding, every value is valid UTF-8 without ASCII control characters. Clients choose most of the values.
+struct RequestSummary {
+    std::string method;
+    std::string host;
+    std::string path;  ///< as the client sent it, without the query
+    std::string upstream;
+    std::string request_id;  ///< the X-Request-Id header, or else the trace ID
+    std::vector<Label> labels;
+};
+
+/// The request data from which a summary is read. The referenced data must outlive this object.
+struct SummarySource {
+    const http::RequestHead& head;
+    std::string_view upstream = {};
+    std::string_view trace_id = {};
+    std::string_view key = {};
+    std::string_view body = {};                   ///< the whole body as sent; needed only if reads_body() is true
+    const boost::json::object* claims = nullptr;  ///< verified JWT claims; null without a token
+};
+
+/// Returns true if a label has its source in the request body.
+bool reads_body(const std::vector<LabelRule>& labels);
+
+/// Returns the stored form of a request's summary. A label whose source is missing, repeated or not a string or number
+/// is omitted. Control characters and invalid UTF-8 are percent-encoded.
+std::string encode_summary(const SummarySource& source, const std::vector<LabelRule>& labels);
+
+/// Returns nullopt if `bytes` is empty, corrupt or of an unknown version.
+std::optional<RequestSummary> decode_summary(std::string_view bytes);
+
+}  // namespace oncegate::core

@@ -1,0 +1,68 @@
+#include "server/startup_summary.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <filesystem>
+
+#include "config/format.hpp"
+#include "net/listener.hpp"
+#include "telemetry/health_reporter.hpp"
+
+namespace oncegate::server {
+
+namespace {
+
+/// A generated configuration can have hundreds of routes.
+constexpr std::size_t summary_routes_max = 20;
+
+std::string route_summary(const config::Config& config, const config::Route& route) {
+    const auto& policy = *route.policy;
+    return fmt::format("{} {} {}{} on {} (route '{}', {} key in {})",
+                       policy.mode == core::Mode::shadow ? "in shadow mode, not protecting" : "protecting",
+                       fmt::join(route.enforced_methods, ", "), route.match.host,
+                       route.match.path.value_or(http::PathPattern()).text(),
+                       config::comma_separated(config.upstreams[route.upstream].servers, telemetry::server_name),
+                       route.name, policy.key.required == core::KeyRule::Required::yes ? "required" : "optional",
+                       config::yaml_text(policy.key.from));
+}
+
+std::string store_location(std::string_view url) {
+    if (url.starts_with("sqlite:")) {
+        std::error_code error;
+        const auto path = std::filesystem::absolute(url.substr(url.find(':') + 1), error);
+        return error ? std::string(url) : path.lexically_normal().string();
+    }
+    // Both the user information and the query can contain a password. If "@" follows "?", they cannot be told apart.
+    const auto query = url.find('?');
+    if (url.find('@', query) != std::string_view::npos) return "PostgreSQL";
+    url = url.substr(0, query);
+    const auto at_sign = url.rfind('@');
+    url.remove_prefix(at_sign == std::string_view::npos ? url.find("//") + 2 : at_sign + 1);
+    return url.empty() ? "PostgreSQL" : fmt::format("PostgreSQL at {}", url);
+}
+
+std::string console_host(const std::string& bind) {
+    const auto host = net::parse_bind(bind).value_or(net::BindAddress()).host;
+    if (host.empty() || host == "*" || host == "0.0.0.0" || host == "::") return "localhost";
+    return bind.substr(0, bind.rfind(':'));
+}
+
+}  // namespace
+
+std::vector<std::string> startup_summary(const config::Config& config, std::uint16_t admin_port) {
+    std::vector<std::string> lines;
+    std::size_t routes = 0;
+    for (const auto& route : config.routes) {
+        if (!route.enforced_methods.empty() && ++routes <= summary_routes_max)
+            lines.push_back(route_summary(config, route));
+    }
+    if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
+    if (routes > summary_routes_max)
+        lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
+    lines.push_back("storing records in " + store_location(config.store.url));
+    lines.push_back(fmt::format("console at http://{}:{}/console", console_host(config.admin.bind), admin_port));
+    return lines;
+}
+
+}  // namespace oncegate::server

@@ -1,0 +1,99 @@
+// Checks that every store keeps the request summary for as long as the record, and supports the searches of operators.
+#include "support/catch.hpp"
+#include "support/store/stores.hpp"
+
+namespace oncegate::test::conformance_summary_test {
+namespace {
+
+using store::WriteResult;
+using namespace std::chrono_literals;
+
+store::Claim claim_with_summary(std::string summary) {
+    auto claim = make_claim(make_id(1));
+    claim.summary = std::move(summary);
+    return claim;
+}
+
+TEST_CASE("a record keeps the summary of its first attempt until it expires") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const std::string first("\1first\0\xFF", 8);
+    auto claim = claim_with_summary(first);
+    claim.tombstone = 24h;
+    require_claimed(client.claim(claim));
+    CHECK(require_record(client.lookup(claim.id)).summary == first);
+
+    sut->advance(2min);
+    auto takeover = claim_with_summary("second");
+    takeover.take_over_unknown = true;
+    require_claimed(client.claim(takeover));
+    REQUIRE(write_status(client.complete(make_completion(make_token(takeover, 2), "x"))) == WriteResult::applied);
+    CHECK(client.execute(store::ListRecords{}).records.at(0).summary == first);
+
+    sut->advance(25h);
+    CHECK(require_record(client.lookup(claim.id)).summary.empty());
+    if (GENERATE(false, true)) reap_all(client);
+    require_claimed(client.claim(claim_with_summary("third")));
+    CHECK(require_record(client.lookup(claim.id)).summary == "third");
+}
+
+TEST_CASE("a listing is limited to a range of creation times") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    std::vector<std::int64_t> times;
+    for (std::uint32_t number = 0; number < 4; ++number) {
+        times.push_back(require_claimed(client.claim(make_claim(make_id(number)))).created_ms);
+        sut->advance(1h);
+    }
+    store::ListRecords query;
+    query.created_from_ms = times[1];
+    query.created_until_ms = times[3];
+    query.limit = 1;
+    if (GENERATE(false, true)) query.states = {core::State::unknown};
+    std::vector<store::RecordId> ids;
+    do {
+        const auto page = client.execute(query);
+        for (const auto& record : page.records) ids.push_back(record.id);
+        query.cursor = page.next;
+    } while (!query.cursor.empty());
+    CHECK_THAT(ids, Catch::UnorderedEquals(std::vector{make_id(1), make_id(2)}));
+}
+
+TEST_CASE("a deletion does not apply to a later use of the key") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto claim = make_claim(make_id(1));
+    const auto created_ms = require_claimed(client.claim(claim)).created_ms;
+    REQUIRE(write_status(client.complete(make_completion(make_token(claim), "x"))) == WriteResult::applied);
+    const auto remove = [&](std::int64_t expected_ms) {
+        return write_status(run(client.io, client.store->delete_record({claim.id, "test", false, expected_ms})));
+    };
+    CHECK(remove(created_ms - 1) == WriteResult::stale);
+    CHECK(require_record(client.lookup(claim.id)).state == core::State::completed);
+    CHECK(remove(created_ms) == WriteResult::applied);
+}
+
+TEST_CASE("open records, queued requests and dead letters are counted") {
+    const auto sut = make_store(GENERATE(Kind::sqlite, Kind::postgres));
+    Client client(sut->database());
+    CHECK(client.execute(store::CountRecords{}).value().unknown == 0);
+    auto expired = make_claim(make_id(0));
+    expired.ttl = 1min;
+    require_claimed(client.claim(expired));
+    require_claimed(client.claim(make_claim(make_id(1))));
+    for (const std::uint32_t number : {2U, 3U, 4U})
+        require_claimed(client.claim(with_request(make_claim(make_id(number)))));
+    sut->advance(5min);
+    REQUIRE(client.execute(store::Reschedule{make_id(4), 0, std::nullopt, "retries exhausted"}) ==
+            WriteResult::applied);
+    require_claimed(client.claim(make_claim(make_id(5))));
+
+    const auto counts = client.execute(store::CountRecords{}).value();
+    CHECK(counts.in_flight == 3);
+    CHECK(counts.queued == 2);
+    CHECK(counts.unknown == 2);
+    CHECK(counts.dead_letters == 1);
+}
+
+}  // namespace
+}  // namespace oncegate::test::conformance_summary_test

@@ -1,0 +1,235 @@
+"""Tests `oncegate proxy` in front of an Express service."""
+
+import contextlib
+import json
+import os
+import socket
+import struct
+import subprocess
+import unittest
+
+from harness.cases import SystemCase
+from harness.ports import free_port
+from harness.programs import NodeServer, node, run
+from harness.proxy import Oncegate, binary, run_command
+from harness.waiting import DEFAULT_TIMEOUT
+
+SIDECAR = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "config", "sidecar.yaml")
+TO = ("--to", "http://127.0.0.1:9")
+
+
+class ProxyCommand(Oncegate):
+    """An `oncegate proxy` process that receives its addresses through the environment."""
+
+    def __init__(self, directory, arguments, environment):
+        super().__init__(directory, None, "command", environment)
+        self._arguments = arguments
+
+    def _prepare_command(self):
+        self._environment |= {"ONCEGATE_LISTEN": f"127.0.0.1:{self.port}",
+                              "ONCEGATE_ADMIN": f"127.0.0.1:{self.admin_port}"}
+        return ["proxy", *self._arguments]
+
+    def run(self, *arguments):
+        """Runs another command in the same environment, as `docker exec` does."""
+        return run_command(*arguments, env=self._environment)
+
+    def order(self, key, fields=(), order_id="A-1"):
+        return self.post(key, json.dumps({"order_id": order_id}).encode(), "/orders", fields)
+
+
+def has_ipv6_loopback():
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        return True
+    except OSError:
+        return False
+
+
+class ProxyCase(SystemCase):
+    def shop(self, host="127.0.0.1", port=0):
+        server = NodeServer("express_shop.mjs", host, str(port))
+        self.addCleanup(server.stop)
+        return server
+
+    def start(self, *arguments, **environment):
+        self._proxies.append(ProxyCommand(self.directory, arguments, environment))
+        return self._proxies[-1].start()
+
+    def fail_to_start(self, *arguments, **environment):
+        """Runs the command in the test's directory on free ports. Returns the exit code and standard error."""
+        addresses = {name: f"127.0.0.1:{free_port()}" for name in ("ONCEGATE_LISTEN", "ONCEGATE_ADMIN")}
+        result = subprocess.run([binary(), "proxy", *arguments], cwd=self.directory, text=True, capture_output=True,
+                                env={**os.environ, **addresses, **environment}, timeout=DEFAULT_TIMEOUT, check=False)
+        return result.returncode, result.stderr
+
+
+class Express(ProxyCase):
+    def test_retries_are_replayed_after_a_reload_and_a_crash(self):
+        proxy = self.start("--to", f"http://127.0.0.1:{self.shop().port}")
+        first = proxy.order("k1")
+        self.assertEqual(first.status, 201)
+        self.assert_replay_of(first, proxy.order('"k1"'))
+        proxy.reload()
+        self.assert_replay_of(first, proxy.order("k1"))
+        proxy.kill()
+        proxy.restart()
+        self.assert_replay_of(first, proxy.order("k1"))
+        self.assert_problem(proxy.order("k1", order_id="A-2"), "key-reused")
+        self.assertEqual(len(proxy.request("GET", "/orders").json()), 1)
+
+    def test_callers_with_the_same_key_do_not_share_a_response(self):
+        proxy = self.start("--to", f"http://127.0.0.1:{self.shop().port}")
+        tokens = [proxy.order("k1", [("Authorization", f"Bearer {name}")]) for name in ("alice", "bob")]
+        self.assertEqual([response.json()["id"] for response in tokens], [1, 2])
+        alice = proxy.order("k2", [("Cookie", "connect.sid=alice")])
+        self.assertEqual(alice.json()["cookie"], "connect.sid=alice")
+        for fields in ([("Cookie", "connect.sid=bob")], [("X-Api-Key", "bob")], []):
+            self.assert_problem(proxy.order("k2", fields), "credentials-mismatch")
+        self.assert_replay_of(alice, proxy.order("k2", [("Cookie", "connect.sid=alice")]))
+
+    def test_requests_without_a_key_pass_through(self):
+        """Covers POST, WebSocket, and an upload above the default of limits.request_body."""
+        proxy = self.start("--to", f"http://127.0.0.1:{self.shop().port}")
+        for number in (1, 2):
+            response = proxy.request("POST", "/orders", [("Content-Type", "application/json")], b"{}")
+            self.assertEqual(response.json(), {"id": number})
+        output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/chat", 10))
+        self.assertEqual((output["status"], output["echoes"][:2]), (101, output["sent"]))
+        self.assertEqual(proxy.request("PUT", "/files/a", body=bytes(65 << 20)).json(), {"bytes": 65 << 20})
+
+    @unittest.skipUnless(has_ipv6_loopback(), "the machine has no IPv6")
+    def test_localhost_reaches_a_service_that_starts_later_on_either_loopback_address(self):
+        port = free_port()
+        proxy = self.start("--to", f"http://localhost:{port}")
+        self.assert_problem(proxy.order("::1"), "upstream-unreachable")
+        for host in ("::1", "127.0.0.1"):
+            shop = self.shop(host, port)
+            self.assertEqual([proxy.order(key).status for key in (host, f"{host}-2", f"{host}-3")], [201] * 3)
+            shop.stop()
+
+    def test_environment_configures_the_proxy_and_the_other_commands(self):
+        with open(f"{self.directory}/token", "w", encoding="ascii") as file:
+            file.write("0123456789abcdef\n")
+        proxy = self.start(ONCEGATE_TO=f"http://127.0.0.1:{self.shop().port}", ONCEGATE_STORE="sqlite:shop.db",
+                           ONCEGATE_TOKEN_FILE=f"{self.directory}/token",
+                           ONCEGATE_LABEL="order=json:/order_id,shop=header:X-Shop")
+        proxy.order("k1", [("X-Shop", "north")])
+        self.assertTrue(os.path.exists(f"{self.directory}/shop.db"))
+        self.assertEqual(proxy.admin("/v1/records").status, 401)
+        self.assertEqual(proxy.run("health").returncode, 0)
+        [record] = json.loads(proxy.run("keys", "list", "--json").stdout)["records"]
+        self.assertEqual(record["labels"], {"order": "A-1", "shop": "north"})
+
+
+class Forwarding(ProxyCase):
+    def test_idle_post_response_ends_when_the_client_disconnects(self):
+        """Only a route with its own timeouts.body_idle does this, so the test need not wait for the default timeout."""
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.settimeout(DEFAULT_TIMEOUT)
+            proxy = self.start("--to", f"http://127.0.0.1:{listener.getsockname()[1]}")
+            with socket.create_connection(("127.0.0.1", proxy.port), DEFAULT_TIMEOUT) as client:
+                client.sendall(b"POST /events HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+                service = self.enterContext(listener.accept()[0])
+                service.settimeout(DEFAULT_TIMEOUT)
+                service.recv(65536)
+                service.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n")
+                self.assertIn(b" 200 ", client.recv(65536))
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            with contextlib.suppress(ConnectionResetError):
+                self.assertEqual(service.recv(1), b"")
+
+    def test_forwarding_to_the_listener_is_reported(self):
+        address = f"127.0.0.1:{free_port()}"
+        self.start("--listen", address, "--to", f"http://{address}")
+        self.assertIn(b"Forwarding loop", run("curl", "-s", "-d", "a", "-H", "Idempotency-Key: k", address))
+
+
+class Startup(ProxyCase):
+    def test_admin_address_can_be_a_url(self):
+        for url in ("http://127.0.0.1:{}", "http://localhost:{}/"):
+            with socket.create_server(("127.0.0.1", 0)) as occupied:
+                port = occupied.getsockname()[1]
+                _, errors = self.fail_to_start(*TO, ONCEGATE_ADMIN=url.format(port))
+            self.assertRegex(errors, rf"127\.0\.0\.1:{port}.*already in use")
+
+    def test_empty_store_does_not_select_sqlite(self):
+        for arguments, environment in (((), {"ONCEGATE_STORE": ""}), (("--store", ""), {})):
+            code, errors = self.fail_to_start(*TO, *arguments, **environment)
+            self.assertEqual(code, 1, errors)
+            self.assertIn("--store (ONCEGATE_STORE) is empty", errors)
+        self.start(*TO, "--store", "sqlite:a.db", ONCEGATE_STORE="")
+
+    def test_log_names_the_listener_the_routes_the_store_and_the_console(self):
+        proxy = self.start(*TO, ONCEGATE_TO="http://127.0.0.1:10")
+        for text in (f"listening on 127.0.0.1:{proxy.port}", "protecting POST, PUT, PATCH, DELETE /** on 127.0.0.1:9 ",
+                     f"storing records in {os.path.realpath(self.directory)}/oncegate.db",
+                     f"console at http://127.0.0.1:{proxy.admin_port}/console"):
+            self.assertIn(text, proxy.stderr_text())
+
+    def test_serve_logs_the_same_without_the_store_password(self):
+        host = f"127.0.0.1:{free_port()}"
+        for url, shown in ((f"postgresql://u:s3cret@{host}/db", f" at {host}/db"),
+                           (f"postgresql://{host}/db?password=s3cret", f" at {host}/db"),
+                           (f"postgresql://{host}/db?password=a@s3cret", "")):
+            proxy = self.proxy(self.config(self.upstream(), store={"url": url}), until="alive")
+            for text in ("protecting POST, PATCH /pay/**", f'storing records in PostgreSQL{shown}"', "/console"):
+                self.assertIn(text, proxy.stderr_text())
+            self.assertNotIn("s3cret", proxy.stderr_text())
+
+    def test_policy_equals_that_of_the_sidecar_configuration(self):
+        class Sidecar(Oncegate):
+            def _write_config(self):
+                with open(SIDECAR, encoding="utf-8") as source, open(self.config_path, "w", encoding="utf-8") as file:
+                    file.write(source.read().replace(":8080", f":{self.port}").replace(":9901", f":{self.admin_port}"))
+
+        self._proxies.append(Sidecar(self.directory, None, environment={"ONCEGATE_DB": "sidecar.db"}))
+        proxies = self._proxies[-1].start(), self.start(*TO)
+        [expected], [actual] = (proxy.admin("/v1/policies").json()["routes"] for proxy in proxies)
+        self.assertEqual(actual, {**expected, "request_body_limit": 1 << 30})
+
+    def test_invalid_values_are_reported_with_the_option_and_its_variable(self):
+        for arguments, expected in (
+                ((), "--to (ONCEGATE_TO) is required"),
+                (("--to", "localhost:3000"), "--to (ONCEGATE_TO): 'localhost:3000' must start with http://"),
+                (("--to", "http://u:s3cret@a"), "--to (ONCEGATE_TO): 'http://***@a'"),
+                ((*TO, "--listen", "8080"), "--listen (ONCEGATE_LISTEN): '8080'"),
+                ((*TO, "--listen", ":9", "--admin", "127.0.0.1:9"), "--listen (ONCEGATE_LISTEN) and --admin"),
+                ((*TO, "--store", "mysql://u:s3cret@a"), "--store (ONCEGATE_STORE): must be sqlite:PATH"),
+                ((*TO, "--admin", "0.0.0.0:9"), "--token-file (ONCEGATE_TOKEN_FILE) is required"),
+                ((*TO, "--token-file", "absent"), "--token-file (ONCEGATE_TOKEN_FILE): cannot read file 'absent'"),
+                ((*TO, "--label", "json:/id"), "--label (ONCEGATE_LABEL): expected NAME=SOURCE"),
+                ((*TO, "--label", "a=key", "--label", "a=key"), "--label (ONCEGATE_LABEL): the name 'a'"),
+                ((*TO, "--label", "a=header:Authorization"), "--label (ONCEGATE_LABEL): the label 'a' cannot")):
+            with self.subTest(arguments):
+                code, errors = self.fail_to_start(*arguments)
+                self.assertEqual(code, 1, errors)
+                self.assertIn(expected, errors)
+                self.assertNotRegex(errors, r"s3cret|line \d|:\d+:\d+: ")
+        self.assertEqual(os.listdir(self.directory), [])
+
+    def test_values_are_not_interpreted_as_yaml_or_variables(self):
+        for value in ("${OTHER}", "${LISTEN}", 'http://a"], handoff: "reuse', "http://a\"]\n    handoff: reuse #"):
+            code, errors = self.fail_to_start("--to", value, OTHER="http://127.0.0.1:9")
+            self.assertEqual(code, 1, errors)
+            self.assertRegex(errors, r"\Aoncegate: --to \(ONCEGATE_TO\): .*\n\Z")
+        name = "a: {b} # ${HOME} \"c\".db"
+        self.start(*TO, "--store", f"sqlite:{name}")
+        self.assertIn(name, os.listdir(self.directory))
+
+    def test_store_and_ports_in_use_are_reported_with_a_remedy(self):
+        first = self.start(*TO)
+        other_store = ("--store", "sqlite:other.db")
+        for arguments, expected in (
+                ((), rf"oncegate\.db is in use by process {first.process.pid} .*\n.*--store or ONCEGATE_STORE"),
+                (("--store", "sqlite:/proc/oncegate.db"), r"cannot create /proc/oncegate\.db.*\n.*--store"),
+                ((*other_store, "--listen", f"127.0.0.1:{first.port}"), r"already in use\n.*--listen"),
+                ((*other_store, "--admin", f"127.0.0.1:{first.admin_port}"), r"already in use\n.*--admin")):
+            code, errors = self.fail_to_start(*TO, *arguments)
+            self.assertEqual(code, 2, errors)
+            self.assertRegex(errors, expected)
+            self.assertNotIn("listening on", errors)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
