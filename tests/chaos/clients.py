@@ -69,7 +69,7 @@ def summarize_response(response):
     return {"status": response.status, "problem": None if execution else response.problem(),
             "execution": int(execution) if execution else None,
             "response_digest": digest(response.start_line, *headers, response.body), "body_digest": digest(response.body),
-            "replayed": response.replayed, "recorded": recorded}
+            "replayed": response.replayed, "recorded": recorded, "resolved": bool(response.get("X-Resolved"))}
 
 
 def is_final(job, result):

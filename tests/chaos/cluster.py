@@ -107,6 +107,7 @@ class Cluster:
         timeouts = {"connect": "3s", "response": f"{round(plans.UPSTREAM_TIMEOUT_SECONDS * 1000)}ms"}
         policy = {"key": {"syntax": "any"}, "scope": ["route", "header:X-Tenant"],
                   "max_in_flight_per_scope": "off",  # Requests must queue for the small pool.
+                  "record": {"labels": {"tenant": "header:X-Tenant", "key": "key"}},
                   "lease": f"{round(plans.LEASE_SECONDS * 1000)}ms", "ttl": "1h"}
         in_flight_rules = {"rejecting": {"action": "reject"}, "waiting": {"action": "wait", "wait": "500ms"}}
         inbox = {"delivery": "async", "unknown_outcome": "retry",

@@ -11,8 +11,11 @@ request    A client request: from, to, client, proxy, route, tenant, key. If no 
              execution        the number of the upstream execution that produced the response
              response_digest  a digest of the status line, the end-to-end headers and the body
              body_digest      a digest of the body
+             resolved         whether an operator supplied the response
 execution  A request that reached the upstream: from, to, number, route, tenant, key, attempt, body_digest, done.
            `done` is false if the upstream rejected the request without executing it.
+operator   An operator's change: from, to, route, tenant, key, action, status. If the call failed, `to` is when its
+           lease ends.
 fault      An injected fault: from, to, kind, target.
 sample     The resource usage of a proxy: at, proxy, memory, descriptors.
 crash      An unexpected exit, a failed shutdown, a sanitizer report or an HTTP/2 protocol error: text.

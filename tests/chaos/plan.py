@@ -36,6 +36,7 @@ class Mode(NamedTuple):
     pause_seconds: tuple = (0.1, 1.0)  # Range of the interval between two faults.
     stop_seconds: tuple = PROXY_FAULTS["stop"]
     routes: tuple = ("hold", "hold", "retry", "retry", "fail")
+    operator: bool = False  # Whether an operator resolves and releases unknown outcomes.
 
 
 ALL_FAULTS = {**dict.fromkeys([*PROXY_FAULTS, *LINK_FAULTS, *POSTGRES_FAULTS, *SQLITE_FAULTS], 2), "kill": 5, "stop": 4}
@@ -51,6 +52,8 @@ MODES = {
     "inbox": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("inbox",)),
     "ask": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("ask",)),
     "deploy": Mode({"upstream restarts": 1}, {PROMPT: 1}, (0.1, 0.3), routes=("hold",)),
+    "campaign": Mode({**ALL_FAULTS, "upstream restarts": 8}, {**MOSTLY_SUCCESSFUL, PROMPT: 1000}, (0.3, 2.0),
+                     routes=("hold", "hold", "hold", "retry"), operator=True),
     "calm": Mode({}, {PROMPT: 1}),
 }
 

@@ -22,10 +22,10 @@ class Violation(NamedTuple):
 
 
 class KeyHistory:
-    """The client requests and upstream executions for one route, tenant and key."""
+    """The client requests, upstream executions and operator changes for one route, tenant and key."""
 
     def __init__(self):
-        self.requests, self.executions = [], []
+        self.requests, self.executions, self.changes = [], [], []
 
     def successes(self):
         """Returns the requests that got a 201 from an execution or a 202 from an inbox, in order of completion."""
@@ -47,6 +47,8 @@ class HistoryIndex:
             self.keys[key_id(request)].requests.append(request)
         for execution in sorted(self.events["execution"], key=lambda execution: execution["number"]):
             self.keys[key_id(execution)].executions.append(execution)
+        for change in self.events["operator"]:
+            self.keys[key_id(change)].changes.append(change)
 
     def near_fault(self, request, seconds, ignored_kind=None):
         """Returns whether a fault was active during the request or up to `seconds` before it."""
@@ -101,8 +103,10 @@ def same_response(index):
     result of its attempt to the store."""
     for name, key in index.keys.items():
         successes = key.successes()
+        # An operator can supply a response for a key whose original response was delivered but not recorded.
+        is_held = name[0] == "hold" and not any(request.get("resolved") for request in key.requests)
         final = [request for request in key.requests if request.get("replayed")
-                 or request in successes and (request["recorded"] or name[0] == "hold") and not is_accepted(request)
+                 or request in successes and (request["recorded"] or is_held) and not is_accepted(request)
                  or name[0] == "fail" and request.get("problem") in RECORDED_FAILURES and request["recorded"]]
         if len({request["response_digest"] for request in final}) > 1:
             yield f"{name}: responses differ: {[(request['status'], request['execution']) for request in final]}"
@@ -132,7 +136,8 @@ def released_in_time(index):
     """A key with no activity stays in flight for at most the lease plus the grace period, unless a fault occurs."""
     max_idle = index.run["lease"] + index.run["grace"]
     for name, key in index.keys.items():
-        activity = [*key.executions, *(request for request in key.requests if request.get("problem") != "in-flight")]
+        activity = [*key.executions, *key.changes,
+                    *(request for request in key.requests if request.get("problem") != "in-flight")]
         for request in key.requests:
             if request.get("problem") != "in-flight" or index.near_fault(request, max_idle):
                 continue

@@ -32,6 +32,7 @@ from harness.cases import PROTOCOL_PAIRS, PROTOCOLS
 from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
 from cluster import Cluster
+from operators import Operator
 
 MEMORY_MAX = 200 << 20  # Sanitizer builds get a higher limit.
 DESCRIPTORS_MAX, DESCRIPTORS_PER_CLIENT = 100, 2  # Allows for connections that clients have abandoned.
@@ -104,6 +105,7 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
                        memory_max=MEMORY_MAX * (5 if is_sanitized_build() else 1),
                        descriptors_max=DESCRIPTORS_MAX + DESCRIPTORS_PER_CLIENT * plan.clients)
         clients = Clients(plan, history, cluster.proxies)
+        operator = Operator(plan, history, cluster) if plans.MODES[plan.mode].operator else None
         seeds = itertools.count(plan.seed + 1)
         with concurrent.futures.ThreadPoolExecutor(1) as executor:
             commands = executor.submit(run_store_faults, plan, store_faults, history)
@@ -114,6 +116,8 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
         while until and not until(history.events()) and history.now() < MAX_RUN_SECONDS:
             inject_faults(plan._replace(seed=next(seeds)), cluster, history)
         clients.stop()
+        if operator:
+            operator.stop()
         clients.finish(plans.LEASE_SECONDS + grace + 1 + (plans.NOT_DONE_SECONDS
                                                           if "ask" in plans.MODES[plan.mode].routes else 0))
         wait_for_deliveries(clients, cluster)
@@ -133,10 +137,13 @@ def summary(events):
                                     if "lost" not in event else "lost"
                                     for event in events if event["event"] == "request")
     kinds = collections.Counter(event["kind"] for event in events if event["event"] == "fault")
+    changes = collections.Counter(f"{event['action']} {event['status'] or 'lost'}"
+                                  for event in events if event["event"] == "operator")
     keys = {rules.key_id(event) for event in events if event["event"] == "request"}
     return (f"{count['request']} requests with {len(keys)} keys, {count['execution']} reached the upstream, "
             f"{count['fault']} faults\n"
             f"faults: {', '.join(f'{kind} {total}' for kind, total in sorted(kinds.items())) or 'none'}\n"
+            f"operator: {', '.join(f'{kind}: {total}' for kind, total in sorted(changes.items())) or 'none'}\n"
             f"responses: {', '.join(f'{response}: {total}' for response, total in responses.most_common())}")
 
 
@@ -155,6 +162,8 @@ def main():
     parser.add_argument("--protocols", choices=PROTOCOL_PAIRS, default=PROTOCOLS,
                         help="the protocol of the clients and that of the upstream")
     parser.add_argument("--history", help="save the history to this file (by default, only failed runs are saved)")
+    parser.add_argument("--requests", type=int, default=1,
+                        help="repeat the run with the following seeds until the clients have sent this many requests")
     options = parser.parse_args()
 
     store = "external" if EXTERNAL_URL and options.store == "postgres" else options.store
@@ -164,17 +173,22 @@ def main():
     plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients,
                       *options.protocols.split("-"))
     path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-chaos-{os.getpid()}.jsonl")
-    print(f"seed {plan.seed}", flush=True)
-    logs, skipped = run_plan(plan, path, store_faults=options.store_fault)
-    events = histories.read(path)
-    violations = rules.find_violations(events)
-    print("\n".join([summary(events), *skipped]))
-    print(rules.report(violations) or f"all {len(rules.RULES)} rules hold")
-    if violations:
-        print(f"history: {path}\n{logs}")
-    elif not options.history:
+    sent = 0
+    while sent < options.requests:
+        print(f"seed {plan.seed}", flush=True)
+        logs, skipped = run_plan(plan, path, store_faults=options.store_fault)
+        events = histories.read(path)
+        violations = rules.find_violations(events)
+        sent += sum(event["event"] == "request" for event in events)
+        print("\n".join([summary(events), *skipped]))
+        if violations:
+            print(f"{rules.report(violations)}\nhistory: {path}\n{logs}")
+            return 1
+        print(f"all {len(rules.RULES)} rules hold for {sent} requests", flush=True)
+        plan = plan._replace(seed=plan.seed + 1)
+    if not options.history:
         os.unlink(path)
-    return 1 if violations else 0
+    return 0
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ class PlannedUpstream(RecordingUpstream):
         self._numbers = itertools.count(1)
         self._request_counts = collections.Counter()
         self.done = set()  # (tenant, key) of each executed request
+        self.ledger = {}  # (tenant, key) -> (number, response body) of its last execution
         self._probe_responses = {}  # Indexed by (tenant, key).
         super().__init__(protocol=plan.upstream_protocol)
 
@@ -43,6 +44,7 @@ class PlannedUpstream(RecordingUpstream):
         finally:
             if kind != plans.FREE:
                 self.done.add((tenant, key))
+                self.ledger[(tenant, key)] = number, body
                 self._probe_responses[(tenant, key)] = self._make_response(plans.PROMPT, number, body)
             self._history.record("execution", **{"from": start}, to=self._history.now(), number=number, route=route,
                                  tenant=tenant, key=key, attempt=int(request.get("Idempotency-Attempt") or 1),
