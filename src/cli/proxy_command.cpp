@@ -147,7 +147,7 @@ std::optional<config::Config> load_proxy_config(const ProxyOptions& options, boo
 
 std::string describe_proxy_failure(const server::StartupError& error) {
     using Subject = server::StartupError::Subject;
-    const auto message = with_flag_names(error.what());
+    auto message = with_flag_names(error.what());
     const auto with_hint = [&message](std::string_view subject, const ProxyFlag& flag) {
         return fmt::format("{}\nTo use another {}, set {} or {}.", message, subject, flag.name, flag.variable);
     };

@@ -29,11 +29,11 @@ class Metrics::Scrape {
     }
 
     /// Adds one counter for each value of `label`.
-    template <std::size_t N>
-    void counters(const char* name, const char* help, const char* label, const std::array<const char*, N>& label_values,
-                  const auto& counts, Labels labels = {}) {
-        static_assert(std::tuple_size_v<std::remove_cvref_t<decltype(counts)>> == N);
-        for (std::size_t i = 0; i < N; ++i) {
+    template <std::size_t count>
+    void counters(const char* name, const char* help, const char* label,
+                  const std::array<const char*, count>& label_values, const auto& counts, Labels labels = {}) {
+        static_assert(std::tuple_size_v<std::remove_cvref_t<decltype(counts)>> == count);
+        for (std::size_t i = 0; i < count; ++i) {
             labels[label] = label_values[i];
             counter(name, help, counts[i], labels);
         }

@@ -22,10 +22,10 @@ namespace oncegate::telemetry {
 using Counter = std::atomic<std::uint64_t>;
 
 /// Counts observations in buckets with the given inclusive upper bounds.
-template <std::int64_t... Bounds>
+template <std::int64_t... upper_bounds>
 struct Histogram {
-    static constexpr std::array bounds{Bounds...};
-    std::array<Counter, sizeof...(Bounds) + 1> buckets{};  ///< not cumulative; the last has no upper bound
+    static constexpr std::array bounds{upper_bounds...};
+    std::array<Counter, sizeof...(upper_bounds) + 1> buckets{};  ///< not cumulative; the last has no upper bound
     std::atomic<std::int64_t> sum = 0;
 
     void observe(std::int64_t value) {
@@ -40,11 +40,11 @@ struct Histogram {
 using DurationHistogram = Histogram<500, 1'000, 2'500, 5'000, 10'000, 25'000, 50'000, 100'000, 250'000, 500'000,
                                     1'000'000, 2'500'000, 5'000'000, 10'000'000, 30'000'000>;
 
-/// Holds one metric for each enumerator up to `Last`.
-template <auto Last, class Metric = Counter>
+/// Holds one metric for each enumerator up to `last`.
+template <auto last, class Metric = Counter>
 struct ByLabel {
-    std::array<Metric, static_cast<std::size_t>(Last) + 1> values{};
-    Metric& operator[](decltype(Last) label) { return values[static_cast<std::size_t>(label)]; }
+    std::array<Metric, static_cast<std::size_t>(last) + 1> values{};
+    Metric& operator[](decltype(last) label) { return values[static_cast<std::size_t>(label)]; }
 };
 
 /// Holds all metrics of the process. Their exported names and descriptions are in metrics.cpp. Thread-safe.

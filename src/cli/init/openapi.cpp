@@ -249,7 +249,7 @@ class ApiReader {
             for (const auto& url : urls) {
                 for (const auto& value : values) {
                     if (!reserve(url.size() + literal.size() + value.size())) return {};
-                    longer.push_back(url + literal + value);
+                    longer.emplace_back(url).append(literal).append(value);
                 }
             }
             urls = std::move(longer);

@@ -26,6 +26,7 @@ class Section {
     void read(std::string_view key, T& target, const Reader& reader) {
         const Node* node = find(key);
         if (node == nullptr) return;
+        // NOLINTNEXTLINE(bugprone-optional-value-conversion): T can itself be an optional.
         if (auto value = reader(*node, errors_)) target = static_cast<T>(std::move(*value));
     }
 

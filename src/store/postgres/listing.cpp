@@ -9,6 +9,7 @@
 #include <map>
 #include <utility>
 
+#include "base/text/ascii.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
@@ -40,7 +41,7 @@ ListPosition start_position(const ListRecords& command) {
     const std::string_view cursor = command.cursor;
     const auto slash = cursor.find('/');
     if (slash == std::string_view::npos || cursor.size() - slash - 1 != 2 * position.id.size()) return position;
-    std::from_chars(cursor.data(), cursor.data() + slash, position.created_ms);
+    position.created_ms = base::parse_integer<std::int64_t>(cursor.substr(0, slash)).value_or(position.created_ms);
     auto& id = position.id;
     for (std::size_t index = 0; index < id.size(); ++index) {
         const char* digits = cursor.data() + slash + 1 + 2 * index;

@@ -97,9 +97,8 @@ constexpr std::string_view mark_dequeued_sql = "UPDATE requests SET tries = trie
 
 std::string reschedule_sql() {
     return join(
-        {"UPDATE requests SET due_at = ?4, given_up = ?5, reason = ?6, tries = CASE ?7 WHEN 1 THEN 0 ELSE tries"
-         " END, maybe_executed = ?10, missing_route_count = ?11 WHERE id = (SELECT q.id",
-         from_requests,
+        {"UPDATE requests SET due_at = ?4, given_up = ?5, reason = ?6, tries = CASE ?7 WHEN 1 THEN 0 ELSE tries",
+         " END, maybe_executed = ?10, missing_route_count = ?11 WHERE id = (SELECT q.id", from_requests,
          " WHERE q.id = ?2 AND ?3 IN (0, q.created_at) AND ?8 IN (0, r.attempt) AND NOT (?9 AND q.given_up) AND ",
          is_unexpired(), ")"});
 }
@@ -146,13 +145,11 @@ constexpr std::string_view get_checkpoint_sql = "SELECT name, state FROM checkpo
 
 /// Counts up to ?2 open records. The columns are the total, and the unknown, queued and dead-lettered records.
 std::string count_open_records_sql() {
-    return join(
-        {"SELECT count(*), sum(NOT running AND given_up IS NOT 0), sum(given_up IS 0),"
-         " sum(NOT running AND given_up IS 1) FROM (SELECT ",
-         is_running,
-         " AS running, q.given_up FROM records r INDEXED BY records_open"
-         " LEFT JOIN requests q ON q.id = r.id AND q.created_at = r.created_at WHERE r.state < 2 AND ",
-         is_unexpired(), " LIMIT ?2)"});
+    return join({"SELECT count(*), sum(NOT running AND given_up IS NOT 0), sum(given_up IS 0),",
+                 " sum(NOT running AND given_up IS 1) FROM (SELECT ", is_running,
+                 " AS running, q.given_up FROM records r INDEXED BY records_open",
+                 " LEFT JOIN requests q ON q.id = r.id AND q.created_at = r.created_at WHERE r.state < 2 AND ",
+                 is_unexpired(), " LIMIT ?2)"});
 }
 
 }  // namespace

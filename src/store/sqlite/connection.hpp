@@ -77,7 +77,7 @@ class StatementUse {
  public:
     template <class... Values>
     explicit StatementUse(SqliteStatement& statement, const Values&... values) : statement_(statement) {
-        [[maybe_unused]] int parameter = 0;
+        [[maybe_unused]] int parameter = 0;  // NOLINT(misc-const-correctness): `values` can be empty.
         (statement.bind(++parameter, values), ...);
     }
     ~StatementUse() { statement_.reset(); }
