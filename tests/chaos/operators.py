@@ -1,7 +1,7 @@
 """An operator who resolves unknown outcomes through the admin API while faults are being injected.
 
-The operator identifies each request by its record's labels and looks it up in the upstream's ledger. An executed request
-is resolved with its response, and any other is released."""
+The operator identifies each request by its record's labels and looks it up in the upstream's ledger. An executed
+request is resolved with its response, and any other is released."""
 
 import base64
 import threading
@@ -46,7 +46,8 @@ class Operator:
 
     def _act(self, record):
         labels = record["labels"]
-        body = {"reason": "checked the ledger", "if": {name: record[name] for name in ("state", "attempt", "created_at")}}
+        precondition = {name: record[name] for name in ("state", "attempt", "created_at")}
+        body = {"reason": "checked the ledger", "if": precondition}
         executed = self._cluster.upstream.ledger.get((labels["tenant"], labels["key"]))
         if executed:
             number, content = executed
@@ -57,7 +58,8 @@ class Operator:
         status = None if response is None else response.status
         end = self._history.now() + (CHANGE_LEASE_SECONDS if status in (None, 503) else 0)
         self._settled_at = max(self._settled_at, end)
-        self._history.record("operator", **{"from": start}, to=end, route="hold", **labels, action=action, status=status)
+        self._history.record("operator", **{"from": start}, to=end, route="hold", **labels, action=action,
+                             status=status)
 
     def stop(self):
         """Stops the operator and waits until no interrupted change can still hold a record."""
