@@ -97,7 +97,7 @@ class RunnableCommands(OnPostgres, SystemCase):
             state_option = re.search(r"--state (\w+)", command)
             default_state = "undelivered" if "redeliver" in command else "unknown"
             record = self.create_record(state_option.group(1) if state_option else default_state)
-            key_hash = re.search(r"key_hash +(\w+)", self.instance.keys("show", record).stdout).group(1)
+            key_hash = re.search(r"reference +(\w+)", self.instance.keys("show", record).stdout).group(1)
             wait_until(lambda: key_hash in self.instance.stdout_text(), "the request is in the access log")
             command = command.replace(" ID", f" {record}").replace("KEY_HASH", key_hash)
         if "order-7" in command:

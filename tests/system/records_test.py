@@ -65,7 +65,9 @@ class OperatorActions(RecordsCase):
         self.assertRegex(request_id, r"^request_id=\w{32}$")
 
         details = proxy.keys("show", reference)
-        record_id = details.stdout.split()[1]
+        shown = dict(line.split(maxsplit=1) for line in details.stdout.splitlines()[:2])
+        self.assertEqual(shown["reference"], reference)
+        record_id = shown["id"]
         self.assertIn("unknown", details.stdout)
         self.assertIn("reason", details.stdout)
 
