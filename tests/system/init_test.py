@@ -11,7 +11,7 @@ import yaml
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.proxy import binary, run_command
-from harness.waiting import DEFAULT_TIMEOUT
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 REQUIRED_HEADER = {"parameters": [{"name": "Idempotency-Key", "in": "header", "required": True}]}
 OPTIONAL_HEADER = {"parameters": [{"name": "X-Idempotency-Key", "in": "header"}]}
@@ -112,6 +112,21 @@ class OutputFile(InitCase):
         result = self.init_from(document({"/pay": {}}), "-o", "-")
         for text in (result.stdout, result.stderr):
             self.assertRegex(text, "`oncegate proxy`.* execute again")
+
+    def test_empty_store_variable_does_not_select_sqlite(self):
+        self.init()
+        result = run_command("check", "-c", self.output, env={"ONCEGATE_STORE": ""})
+        self.assertEqual(result.returncode, 1)
+        self.assertIn("store.url", result.stderr)
+
+    def test_server_reports_keys_that_a_derived_file_orphans(self):
+        app = f"http://127.0.0.1:{self.upstream().port}"
+        shared = {"server": {"threads": 1}, "store": self.store_config()}
+        self.instance = self.proxy({**yaml.safe_load(self.init("-o", "-", "--to", app).stdout), **shared})
+        self.assert_protected("/pay", [("Idempotency-Key", "k")])
+        self.instance.stop()
+        derived = self.proxy({**self.derive(document({"/pay": {}}), "--to", app), **shared}, "derived")
+        wait_until(lambda: "route 'api' has live keys" in derived.stderr_text(), "the warning about orphaned keys")
 
     def test_write_routes_allow_idle_streams(self):
         self.derive(document({"/pay": REQUIRED_HEADER}))

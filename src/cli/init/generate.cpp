@@ -21,7 +21,7 @@ server:
 
 store:
   # In production, use an absolute path on persistent storage. If the records are lost, retries execute again.
-  # Replicas need PostgreSQL and no default after `:-`, because an empty variable selects the default.
+  # Replicas need PostgreSQL. The default after `-` applies only if the variable is unset.
   url: "${{ONCEGATE_STORE{store_default}}}"
   required: true
 
@@ -89,7 +89,9 @@ std::string unique_name(std::string_view text, std::set<std::string>& names) {
 
 std::string render(const Input& input, const Api& api, const std::vector<PlannedRoute>& planned) {
     std::vector<std::pair<Key, std::string>> policy_names{{planned.back().key, "api"}};
-    std::set<std::string> names{"api", "everything-else"};
+    std::set<std::string> names{"api", "other-operations", "everything-else"};
+    // A derived file must not reuse the route name of `oncegate proxy`, so that the server reports the orphaned keys.
+    const std::string last_name = input.openapi ? "other-operations" : "api";
     std::string policies;
     std::string routes;
     for (const auto& route : planned) {
@@ -106,7 +108,7 @@ std::string render(const Input& input, const Api& api, const std::vector<Planned
         routes += fmt::format(
             "  - name: {}\n    match: {{ methods: {}, path: {} }}\n    upstream: app\n"
             "    timeouts: {{ body_idle: 5m }}\n    idempotency: {{ policy: {} }}\n\n",
-            is_last ? "api" : yaml_text(unique_name(words, names)), yaml_text(route.methods), yaml_text(route.path),
+            is_last ? last_name : yaml_text(unique_name(words, names)), yaml_text(route.methods), yaml_text(route.path),
             policy->second);
     }
     // Without a document, the records of `oncegate proxy` remain valid. With one, operations share routes, and an API
@@ -123,7 +125,7 @@ std::string render(const Input& input, const Api& api, const std::vector<Planned
     const auto upstream =
         input.upstream.empty() ? R"("${ONCEGATE_TO:-http://127.0.0.1:3000}")" : yaml_text(input.upstream);
     return fmt::format(layout, fmt::arg("heading", heading(input, api)), fmt::arg("upstream", upstream),
-                       fmt::arg("store_default", input.has_store_variable ? "" : ":-sqlite:oncegate.db"),
+                       fmt::arg("store_default", input.has_store_variable ? "" : "-sqlite:oncegate.db"),
                        fmt::arg("tls", api.scope.contains("client_cert") ? tls_settings : ""),
                        fmt::arg("from", key_sources(planned.back().key)), fmt::arg("max_length", max_length),
                        fmt::arg("scope", yaml_text(scope)), fmt::arg("credentials", credentials),
