@@ -81,6 +81,12 @@ class Rules(unittest.TestCase):
         self.assert_violates(None, *events, request(route="retry", recorded=False))
         self.assert_violates("same-response", *events, request(route="retry"))
 
+    def test_operator_may_replace_only_an_unrecorded_response(self):
+        supplied = request(3.0, replayed=True, resolved=True, response_digest="from the operator")
+        self.assert_violates(None, execution(1), request(recorded=False), supplied)
+        self.assert_violates("same-response", execution(1), request(), supplied)
+        self.assert_violates("same-response", execution(1), request(recorded=False), {**supplied, "resolved": False})
+
     def test_recorded_failure_must_be_replayed_unchanged(self):
         """Applies to `unknown_outcome: fail`."""
         failed = rejected(1.0, "upstream-failed", 502, route="fail", response_digest="error")

@@ -184,6 +184,10 @@ def main():
         if violations:
             print(f"{rules.report(violations)}\nhistory: {path}\n{logs}")
             return 1
+        changed = any(event["event"] == "operator" and event["status"] == 200 for event in events)
+        if plans.MODES[plan.mode].operator and not changed:
+            print(f"the operator changed no record; increase --seconds\nhistory: {path}\n{logs}")
+            return 1
         print(f"all {len(rules.RULES)} rules hold for {sent} requests", flush=True)
         plan = plan._replace(seed=plan.seed + 1)
     if not options.history:
