@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # Runs clang-tidy and cppcheck, and checks that each header is self-contained. Any finding is an error.
-# Coroutines are slow to analyse, so use --changed during development.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
@@ -13,8 +12,7 @@ usage: tests/analysis.sh [--changed [COMMIT]] [FILE...]
   --changed [COMMIT]   Check the files that differ from COMMIT (default: HEAD).
   FILE                 Check the given files.
 
-Selecting a header also selects its source file. Without arguments, the script checks all files, which takes an hour
-on two cores.
+Without arguments, the script checks all files. clang-tidy checks the whole folder of each selected source file.
 TEXT
 }
 
@@ -41,32 +39,48 @@ for file in "${selected[@]}"; do
             ;;
     esac
 done
-mapfile -t sources < <(printf '%s\n' "${sources[@]}" | sort -u | sed '/^$/d')
 
-install_build_packages catch2 python3 clang-tidy-19 cppcheck
-cmake --preset debug -B build/analysis -DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON >/dev/null
+install_build_packages catch2 python3 clang-tidy-19 cppcheck libhttp-parser-dev
+cmake --preset debug -B build/analysis -DCMAKE_UNITY_BUILD=ON -DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON \
+    -DONCEGATE_WERROR=OFF >/dev/null
 failed=()
+
+# Calls the function $1 for each non-empty line of standard input, in parallel.
+for_each() {
+    export -f "${1?}"
+    xargs -P "$(build_jobs)" -I{} bash -c "$1 {}"
+}
 
 # In a normal build, earlier includes and the precompiled header can hide a missing include.
 say "Compiling ${#headers[@]} headers individually"
-for header in "${headers[@]}"; do
-    printf '#include "%s"\n#include "%s"\n' "${header#src/}" "${header#src/}" |
+compile_header() {
+    printf '#include "%s"\n#include "%s"\n' "${1#src/}" "${1#src/}" |
         c++ -std=c++20 -fsyntax-only -Wall -Wextra -Isrc "-I$(pkg-config --variable=includedir libpq)" \
-            -DBOOST_ASIO_SEPARATE_COMPILATION -DBOOST_ASIO_NO_DEPRECATED -x c++ - || failed+=("$header")
-done
+            -DBOOST_ASIO_SEPARATE_COMPILATION -DBOOST_ASIO_NO_DEPRECATED -x c++ -
+}
+printf '%s\n' "${headers[@]}" | for_each compile_header || failed+=(headers)
 
 say "Running cppcheck"
 cppcheck --quiet --std=c++20 --language=c++ --enable=warning,style,performance,portability --inline-suppr -I src -Dco_return=return \
     --suppressions-list=tests/suppressions/cppcheck.txt --error-exitcode=1 --template='{file}:{line}: {message} [{id}]' src ||
     failed+=(cppcheck)
 
-say "Running clang-tidy on ${#sources[@]} files"
-# The "N warnings generated" line is removed because it counts suppressed warnings.
-tidy() { clang-tidy-19 -p build/analysis --quiet "$1" 2> >(grep -v 'warnings\? generated' >&2); }
-export -f tidy
-if [ ${#sources[@]} -gt 0 ]; then
-    printf '%s\n' "${sources[@]}" | xargs -P "$(build_jobs)" -I{} bash -c 'tidy {}' || failed+=(clang-tidy)
-fi
+# Most of the time goes to library headers, so each folder is checked as the one translation unit of a unity build.
+translation_unit() { grep -rlF --include='unity_*.cxx' "\"$PWD/$1\"" build/analysis || echo "$1"; }
+
+tidy() {
+    local options=()
+    # In tests, other threads modify fixtures, a closure outlives its coroutine, and a peer's failure may be expected.
+    if [[ ${1#"$PWD"/} =~ ^(build/analysis/)?tests/ ]]; then
+        local skipped=-misc-const-correctness,-cppcoreguidelines-avoid-capturing-lambda-coroutines,-bugprone-empty-catch
+        options=("--checks=$skipped,-performance-*" "--extra-arg-before=-I$PWD/tests")
+    fi
+    # The "N warnings generated" line is removed because it counts suppressed warnings.
+    clang-tidy-19 -p build/analysis --quiet "${options[@]}" "$1" 2> >(grep -v 'warnings\? generated' >&2)
+}
+
+say "Running clang-tidy"
+for source in "${sources[@]}"; do translation_unit "$source"; done | sort -u | for_each tidy || failed+=(clang-tidy)
 
 if [ ${#failed[@]} -gt 0 ]; then fail "these checks failed: ${failed[*]}"; fi
 say "All checks passed"

@@ -136,7 +136,7 @@ esac
 install_dependencies
 for preset in "${presets[@]}"; do build "$preset" all; done
 if [ "$tier" = full ]; then
-    build debug all headers_alone  # a unity build does not detect missing includes
+    build debug all  # a unity build does not detect missing includes
 else
     selection+=(-LE full)
 fi
