@@ -73,7 +73,7 @@ Task<void> Recorder::finalize(FinalWrite write, std::unique_ptr<PendingBody> pen
         for_followers = completed_record(*complete);
     }
     claim_.lease.drop();
-    claim_.leader.finish(std::move(for_followers));
+    claim_.leader.finish(for_followers);
 }
 
 Task<std::shared_ptr<const core::Record>> Recorder::find_committed() {

@@ -28,9 +28,8 @@ class BufferedStream {
     /// Stops counting a connection that has been closed but is not yet destroyed.
     void stop_counting() { guard_ = {}; }
 
-    /// Detach and reattach the underlying stream, for example to wrap it in TLS. The buffer must be empty.
+    /// Transfers the underlying stream to the caller. The buffer must be empty.
     std::unique_ptr<Stream> release_stream() { return std::move(stream_); }
-    void adopt_stream(std::unique_ptr<Stream> stream) { stream_ = std::move(stream); }
 
     /// Returns the received bytes that are not yet consumed. fill() and trim() invalidate the view; consume() does not.
     std::string_view buffered() const { return {buffer_.get() + start_, end_ - start_}; }

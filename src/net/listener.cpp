@@ -8,7 +8,8 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/v6_only.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
-#include <charconv>
+
+#include "base/text/ascii.hpp"
 
 namespace oncegate::net {
 
@@ -91,11 +92,10 @@ std::optional<BindAddress> parse_bind(std::string_view text) {
     const auto colon = text.rfind(':');
     if (colon == std::string_view::npos) return std::nullopt;
     std::string_view host = text.substr(0, colon);
-    const std::string_view digits = text.substr(colon + 1);
-
+    const auto port = base::parse_integer<std::uint16_t>(text.substr(colon + 1));
+    if (!port) return std::nullopt;
     BindAddress address;
-    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), address.port);
-    if (digits.empty() || error != std::errc() || end != digits.data() + digits.size()) return std::nullopt;
+    address.port = *port;
 
     const bool bracketed = host.size() >= 2 && host.front() == '[' && host.back() == ']';
     if (bracketed) host = host.substr(1, host.size() - 2);

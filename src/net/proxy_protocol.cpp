@@ -3,8 +3,9 @@
 #include <arpa/inet.h>
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <string>
+
+#include "base/text/ascii.hpp"
 
 namespace oncegate::net {
 
@@ -64,10 +65,8 @@ std::optional<std::string> canonical_address(int family, std::string_view text) 
 }
 
 bool is_canonical_port(std::string_view text) {
-    std::uint16_t port = 0;
     const bool leading_zero = text.size() > 1 && text.front() == '0';
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-    return error == std::errc() && end == text.data() + text.size() && !leading_zero;
+    return base::parse_integer<std::uint16_t>(text) && !leading_zero;
 }
 
 /// Consumes and returns the text before the next `delimiter`, or all of `rest` if there is no delimiter.

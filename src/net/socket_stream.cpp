@@ -36,7 +36,7 @@ std::optional<asio::ip::address> remote_address(const Socket& socket) {
     if (error || (family != AF_INET && family != AF_INET6) || peer.size() > endpoint.capacity()) return std::nullopt;
     std::memcpy(endpoint.data(), peer.data(), peer.size());
     endpoint.resize(peer.size());
-    const auto address = endpoint.address();
+    auto address = endpoint.address();
     if (address.is_v6() && address.to_v6().is_v4_mapped())
         return asio::ip::make_address_v4(asio::ip::v4_mapped, address.to_v6());
     return address;

@@ -23,7 +23,6 @@ namespace oncegate::net {
 using std::chrono::milliseconds;
 
 using Socket = asio::basic_stream_socket<asio::generic::stream_protocol, Executor>;
-using TcpSocket = asio::basic_stream_socket<asio::ip::tcp, Executor>;
 using TcpAcceptor = asio::basic_socket_acceptor<asio::ip::tcp, Executor>;
 
 struct IoResult {

@@ -40,7 +40,7 @@ Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server,
         request = codec::http1::open_request(connection);
     }
     const auto response = co_await codec::fetch(*request, head, "", limits);
-    if (!is_http2) connection.stream().close();
+    if (!is_http2) connection.stream().close();  // NOLINT(bugprone-use-after-move): only HTTP/2 takes the connection
     if (!response) co_return Error{std::string(codec::describe_response_error(response.error().kind))};
     if (response->head.status >= 400) co_return Error{fmt::format("status {}", response->head.status)};
     co_return CheckResult();

@@ -54,9 +54,9 @@ class ReferenceMessage {
  private:
     static ReferenceMessage& self(http_parser* context) { return *static_cast<ReferenceMessage*>(context->data); }
 
-    template <std::string ReferenceMessage::*Member>
+    template <std::string ReferenceMessage::*member>
     static int append(http_parser* context, const char* data, std::size_t size) {
-        (self(context).*Member).append(data, size);
+        (self(context).*member).append(data, size);
         return 0;
     }
 
@@ -77,12 +77,12 @@ inline oncegate::http::Fields without_tabs(const oncegate::http::Fields& fields)
 }
 
 /// Parses `input` and checks that splitting it does not change the result.
-template <bool IsRequest>
+template <bool is_request>
 ParsedMessage parse(std::string_view input, oncegate::test::ParseOptions options = {}) {
     using oncegate::test::parse_in_segments;
-    auto unsplit = parse_in_segments<IsRequest>(input, input.size(), options);
+    auto unsplit = parse_in_segments<is_request>(input, input.size(), options);
     for (const auto segment : {std::size_t{1}, 2 + input.size() % 13}) {
-        expect(parse_in_segments<IsRequest>(input, segment, options) == unsplit,
+        expect(parse_in_segments<is_request>(input, segment, options) == unsplit,
                "splitting does not change the result");
     }
     return unsplit;

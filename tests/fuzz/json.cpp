@@ -11,6 +11,7 @@
 #include "base/json/lookup.hpp"
 #include "base/json/writer.hpp"
 #include "fuzz.hpp"
+#include "support/json_digest.hpp"
 #include "support/json_equality.hpp"
 
 namespace {

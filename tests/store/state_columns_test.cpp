@@ -33,10 +33,9 @@ struct Fixture {
             "ALTER TABLE requests DROP COLUMN missing_route_count; ALTER TABLE records DROP COLUMN committed_owner");
     }
 
-    void add_dead_letter(std::uint32_t number, std::string reason) {
+    void add_dead_letter(std::uint32_t number, const std::string& reason) {
         require_claimed(client.claim(with_request(make_claim(make_id(number)))));
-        REQUIRE(client.execute(Reschedule{make_id(number), 0, std::nullopt, std::move(reason)}) ==
-                WriteResult::applied);
+        REQUIRE(client.execute(Reschedule{make_id(number), 0, std::nullopt, reason}) == WriteResult::applied);
     }
 
     store::FencingToken add_committed(std::uint32_t number) {

@@ -31,9 +31,9 @@ struct ParsedMessage {
 };
 
 /// Parses `input` as if it arrived `segment` bytes at a time.
-template <bool IsRequest>
+template <bool is_request>
 ParsedMessage parse_in_segments(std::string_view input, std::size_t segment, ParseOptions options = {}) {
-    codec::http1::Parser<IsRequest> parser(options.head_limit, options.responds_to_head);
+    codec::http1::Parser<is_request> parser(options.head_limit, options.responds_to_head);
     ParsedMessage message;
     std::string buffer;
     const auto receive = [&] {
@@ -69,7 +69,7 @@ ParsedMessage parse_in_segments(std::string_view input, std::size_t segment, Par
 
     // Copy the head last, so that tests detect a trailer that was wrongly added to the header fields.
     const auto& head = parser.head();
-    if constexpr (IsRequest) {
+    if constexpr (is_request) {
         message.method = head.method;
         message.target = head.target;
     } else {

@@ -1,6 +1,5 @@
 #include "base/json/lookup.hpp"
 
-#include "base/json/canonical_hash.hpp"
 #include "base/json/number.hpp"
 #include "base/json/pointer.hpp"
 
@@ -16,12 +15,6 @@ JsonText json_text_at(std::string_view json, std::string_view pointer) {
     if (kind == JsonDocument::Kind::number) return {JsonText::Kind::number, canonical_number(document->text(*found))};
     if (kind != JsonDocument::Kind::string) return {JsonText::Kind::other, {}};
     return {JsonText::Kind::string, std::string(document->text(*found))};
-}
-
-std::optional<Digest> json_digest(std::string_view json, const std::vector<std::string>& ignore) {
-    const auto document = JsonDocument::read(json);
-    if (!document) return std::nullopt;
-    return JsonDigest(*document, ignore).at("");
 }
 
 }  // namespace oncegate::base

@@ -1,13 +1,10 @@
 #pragma once
-// Extracts strings and digests from JSON request bodies. If JsonDocument::read() rejects a body, for example because
-// of a duplicate member name, the body has no digest and callers compare its raw bytes instead.
+// Extracts strings and numbers from JSON request bodies.
 
-#include <optional>
+#include <cstdint>
 #include <string>
 #include <string_view>
-#include <vector>
 
-#include "base/crypto/sha256.hpp"
 #include "base/json/document.hpp"
 
 namespace oncegate::base {
@@ -28,9 +25,5 @@ struct JsonText {
 
 /// Parses `json` and looks up the value at `pointer`.
 JsonText json_text_at(std::string_view json, std::string_view pointer);
-
-/// Returns the canonical digest of `json`, excluding the values at the pointers in `ignore` (see JsonDigest). Returns
-/// nullopt if parsing fails or the root value is ignored.
-std::optional<Digest> json_digest(std::string_view json, const std::vector<std::string>& ignore = {});
 
 }  // namespace oncegate::base

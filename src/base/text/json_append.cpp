@@ -1,8 +1,7 @@
 #include "base/text/json_append.hpp"
 
-#include <algorithm>
 #include <array>
-#include <charconv>
+
 #include "base/text/hex.hpp"
 
 namespace oncegate::base {
@@ -39,12 +38,6 @@ void append_quoted(std::string& out, std::string_view text) {
         text.remove_prefix(1);
     }
     out.push_back('"');
-}
-
-void append_digits(std::string& out, std::uint64_t value) {
-    std::array<char, 20> digits;
-    const auto end = std::to_chars(digits.data(), digits.data() + digits.size(), value).ptr;
-    out.append(digits.data(), end);
 }
 
 }  // namespace oncegate::base

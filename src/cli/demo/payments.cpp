@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <boost/json.hpp>
-#include <charconv>
 #include <utility>
 
 #include <fmt/format.h>
@@ -43,13 +42,6 @@ DemoResponse demo_error(int status, std::string_view message) {
     return demo_response(status, json::object{{"error", error}});
 }
 
-std::optional<std::int64_t> parse_integer(std::string_view text) {
-    std::int64_t value = 0;
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-    return value;
-}
-
 /// Returns the value of `name` in a query or URL-encoded body. The demo's parameters need no percent-decoding.
 std::optional<std::string_view> parameter(std::string_view pairs, std::string_view name) {
     if (pairs.starts_with('?')) pairs.remove_prefix(1);
@@ -69,7 +61,8 @@ json::object parse_order(const http::RequestHead& head, std::string_view body) {
         return parsed.is_object() ? std::move(parsed.get_object()) : json::object();
     }
     json::object order;
-    if (const auto amount = parse_integer(parameter(body, "amount").value_or(""))) order["amount"] = *amount;
+    if (const auto amount = base::parse_integer<std::int64_t>(parameter(body, "amount").value_or("")))
+        order["amount"] = *amount;
     if (const auto currency = parameter(body, "currency")) order["currency"] = *currency;
     return order;
 }
@@ -103,13 +96,13 @@ DemoResponse DemoPayments::post(const http::RequestHead& head, std::string_view 
                                 std::string_view body) {
     if (path == payments_path) return create_payment(head, body);
     if (path == "/v1/slow") {
-        const auto ms = parse_integer(parameter(query, "ms").value_or("1000")).value_or(1000);
+        const auto ms = base::parse_integer<std::int64_t>(parameter(query, "ms").value_or("1000")).value_or(1000);
         auto out = demo_response(200, json::object{{"execution", execute(head)}, {"waited_ms", ms}});
         out.delay = std::chrono::milliseconds(std::clamp<std::int64_t>(ms, 0, max_delay_ms));
         return out;
     }
     if (path == "/v1/fail") {
-        const auto status = parse_integer(parameter(query, "status").value_or("500")).value_or(0);
+        const auto status = base::parse_integer<std::int64_t>(parameter(query, "status").value_or("500")).value_or(0);
         if (status < 400 || status > 599) return demo_error(400, "status must be from 400 to 599");
         return demo_error(static_cast<int>(status), fmt::format("simulated failure in execution {}", execute(head)));
     }

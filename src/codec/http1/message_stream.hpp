@@ -13,7 +13,7 @@
 namespace oncegate::codec::http1 {
 
 /// Implements the Stream part of `Interface`. The derived class parses the incoming head and creates the serializer.
-template <class Interface, bool IsServer>
+template <class Interface, bool is_server>
 class MessageStream : public Interface {
  public:
     explicit MessageStream(net::BufferedStream& connection)
@@ -56,7 +56,7 @@ class MessageStream : public Interface {
                 part = BodyPart{{}, true};
                 break;
             }
-            if (!IsServer && filled.error == asio::error::timed_out && !read_error_) {
+            if (!is_server && filled.error == asio::error::timed_out && !read_error_) {
                 part = StreamError{StreamError::Kind::timeout};
                 break;
             }
@@ -78,7 +78,7 @@ class MessageStream : public Interface {
         //
         // Do not yield before writing an upstream request. The caller has just checked that its lease on the key is
         // valid and that the connection is open, and either could change during a yield.
-        if (IsServer && part.last) co_await asio::post(connection_.stream().executor(), use_task);
+        if (is_server && part.last) co_await asio::post(connection_.stream().executor(), use_task);
         write_timeout_ = idle;
         update_deadline();
         const auto written = co_await connection_.stream().write(buffers);
@@ -102,8 +102,8 @@ class MessageStream : public Interface {
     std::uint64_t bytes_written() const { return connection_.stream().bytes_written() - bytes_before_; }
 
     net::BufferedStream& connection_;
-    std::optional<Parser<IsServer>> parser_;
-    std::optional<Serializer<!IsServer>> serializer_;
+    std::optional<Parser<is_server>> parser_;
+    std::optional<Serializer<!is_server>> serializer_;
     std::optional<StreamError> read_error_;
     std::optional<Timeout> write_timeout_;  ///< Set while a write is in progress.
     bool write_failed_ = false;

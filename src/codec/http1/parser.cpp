@@ -41,16 +41,16 @@ bool has_unsupported_version(std::string_view line) {
 
 }  // namespace
 
-template <bool IsRequest>
-Parser<IsRequest>::Parser(std::size_t head_limit, bool responds_to_head) : head_limit_(head_limit) {
+template <bool is_request>
+Parser<is_request>::Parser(std::size_t head_limit, bool responds_to_head) : head_limit_(head_limit) {
     this->header_limit(std::numeric_limits<std::uint32_t>::max());
     this->body_limit(std::numeric_limits<std::uint64_t>::max());
     this->skip(responds_to_head);
 }
 
 /// Returns the next unchecked line with its CR LF, or an empty view if that line is incomplete.
-template <bool IsRequest>
-Result<std::string_view, StreamError> Parser<IsRequest>::next_line(std::string_view input) {
+template <bool is_request>
+Result<std::string_view, StreamError> Parser<is_request>::next_line(std::string_view input) {
     const auto end = input.find('\n', checked_ + searched_);
     searched_ = end == std::string_view::npos ? input.size() - checked_ : 0;
     if (end == std::string_view::npos) return std::string_view();
@@ -63,14 +63,14 @@ Result<std::string_view, StreamError> Parser<IsRequest>::next_line(std::string_v
     return line;
 }
 
-template <bool IsRequest>
-StreamError Parser<IsRequest>::discard_head(StreamError error) {
+template <bool is_request>
+StreamError Parser<is_request>::discard_head(StreamError error) {
     head_ = Head();
     return error;
 }
 
-template <bool IsRequest>
-Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view input) {
+template <bool is_request>
+Result<std::size_t, StreamError> Parser<is_request>::parse_head(std::string_view input) {
     input = input.substr(0, head_limit_);
     for (;;) {
         const auto line = next_line(input);
@@ -78,7 +78,7 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
         if (line->empty()) break;
         const bool blank = line->size() == 2;
         if (fields_offset_ == 0) {
-            if (IsRequest && blank && checked_ <= 2 * max_leading_empty_lines) continue;
+            if (is_request && blank && checked_ <= 2 * max_leading_empty_lines) continue;
             if (const auto parsed = parse_start_line(*line); !parsed) return discard_head(parsed.error());
             fields_offset_ = checked_;
         } else if (blank) {
@@ -90,9 +90,9 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
     if (fields_offset_ == 0 && checked_ < input.size()) {
         // Check the first byte now, because a peer that uses another protocol, such as TLS, may never send a line feed.
         const char first = input[checked_];
-        const bool plausible = IsRequest ? first == '\r' || base::is_tchar(first) : first == 'H';
+        const bool plausible = is_request ? first == '\r' || base::is_tchar(first) : first == 'H';
         // An HTTP/2 server starts with a short SETTINGS frame, whose first byte is zero.
-        if (!IsRequest && first == '\0') return malformed("The server seems to use HTTP/2. Set protocol: http2.");
+        if (!is_request && first == '\0') return malformed("The server seems to use HTTP/2. Set protocol: http2.");
         if (!plausible) return malformed("The message is not a valid HTTP/1.x message.");
     }
     if (input.size() < head_limit_) return std::size_t{0};
@@ -100,31 +100,31 @@ Result<std::size_t, StreamError> Parser<IsRequest>::parse_head(std::string_view 
     return discard_head(malformed("The header section exceeds the size limit. Send fewer or smaller headers.", 431));
 }
 
-template <bool IsRequest>
-Result<void, StreamError> Parser<IsRequest>::parse_start_line(std::string_view line) {
+template <bool is_request>
+Result<void, StreamError> Parser<is_request>::parse_start_line(std::string_view line) {
     // Normalize two harmless status line variants that Beast rejects: versions HTTP/1.2 to HTTP/1.9 (RFC 9110, section
     // 2.5), and a missing space before an empty reason phrase. Rejecting the response would leave the proxy without the
     // outcome of a request that the upstream may have executed.
     constexpr auto minor = std::string_view("HTTP/1.").size();
     constexpr auto status_end = std::string_view("HTTP/1.1 200").size();
     std::string normalized;
-    if (!IsRequest && line.size() > status_end) {
+    if (!is_request && line.size() > status_end) {
         if (line[minor] > '1' && line[minor] <= '9') line = normalized.assign(line).replace(minor, 1, "1");
         if (line.size() == status_end + 2) line = normalized.assign(line).insert(status_end, " ");
     }
 
     ErrorCode error;
     if (this->put(boost::asio::const_buffer(line.data(), line.size()), error) == line.size()) return {};
-    if (!IsRequest) return malformed("The status line is malformed.");
+    if (!is_request) return malformed("The status line is malformed.");
     if (error == ParseError::bad_version && has_unsupported_version(line)) {
         return malformed("Only HTTP/1.0 and HTTP/1.1 are supported.", 505);
     }
     return malformed("The request line must be a method, a target and a version, separated by single spaces.");
 }
 
-template <bool IsRequest>
-bool Parser<IsRequest>::is_bodiless_response() const {
-    if constexpr (IsRequest) {
+template <bool is_request>
+bool Parser<is_request>::is_bodiless_response() const {
+    if constexpr (is_request) {
         return false;
     } else {
         return !http::response_has_body(this->skip() ? "HEAD" : "GET", head_.status);
@@ -133,8 +133,8 @@ bool Parser<IsRequest>::is_bodiless_response() const {
 
 /// Passes a field section to Beast. Beast stops before a line that it rejects. Parsing resumes after that line if its
 /// value cannot affect the framing, because rejecting a response would make the outcome of the request unknown.
-template <bool IsRequest>
-beast::error_code Parser<IsRequest>::put_fields(std::string_view lines) {
+template <bool is_request>
+beast::error_code Parser<is_request>::put_fields(std::string_view lines) {
     for (;;) {
         ErrorCode error;
         lines.remove_prefix(this->put(boost::asio::const_buffer(lines.data(), lines.size()), error));
@@ -152,8 +152,8 @@ beast::error_code Parser<IsRequest>::put_fields(std::string_view lines) {
     }
 }
 
-template <bool IsRequest>
-Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines) {
+template <bool is_request>
+Result<void, StreamError> Parser<is_request>::parse_fields(std::string_view lines) {
     head_.fields.reserve(16, lines.size());
     const auto error = put_fields(lines);
     if (error &&
@@ -161,7 +161,7 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
         return discard_head(malformed("A header field has an invalid name or value."));
     }
     const auto bad_length = malformed("Content-Length or Transfer-Encoding is invalid, or both are present.");
-    if constexpr (IsRequest) {
+    if constexpr (is_request) {
         if (const auto valid = validate_target(head_); !valid) return discard_head(error ? bad_length : valid.error());
     }
     if (error) return bad_length;
@@ -172,7 +172,7 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
 
     if (declared && framing) {
         length_ = *declared;
-    } else if (!IsRequest || this->chunked()) {
+    } else if (!is_request || this->chunked()) {
         length_ = std::nullopt;
     }
     return {};
@@ -180,8 +180,8 @@ Result<void, StreamError> Parser<IsRequest>::parse_fields(std::string_view lines
 
 /// Passes the lines between two chunks to Beast once all of them have arrived. Returns the number of bytes consumed, or
 /// nullopt if they are malformed.
-template <bool IsRequest>
-std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view input) {
+template <bool is_request>
+std::optional<std::size_t> Parser<is_request>::parse_chunk_lines(std::string_view input) {
     if (chunk_part_ == ChunkPart::data_end) {
         if (input == "\r") return 0;
         if (!input.starts_with("\r\n")) return std::nullopt;
@@ -212,8 +212,8 @@ std::optional<std::size_t> Parser<IsRequest>::parse_chunk_lines(std::string_view
     return consumed;
 }
 
-template <bool IsRequest>
-typename Parser<IsRequest>::Decoded Parser<IsRequest>::parse_body(std::span<char> input) {
+template <bool is_request>
+typename Parser<is_request>::Decoded Parser<is_request>::parse_body(std::span<char> input) {
     Decoded decoded;
     std::span<char> data;
     while (!is_done() && decoded.consumed < input.size() && !decoded.malformed) {
@@ -236,18 +236,18 @@ typename Parser<IsRequest>::Decoded Parser<IsRequest>::parse_body(std::span<char
     return decoded;
 }
 
-template <bool IsRequest>
-void Parser<IsRequest>::on_request_impl(beast::http::verb, Text method, Text target, int version, ErrorCode&) {
-    if constexpr (IsRequest) {
+template <bool is_request>
+void Parser<is_request>::on_request_impl(beast::http::verb, Text method, Text target, int version, ErrorCode&) {
+    if constexpr (is_request) {
         head_.method.assign(method.data(), method.size());
         head_.target.assign(target.data(), target.size());
         head_.version = to_version(version);
     }
 }
 
-template <bool IsRequest>
-void Parser<IsRequest>::on_response_impl(int status, Text reason, int version, ErrorCode& error) {
-    if constexpr (!IsRequest) {
+template <bool is_request>
+void Parser<is_request>::on_response_impl(int status, Text reason, int version, ErrorCode& error) {
+    if constexpr (!is_request) {
         if (status < 100 || status > 599) error = ParseError::bad_status;
         head_.status = status;
         head_.reason.assign(reason.data(), reason.size());
@@ -255,21 +255,21 @@ void Parser<IsRequest>::on_response_impl(int status, Text reason, int version, E
     }
 }
 
-template <bool IsRequest>
-void Parser<IsRequest>::on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
+template <bool is_request>
+void Parser<is_request>::on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
     if (this->is_header_done()) return on_trailer_field_impl(id, name, value, error);
     head_.fields.add(name, value);
 }
 
-template <bool IsRequest>
-void Parser<IsRequest>::on_trailer_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
+template <bool is_request>
+void Parser<is_request>::on_trailer_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
     using beast::http::field;
     if (id == field::content_length || id == field::transfer_encoding) error = ParseError::bad_field;
     trailers_.add(name, value);
 }
 
-template <bool IsRequest>
-std::size_t Parser<IsRequest>::on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) {
+template <bool is_request>
+std::size_t Parser<is_request>::on_chunk_body_impl(std::uint64_t remaining, Text data, ErrorCode&) {
     if (data.size() == remaining) chunk_part_ = ChunkPart::data_end;
     return data.size();
 }

@@ -17,12 +17,12 @@ namespace beast = boost::beast;
 ///
 /// Beast receives only complete lines that have passed next_line(), because it unfolds continuation lines silently and
 /// accepts a bare LF inside a quoted chunk extension.
-template <bool IsRequest>
-class Parser final : private beast::http::basic_parser<IsRequest> {
-    using Base = beast::http::basic_parser<IsRequest>;
+template <bool is_request>
+class Parser final : private beast::http::basic_parser<is_request> {
+    using Base = beast::http::basic_parser<is_request>;
 
  public:
-    using Head = std::conditional_t<IsRequest, http::RequestHead, http::ResponseHead>;
+    using Head = std::conditional_t<is_request, http::RequestHead, http::ResponseHead>;
     /// The limit for the chunk extensions, leading zeros and trailers of one message, in bytes.
     static constexpr std::size_t max_overhead = 16U << 10;
 

@@ -74,15 +74,15 @@ boost::optional<std::pair<boost::asio::const_buffer, bool>> StreamedBody::writer
     return boost::none;
 }
 
-template <bool IsRequest>
-Serializer<IsRequest>::Serializer(const Head& head, Framing framing) {
+template <bool is_request>
+Serializer<is_request>::Serializer(const Head& head, Framing framing) {
     message_.head = &head;
     message_.framing = framing;
     serializer_.split(true);  // Allows the head to be sent before any body data is available.
 }
 
-template <bool IsRequest>
-typename Serializer<IsRequest>::Buffers Serializer<IsRequest>::encode(BodyPart part, const http::Fields& trailers) {
+template <bool is_request>
+typename Serializer<is_request>::Buffers Serializer<is_request>::encode(BodyPart part, const http::Fields& trailers) {
     const bool with_trailers = part.last && message_.chunked() && !trailers.empty();
     message_.body() = {part.data, part.last && !with_trailers};
     const auto borrowed = part.data.size() > max_copied_bytes ? part.data : std::string_view();

@@ -71,10 +71,10 @@ struct StreamedBody {
 };
 
 /// Serializes one message. It does no I/O.
-template <bool IsRequest>
+template <bool is_request>
 class Serializer {
  public:
-    using Head = std::conditional_t<IsRequest, http::RequestHead, http::ResponseHead>;
+    using Head = std::conditional_t<is_request, http::RequestHead, http::ResponseHead>;
     using Buffers = std::array<boost::asio::const_buffer, 3>;
 
     /// `head` must stay valid until the first call of encode().
@@ -87,8 +87,8 @@ class Serializer {
     Buffers encode(BodyPart part, const http::Fields& trailers);
 
  private:
-    beast::http::message<IsRequest, StreamedBody, OrderedFields<Head>> message_;
-    beast::http::serializer<IsRequest, StreamedBody, OrderedFields<Head>> serializer_{message_};
+    beast::http::message<is_request, StreamedBody, OrderedFields<Head>> message_;
+    beast::http::serializer<is_request, StreamedBody, OrderedFields<Head>> serializer_{message_};
     std::string output_;
 };
 

@@ -48,11 +48,11 @@ bool is_message_frame(const nghttp2_frame& frame) {
 }  // namespace
 
 struct Session::Callbacks {
-    /// Calls `Function` with the session. An exception must not propagate through nghttp2, so it ends the session.
-    template <auto Function, class... Arguments>
+    /// Calls `function` with the session. An exception must not propagate through nghttp2, so it ends the session.
+    template <auto function, class... Arguments>
     static int call(void* self, Arguments... arguments) noexcept {
         try {
-            return Function(*static_cast<Session*>(self), arguments...);
+            return function(*static_cast<Session*>(self), arguments...);
         } catch (const std::exception&) {
             return NGHTTP2_ERR_CALLBACK_FAILURE;
         }

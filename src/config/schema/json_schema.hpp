@@ -5,7 +5,7 @@
 
 namespace oncegate::config {
 
-/// Returns a JSON Schema (draft 7) for configuration files, as indented JSON.
+/// Returns a JSON Schema (draft 7) for configuration files, as compact JSON.
 ///
 /// The schema accepts every valid configuration. It rejects unknown keys, missing required keys, wrong types and
 /// unknown keywords, but does not check references, files, combinations of settings or the ranges of durations and

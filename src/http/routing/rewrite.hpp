@@ -12,10 +12,8 @@
 
 namespace oncegate::http {
 
-/// The name that identifies this instance in Via, such as "oncegate-3f9a1c". It should be unique among instances.
-using Pseudonym = std::string;
-
-/// Returns true if Via already contains `pseudonym`, which indicates a forwarding loop.
+/// Returns true if Via already contains `pseudonym`, which indicates a forwarding loop. The pseudonym, such as
+/// "oncegate-3f9a1c", should be unique among instances.
 bool has_via_loop(const Fields& fields, std::string_view pseudonym);
 
 /// A route's options for rewriting the request head. The referenced string must outlive this object.

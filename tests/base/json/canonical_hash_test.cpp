@@ -7,6 +7,7 @@
 
 #include "base/json/lookup.hpp"
 #include "support/catch.hpp"
+#include "support/json_digest.hpp"
 
 namespace json_canonical_hash_test {
 

@@ -5,6 +5,7 @@
 #include "base/json/canonical_hash.hpp"
 #include "base/json/pointer.hpp"
 #include "support/catch.hpp"
+#include "support/json_digest.hpp"
 
 namespace json_lookup_test {
 

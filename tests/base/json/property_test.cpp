@@ -7,6 +7,7 @@
 
 #include "base/json/lookup.hpp"
 #include "support/catch.hpp"
+#include "support/json_digest.hpp"
 #include "support/json_equality.hpp"
 
 namespace json_property_test {

@@ -15,12 +15,12 @@ struct StatusRow {
     std::string_view section;
 };
 
-template <bool IsRequest>
+template <bool is_request>
 ParsedMessage checked_parse(std::string_view input, ParseOptions options) {
-    auto whole = parse_in_segments<IsRequest>(input, input.size(), options);
+    auto whole = parse_in_segments<is_request>(input, input.size(), options);
     for (const std::size_t segment : {1U, 2U, 3U, 5U, 7U, 1000U}) {
         INFO("segments of " << segment << " bytes");
-        CHECK((parse_in_segments<IsRequest>(input, segment, options) == whole));
+        CHECK((parse_in_segments<is_request>(input, segment, options) == whole));
     }
     return whole;
 }

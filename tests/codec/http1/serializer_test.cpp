@@ -15,8 +15,8 @@ constexpr Framing chunked{.chunked = true};
 const http::ResponseHead ok{HttpVersion::http11, 200, "OK", {}};
 const std::string chunked_head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
 
-template <bool IsRequest>
-std::string encode(Serializer<IsRequest>& serializer, codec::BodyPart part, const http::Fields& trailers = {}) {
+template <bool is_request>
+std::string encode(Serializer<is_request>& serializer, codec::BodyPart part, const http::Fields& trailers = {}) {
     const auto buffers = serializer.encode(part, trailers);
     std::string text(boost::asio::buffer_size(buffers), '\0');
     boost::asio::buffer_copy(boost::asio::buffer(text), buffers);

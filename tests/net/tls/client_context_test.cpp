@@ -296,7 +296,7 @@ bool connect_and_read(asio::io_context& io, const net::TlsServer& server, const 
                       const std::string& name) {
     using asio::ip::tcp;
     net::TcpAcceptor acceptor(io, tcp::endpoint(asio::ip::address_v4::loopback(), 0));
-    net::TcpSocket socket(io);
+    asio::basic_stream_socket<asio::ip::tcp, Executor> socket(io);
     socket.connect(acceptor.local_endpoint());
     bool written = false;
     const auto serve = [&]() -> Task<void> {
