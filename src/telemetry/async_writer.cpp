@@ -16,7 +16,7 @@ constexpr std::size_t queued_blocks_max = 256;
 /// Adapts a LogSink to spdlog.
 class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
  public:
-    Output(AsyncWriter& writer, LogSink sink) : writer_(writer), sink_(std::move(sink)) {}
+    Output(AsyncWriter& writer, LogSink target) : writer_(writer), sink_(std::move(target)) {}
 
     /// Writes on the calling thread without waiting. Returns whether the whole line was written.
     bool try_write(std::string_view line) {
