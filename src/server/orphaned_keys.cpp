@@ -83,7 +83,7 @@ Task<void> warn_about_orphaned_keys(store::Store& store, std::set<std::string> k
             if (!known_routes.insert(record.route).second) continue;
             log.warning(
                 fmt::format("route '{0}' has live keys but no longer has a policy, so retries of these orphaned keys "
-                            "may execute again; if the route was renamed, set id: {0}",
+                            "may execute again; if the route was renamed and its scope is unchanged, set id: {0}",
                             record.route));
         }
         if (page->next.empty()) co_return;

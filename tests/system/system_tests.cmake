@@ -24,6 +24,10 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   oncegate_python_test("system: ${name}" "${labels}" system/${name}_test.py)
 endforeach()
 set_tests_properties("${build_prefix}system: citus" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
+if(ONCEGATE_SANITIZE)
+  # This file limits the latency of 300 concurrent clients, for which an instrumented program needs the whole machine.
+  set_tests_properties("${build_prefix}system: postgres_limits" PROPERTIES RUN_SERIAL ON)
+endif()
 
 # Repeats tests with HTTP/2 from the client, to the upstream, or both. Most combinations are FULL tests.
 foreach(pair http1-http2 http2-http1 http2-http2)

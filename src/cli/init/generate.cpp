@@ -143,7 +143,7 @@ Result<Generated, std::vector<config::ConfigError>> generate(const Input& input)
         if (errors.count() > 0) return errors.sorted(input.openapi_file);
         if (api.operations.empty()) api.not_derived.insert("routes: no POST, PUT, PATCH or DELETE operation was found");
         if (input.upstream.empty())
-            api.not_derived.insert("upstream: the document lists public addresses only; set ONCEGATE_TO");
+            api.not_derived.insert("upstream: a document does not name the internal address; set ONCEGATE_TO");
     }
     const auto routes = plan_routes(api);
     return Generated{render(input, api, routes), api.not_derived};
