@@ -18,18 +18,15 @@ bool is_variable_name(std::string_view name) {
 
 /// Expands one variable reference. `reference` is the text between `${` and `}`.
 Result<std::string, Error> expand_reference(std::string_view reference, const Environment& environment) {
-    const auto separator = reference.find('-');
-    const bool has_default = separator != std::string_view::npos;
-    std::string name(reference.substr(0, separator));
-    const bool replaces_empty = has_default && name.ends_with(':');
-    if (replaces_empty) name.pop_back();
+    const auto separator = reference.find(":-");
+    const std::string name(reference.substr(0, separator));
     if (!is_variable_name(name)) {
         return Error{
             fmt::format("invalid variable reference '${{{}}}'; use ${{NAME}} or ${{NAME:-default}}", reference)};
     }
     auto value = environment(name);
-    if (has_default && (!value || (replaces_empty && value->empty())))
-        return {boost::system::in_place_value, std::string(reference.substr(separator + 1))};
+    if (separator != std::string_view::npos && (!value || value->empty()))
+        return {boost::system::in_place_value, std::string(reference.substr(separator + 2))};
     if (value) return {boost::system::in_place_value, *value};
     return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
 }

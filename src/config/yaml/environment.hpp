@@ -1,6 +1,6 @@
 #pragma once
-// Expands `${NAME}`, `${NAME:-default}` and `${NAME-default}` in configuration values. Only process_environment()
-// accesses the real environment, so tests can supply their own variables.
+// Expands `${NAME}` and `${NAME:-default}` in configuration values. Only process_environment() accesses the real
+// environment, so tests can supply their own variables.
 
 #include <functional>
 #include <optional>

@@ -37,10 +37,6 @@ TEST_CASE("the default is used if a variable is unset or empty") {
     CHECK(expand("${EMPTY:-x}") == "x");
     CHECK(expand("${HOST:-x}") == "db.internal");
     CHECK(expand("${NONE:-a:-b}") == "a:-b");
-    // POSIX Shell Command Language, section 2.6.2: without the colon, an empty variable keeps its value.
-    CHECK(expand("${NONE-sqlite:a-b}") == "sqlite:a-b");
-    CHECK(expand("${EMPTY-x}") == "");
-    CHECK(expand("${HOST-x}") == "db.internal");
 }
 
 TEST_CASE("dollar signs outside variable references are preserved") {
@@ -54,7 +50,7 @@ TEST_CASE("unset variables and malformed references produce descriptive errors")
     CHECK(expansion_error("${NONE}") == "environment variable NONE is not set; set it or use ${NONE:-default}");
     CHECK(expansion_error("${HOST") == "'${' has no closing '}'; use $${ for a literal '${'");
     CHECK(expansion_error("${}") == "invalid variable reference '${}'; use ${NAME} or ${NAME:-default}");
-    CHECK(expansion_error("${A:B}") == "invalid variable reference '${A:B}'; use ${NAME} or ${NAME:-default}");
+    CHECK(expansion_error("${A-B}") == "invalid variable reference '${A-B}'; use ${NAME} or ${NAME:-default}");
     CHECK(expansion_error("${1A}") == "invalid variable reference '${1A}'; use ${NAME} or ${NAME:-default}");
 }
 

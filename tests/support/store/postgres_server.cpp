@@ -122,7 +122,12 @@ int wait_for(pid_t process) {
     return status;
 }
 
-std::vector<pid_t> child_processes(pid_t parent) {
+/// Sends SIGSTOP to `parent`, which must be a child of this process, and returns its children.
+std::vector<pid_t> stop_and_list_children(pid_t parent) {
+    ::kill(parent, SIGSTOP);
+    // Wait until the process has stopped, so that it cannot fork after its children are listed.
+    int status = 0;
+    ::waitpid(parent, &status, WUNTRACED);
     std::vector<pid_t> children;
     std::error_code ignored;
     for (const auto& entry : fs::directory_iterator("/proc", ignored)) {
@@ -131,7 +136,9 @@ std::vector<pid_t> child_processes(pid_t parent) {
                          [](unsigned char character) { return std::isdigit(character) != 0; }))
             continue;
         std::ifstream file(entry.path() / "stat");
-        std::string stat((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
+        // The read fails if the process has exited since the file was opened. A stream iterator would then throw.
+        std::string stat;
+        std::getline(file, stat, '\0');
         const auto after_name = stat.rfind(')');
         if (after_name == std::string::npos) continue;
         std::istringstream fields(stat.substr(after_name + 1));
@@ -184,6 +191,7 @@ PostgresServer::~PostgresServer() {
     resume();
     if (server_ > 0) {
         ::kill(server_, SIGQUIT);
+        ::kill(server_, SIGCONT);  // an exception in kill() or pause() can leave the server stopped
         wait_for(server_);
     }
     std::error_code ignored;
@@ -220,20 +228,14 @@ void PostgresServer::stop() {
 
 void PostgresServer::kill() {
     // Kill the children first, because they are reparented and cannot be found after the server exits.
-    ::kill(server_, SIGSTOP);
-    const auto children = child_processes(server_);
-    for (const auto child : children) ::kill(child, SIGKILL);
+    for (const auto child : stop_and_list_children(server_)) ::kill(child, SIGKILL);
     ::kill(server_, SIGKILL);
     wait_for(server_);
     server_ = -1;
 }
 
 void PostgresServer::pause() {
-    ::kill(server_, SIGSTOP);
-    // Wait until the server has stopped, so that it cannot fork after its children are listed.
-    int status = 0;
-    ::waitpid(server_, &status, WUNTRACED);
-    paused_ = child_processes(server_);
+    paused_ = stop_and_list_children(server_);
     for (const auto child : paused_) ::kill(child, SIGSTOP);
 }
 
