@@ -107,7 +107,12 @@ void ConfigReloader::start(std::function<void()> on_change) {
 
 Task<void> ConfigReloader::reload(store::Store& store) {
     std::vector<std::string> errors;
-    auto next = load_(errors);
+    std::optional<config::Config> next;
+    try {
+        next = load_(errors);
+    } catch (const std::exception& error) {  // An exception would end the caller's loop, which also handles SIGTERM.
+        errors.emplace_back(error.what());
+    }
     for (const auto& error : errors) log_.error(error);
     if (!next) co_return reject("");
     const auto previous = snapshot_;  // watch_files() can replace the snapshot during the search.
@@ -118,9 +123,13 @@ Task<void> ConfigReloader::reload(store::Store& store) {
 
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
     auto stamps = read_stamps(next);  // Do this before loading the files, so that no concurrent change is missed.
-    auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
-    if (result.has_error()) return result.error();
-    snapshot_ = std::move(*result);
+    try {
+        auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
+        if (result.has_error()) return result.error();
+        snapshot_ = std::move(*result);
+    } catch (const std::exception& error) {  // An exception would also end watch_files().
+        return Error{error.what()};
+    }
     stamps_ = std::move(stamps);
     return {};
 }

@@ -324,6 +324,14 @@ class Command(IncidentCase):
             self.assertEqual((response.status, state), (expected, "completed" if expected == 200 else "unknown"),
                              (headers, body))
 
+    def test_resolve_reports_unreadable_body_file(self):
+        _, proxy = self.setup_pair(CLOSE, policy=LABELS)
+        self.send(proxy, "1")
+        record = self.single_record(proxy, label="order=1")
+        result = proxy.keys("resolve", record["id"], "--status", "201", "--body-file", self.directory, "--reason", "r")
+        self.assertEqual(result.returncode, 1)
+        self.assertIn(f"cannot read file '{self.directory}': Is a directory", result.stderr)
+
     def test_empty_filter_does_not_select_every_record(self):
         _, proxy = self.setup_pair(policy=LABELS)
         self.send(proxy, "1")

@@ -83,6 +83,14 @@ class Reload(SystemCase):
         self.assertEqual(proxy.post('"k"').status, 201)
         self.assertEqual(proxy.request("GET", "/elsewhere").status, 201)
 
+    def test_read_error_keeps_running_configuration(self):
+        config = self.config(self.upstream())
+        proxy = self.proxy(config)
+        unreadable = "/proc/self/mem"  # Root can open this file, but a read at address 0 fails with EIO.
+        proxy.reload({**config, "admin": {"token_file": unreadable}}, expect="failure")
+        self.assertIn(f"cannot read file '{unreadable}'", proxy.stderr_text())
+        self.assertEqual(proxy.post('"k"').status, 201)
+
     def test_setting_that_requires_restart_fails_reload(self):
         config = self.config(self.upstream())
         proxy = self.proxy(config)

@@ -3,10 +3,8 @@
 #include <CLI/CLI.hpp>
 #include <boost/json/array.hpp>
 #include <boost/json/serialize.hpp>
-#include <fstream>
 #include <functional>
 #include <iostream>
-#include <iterator>
 #include <memory>
 #include <utility>
 #include <vector>
@@ -21,6 +19,7 @@
 #include "cli/keys/bulk.hpp"
 #include "cli/keys/output.hpp"
 #include "config/yaml/environment.hpp"
+#include "config/yaml/readers.hpp"
 
 namespace oncegate::cli {
 
@@ -29,9 +28,9 @@ namespace json = boost::json;
 namespace {
 
 std::string read_file(const std::string& path) {
-    std::ifstream file(path, std::ios::binary);
-    if (!file) throw BadInput(fmt::format("cannot read file '{}'", path));
-    return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
+    auto contents = config::read_file(path);
+    if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
+    return std::move(*contents);
 }
 
 AdminClient make_client(const KeysOptions& options) {

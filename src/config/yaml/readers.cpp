@@ -181,7 +181,11 @@ std::optional<std::uint64_t> Size::operator()(const Node& node, Diagnostics& err
 Result<std::string, Error> read_file(const std::string& path) {
     auto file = open_file(path);
     if (!file) return file.error();
-    return {boost::system::in_place_value, std::string(std::istreambuf_iterator<char>(*file), {})};
+    try {
+        return {boost::system::in_place_value, std::string(std::istreambuf_iterator<char>(*file), {})};
+    } catch (const std::ios_base::failure& error) {
+        return Error{error.code().message()};
+    }
 }
 
 std::optional<std::string> readable_file(const Node& node, Diagnostics& errors) {

@@ -266,7 +266,9 @@ TEST_CASE("a secret file must not be empty or a directory") {
 TEST_CASE("an unreadable configuration file produces one error at line 0") {
     const TemporaryDirectory directory;
     const std::vector<std::pair<std::string, std::string>> cases{
-        {directory.path() + "/none.yaml", "No such file or directory"}, {directory.path(), "Is a directory"}};
+        {directory.path() + "/none.yaml", "No such file or directory"},
+        {directory.path(), "Is a directory"},
+        {"/proc/self/mem", "Input/output error"}};  // opens, but address 0 cannot be read
     for (const auto& [path, reason] : cases) {
         const auto result = config::load_file(path, no_variables);
         CHECK_FALSE(result.config);
