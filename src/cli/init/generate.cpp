@@ -21,7 +21,7 @@ server:
 
 store:
   # In production, use an absolute path on persistent storage. If the records are lost, retries execute again.
-  # Replicas need PostgreSQL. The default after `-` applies only if the variable is unset.
+  # Replicas need PostgreSQL.
   url: "${{ONCEGATE_STORE{store_default}}}"
   required: true
 
@@ -125,7 +125,7 @@ std::string render(const Input& input, const Api& api, const std::vector<Planned
     const auto upstream =
         input.upstream.empty() ? R"("${ONCEGATE_TO:-http://127.0.0.1:3000}")" : yaml_text(input.upstream);
     return fmt::format(layout, fmt::arg("heading", heading(input, api)), fmt::arg("upstream", upstream),
-                       fmt::arg("store_default", input.has_store_variable ? "" : "-sqlite:oncegate.db"),
+                       fmt::arg("store_default", input.has_store_variable ? "" : ":-sqlite:oncegate.db"),
                        fmt::arg("tls", api.scope.contains("client_cert") ? tls_settings : ""),
                        fmt::arg("from", key_sources(planned.back().key)), fmt::arg("max_length", max_length),
                        fmt::arg("scope", yaml_text(scope)), fmt::arg("credentials", credentials),

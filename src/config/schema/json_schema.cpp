@@ -193,7 +193,7 @@ json::object document() {
     json::object schema{{"$schema", "http://json-schema.org/draft-07/schema#"}, {"title", "Oncegate configuration"}};
     // `$${` is an escape sequence, not a reference.
     schema["definitions"].emplace_object()["variable"] =
-        matching(R"((.*[^$])?\$\{[A-Za-z_][A-Za-z0-9_]*(:?-[^}]*)?\}.*)");
+        matching(R"((.*[^$])?\$\{[A-Za-z_][A-Za-z0-9_]*(:-[^}]*)?\}.*)");
     for (const auto& member : mapping_form(configuration_type())) schema.insert(member);
     return schema;
 }

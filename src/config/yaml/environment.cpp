@@ -17,7 +17,8 @@ bool is_variable_name(std::string_view name) {
 }
 
 /// Expands one variable reference. `reference` is the text between `${` and `}`.
-Result<std::string, Error> expand_reference(std::string_view reference, const Environment& environment) {
+Result<std::string, Error> expand_reference(std::string_view reference, const Environment& environment,
+                                            EmptyVariable empty) {
     const auto separator = reference.find(":-");
     const std::string name(reference.substr(0, separator));
     if (!is_variable_name(name)) {
@@ -25,8 +26,12 @@ Result<std::string, Error> expand_reference(std::string_view reference, const En
             fmt::format("invalid variable reference '${{{}}}'; use ${{NAME}} or ${{NAME:-default}}", reference)};
     }
     auto value = environment(name);
-    if (separator != std::string_view::npos && (!value || value->empty()))
-        return {boost::system::in_place_value, std::string(reference.substr(separator + 2))};
+    if (separator != std::string_view::npos && (!value || value->empty())) {
+        const auto fallback = reference.substr(separator + 2);
+        if (value && !fallback.empty() && empty == EmptyVariable::rejected)
+            return Error{fmt::format("environment variable {} is empty; set it, or unset it to use the default", name)};
+        return {boost::system::in_place_value, std::string(fallback)};
+    }
     if (value) return {boost::system::in_place_value, *value};
     return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
 }
@@ -41,7 +46,7 @@ Environment process_environment() {
     };
 }
 
-Result<std::string, Error> substitute(std::string_view text, const Environment& environment) {
+Result<std::string, Error> substitute(std::string_view text, const Environment& environment, EmptyVariable empty) {
     std::string out;
     while (true) {
         const auto start = text.find("${");
@@ -56,7 +61,7 @@ Result<std::string, Error> substitute(std::string_view text, const Environment& 
         if (end == std::string_view::npos) {
             return Error{"'${' has no closing '}'; use $${ for a literal '${'"};
         }
-        const auto value = expand_reference(text.substr(start + 2, end - start - 2), environment);
+        const auto value = expand_reference(text.substr(start + 2, end - start - 2), environment, empty);
         if (!value) return value.error();
         out.append(*value);
         text.remove_prefix(end + 1);

@@ -201,7 +201,9 @@ void expand_variables(Node& node, const Environment& environment, Diagnostics& e
     for (auto& item : node.items) expand_variables(item, environment, errors);
     for (auto& entry : node.entries) expand_variables(entry.value, environment, errors);
     if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
-    auto text = substitute(node.text, environment);
+    // An empty variable usually means a missing secret. The default store would lack the records of earlier requests.
+    const auto empty = node.path == "store.url" ? EmptyVariable::rejected : EmptyVariable::selects_default;
+    auto text = substitute(node.text, environment, empty);
     if (!text) {
         errors.add(node, text.error().message);
         errors.mute(node.location);

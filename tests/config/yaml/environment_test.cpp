@@ -39,6 +39,16 @@ TEST_CASE("the default is used if a variable is unset or empty") {
     CHECK(expand("${NONE:-a:-b}") == "a:-b");
 }
 
+TEST_CASE("a caller can reject an empty variable that would select a default") {
+    const auto strict = [](const char* text) { return substitute(text, variables, EmptyVariable::rejected); };
+    const auto rejected = strict("sqlite:${EMPTY:-x}");
+    REQUIRE(rejected.has_error());
+    CHECK(rejected.error().message == "environment variable EMPTY is empty; set it, or unset it to use the default");
+    CHECK(strict("${NONE:-x}").value() == "x");
+    CHECK(strict("${HOST:-x}").value() == "db.internal");
+    CHECK(strict("a${EMPTY}${EMPTY:-}").value() == "a");
+}
+
 TEST_CASE("dollar signs outside variable references are preserved") {
     CHECK(expand("^[a-z]+$") == "^[a-z]+$");
     CHECK(expand("$HOST $5 $$") == "$HOST $5 $$");
