@@ -220,22 +220,29 @@ void PostgresServer::start() {
     throw std::runtime_error("PostgreSQL did not start: " + read_all(folder_ / "log"));
 }
 
+pid_t PostgresServer::running_server() {
+    // With the PID -1, kill(2) would signal every process.
+    if (server_ <= 0) throw std::logic_error("PostgreSQL is not running");
+    resume();
+    return server_;
+}
+
 void PostgresServer::stop() {
-    ::kill(server_, SIGINT);  // a fast shutdown rolls back open transactions and closes connections
+    ::kill(running_server(), SIGINT);  // a fast shutdown rolls back open transactions and closes connections
     wait_for(server_);
     server_ = -1;
 }
 
 void PostgresServer::kill() {
     // Kill the children first, because they are reparented and cannot be found after the server exits.
-    for (const auto child : stop_and_list_children(server_)) ::kill(child, SIGKILL);
+    for (const auto child : stop_and_list_children(running_server())) ::kill(child, SIGKILL);
     ::kill(server_, SIGKILL);
     wait_for(server_);
     server_ = -1;
 }
 
 void PostgresServer::pause() {
-    paused_ = stop_and_list_children(server_);
+    paused_ = stop_and_list_children(running_server());
     for (const auto child : paused_) ::kill(child, SIGSTOP);
 }
 

@@ -45,6 +45,8 @@ class PostgresServer {
  private:
     /// Copies the template cluster that tests/run.sh created, or runs initdb if there is none.
     void make_cluster() const;
+    /// Resumes the server if it is paused, and returns its PID. Throws if the server has been stopped or killed.
+    pid_t running_server();
 
     std::filesystem::path folder_;
     int port_ = 0;
