@@ -193,13 +193,12 @@ Task<void> Server::drain() {
     process_.draining = true;
     unix_sockets_.clear();  // The next process can use the paths while this one drains.
     for (auto& thread : threads_) thread.drain(config()->server.timeouts.drain);
-    async::BlockingThread join_thread("oncegate-drain");
     auto* threads = &threads_;
     auto join_all = [threads] {
         for (auto& thread : *threads) thread.join();
         return 0;
     };
-    co_await join_thread.run(std::move(join_all));
+    co_await drain_thread_.run(std::move(join_all));
     co_await exporter_.finish(final_export_timeout);
     exporting_.cancel_all();
     co_await exporting_.wait_empty();

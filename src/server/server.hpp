@@ -68,6 +68,8 @@ class Server final : public admin::Status {
     std::list<WorkerThread> threads_;
     std::list<net::UnixSocket> unix_sockets_;
     async::BlockingThread blocking_{"oncegate-store"};
+    /// Waits for the workers during a drain. It starts early, because a resource limit could prevent that later.
+    async::BlockingThread drain_thread_{"oncegate-drain"};
     boost::asio::signal_set signals_;
     telemetry::SpanExporter exporter_;
     async::TaskSet exporting_;

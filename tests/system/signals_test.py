@@ -11,6 +11,7 @@ from harness.certificates import CertificateAuthority
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
+from harness.proxy import is_sanitized_build
 from harness.upstream import Gate
 from harness.waiting import wait_until
 
@@ -70,6 +71,16 @@ class Signals(SystemCase):
             wait_until(lambda: proxy.admin("/readyz").status == 503, "not ready while draining")
             gate.set()
             self.assertEqual(connection.receive().body, b"done")
+        self.assertEqual(proxy.wait(), 0)
+
+    @unittest.skipIf(is_sanitized_build(), "a sanitizer cannot run with a limited address space")
+    def test_sigterm_exits_when_no_thread_can_start(self):
+        proxy = self.proxy(self.config(self.upstream()))
+        with open(f"/proc/{proxy.process.pid}/statm", encoding="ascii") as file:
+            size = int(file.read().split()[0]) * resource.getpagesize()
+        limit = size + 6 * 2**20  # The stack of a new thread needs 8 MiB by default.
+        resource.prlimit(proxy.process.pid, resource.RLIMIT_AS, (limit, limit))
+        proxy.terminate()
         self.assertEqual(proxy.wait(), 0)
 
     def test_second_sigterm_aborts_drain(self):
