@@ -119,6 +119,20 @@ class OutputFile(InitCase):
         self.assertEqual(result.returncode, 1)
         self.assertIn("store.url", result.stderr)
 
+    def test_empty_variable_does_not_select_another_store(self):
+        self.init()
+        with open(self.output, encoding="utf-8") as file:
+            text = file.read()
+        url = 'url: "${ONCEGATE_STORE:-sqlite:oncegate.db}"'
+        for setting, value, error in (("url_file", "${E}", "has no value"),
+                                      ("url_file", "${E:-url}", "environment variable E is empty"),
+                                      ("schema", "${E:-other}", "environment variable E is empty")):
+            with open(self.output, "w", encoding="utf-8") as file:
+                file.write(text.replace(url, f"{setting}: {value}"))
+            result = run_command("check", "-c", self.output, env={"E": ""})
+            self.assertEqual(result.returncode, 1, value)
+            self.assertIn(f"store.{setting}: {error}", result.stderr)
+
     def test_server_reports_keys_that_a_derived_file_orphans(self):
         app = f"http://127.0.0.1:{self.upstream().port}"
         shared = {"server": {"threads": 1}, "store": self.store_config()}

@@ -178,7 +178,7 @@ constexpr Definition store_cache[] = {
 constexpr Definition store[] = {
     {"url", text("URL"), value("sqlite:oncegate.db"),
      "The database in which Oncegate stores idempotency records and responses."},
-    {"url_file", nullable(file_path), none, "A file that contains the store URL."},
+    {"url_file", file_path, none, "A file that contains the store URL."},
     {"schema", text("string (up to 63 lowercase letters, digits and `_`; no leading digit)"), value("oncegate"),
      "The PostgreSQL schema."},
     {"connections", integer(0, 1000), value("0"), "The maximum number of database connections per process."},

@@ -202,7 +202,8 @@ void expand_variables(Node& node, const Environment& environment, Diagnostics& e
     for (auto& entry : node.entries) expand_variables(entry.value, environment, errors);
     if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
     // An empty variable usually means a missing secret. The default store would lack the records of earlier requests.
-    const auto empty = node.path == "store.url" ? EmptyVariable::rejected : EmptyVariable::selects_default;
+    const bool selects_store = node.path == "store.url" || node.path == "store.url_file" || node.path == "store.schema";
+    const auto empty = selects_store ? EmptyVariable::rejected : EmptyVariable::selects_default;
     auto text = substitute(node.text, environment, empty);
     if (!text) {
         errors.add(node, text.error().message);
