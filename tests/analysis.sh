@@ -73,7 +73,8 @@ tidy() {
     # In tests, other threads modify fixtures, a closure outlives its coroutine, and a peer's failure may be expected.
     if [[ ${1#"$PWD"/} =~ ^(build/analysis/)?tests/ ]]; then
         local skipped=-misc-const-correctness,-cppcoreguidelines-avoid-capturing-lambda-coroutines,-bugprone-empty-catch
-        options=("--checks=$skipped,-performance-*" "--extra-arg-before=-I$PWD/tests")
+        skipped+=,-performance-inefficient-string-concatenation,-performance-no-automatic-move  # speed is irrelevant
+        options=("--checks=$skipped" "--extra-arg-before=-I$PWD/tests")
     fi
     # The "N warnings generated" line is removed because it counts suppressed warnings.
     clang-tidy-19 -p build/analysis --quiet "${options[@]}" "$1" 2> >(grep -v 'warnings\? generated' >&2)
