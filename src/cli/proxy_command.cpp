@@ -50,15 +50,15 @@ constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempoten
 /// the route `api`.
 ///
 /// The loader expands variables after it has parsed the document, and only once. An option's value therefore cannot add
-/// settings or read the process environment.
+/// settings or read the process environment. An option that may be empty uses `:-`, so that an error names the option.
 constexpr std::string_view proxy_document = R"(
 server:
   listeners:
-    - bind: ${LISTEN}
+    - bind: ${LISTEN:-}
   limits: { request_body: 1GiB }
 admin:
-  bind: ${ADMIN}
-  token_file: ${TOKEN_FILE}
+  bind: ${ADMIN:-}
+  token_file: ${TOKEN_FILE:-}
 store:
   url: ${STORE}
   required: true
@@ -100,7 +100,7 @@ Result<std::string, Error> label_entries(const std::vector<std::string>& labels,
             return Error{"expected NAME=SOURCE, such as order=json:/order_id; NAME consists of a-z, 0-9 and _"};
         if (!variables.emplace(fmt::format("LABEL_{}", name), source).second)
             return Error{fmt::format("the name '{}' is used twice", name)};
-        entries += fmt::format(R"({0}"{1}": "${{LABEL_{1}}}")", entries.empty() ? "" : ", ", name);
+        entries += fmt::format(R"({0}"{1}": "${{LABEL_{1}:-}}")", entries.empty() ? "" : ", ", name);
     }
     return {boost::system::in_place_value, entries};
 }

@@ -124,7 +124,8 @@ class OutputFile(InitCase):
         with open(self.output, encoding="utf-8") as file:
             text = file.read()
         url = 'url: "${ONCEGATE_STORE:-sqlite:oncegate.db}"'
-        for setting, value, error in (("url_file", "${E}", "has no value"),
+        for setting, value, error in (("url_file", "${E:-}", "has no value"),
+                                      ("schema", "orders_${E}", "environment variable E is empty"),
                                       ("url_file", "${E:-url}", "environment variable E is empty"),
                                       ("schema", "${E:-other}", "environment variable E is empty")):
             with open(self.output, "w", encoding="utf-8") as file:

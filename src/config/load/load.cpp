@@ -6,7 +6,6 @@
 #include "config/load/server.hpp"
 #include "config/load/store.hpp"
 #include "config/load/upstreams.hpp"
-#include "config/schema/definition.hpp"
 #include "config/yaml/parser.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
@@ -50,7 +49,6 @@ LoadResult load_text(std::string_view yaml, const std::string& file_name, const 
             errors.add(SourceLocation{1, 1},
                        "the configuration is empty; the server, upstreams and routes sections are required");
         } else {
-            assign_types(*root, configuration_type());
             load_document(*root, config, errors);
         }
     }
@@ -71,7 +69,6 @@ std::optional<std::string> read_admin_bind(const std::string& path, const Enviro
     const auto yaml = read_file(path);
     auto root = yaml ? parse_yaml(*yaml, environment, ignored) : std::nullopt;
     if (!root) return std::nullopt;
-    assign_types(*root, configuration_type());
     Admin admin;
     if (const Node* node = root->find("admin")) load_admin(*node, admin, ignored);
     return admin.bind;

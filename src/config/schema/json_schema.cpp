@@ -151,7 +151,7 @@ json::value default_value(const Definition& setting) {
         return setting.type.scalar == Scalar::text ? json::value(node.text) : scalar(node.text);
     };
     Diagnostics errors;
-    const auto node = parse_yaml(setting.if_absent.text, {}, errors).value();
+    const auto node = parse_yaml_data(setting.if_absent.text, errors).value();
     if (node.kind != Node::Kind::list) return convert(node);
     json::array items;
     for (const auto& item : node.items) items.push_back(convert(item));

@@ -91,6 +91,11 @@ constexpr ValueType nullable(ValueType type) {
     return type;
 }
 
+constexpr ValueType store_location(ValueType type) {
+    type.selects_store = true;
+    return type;
+}
+
 constexpr ValueType blank_is_empty(ValueType type) {
     type.blank = ValueType::Blank::empty;
     return type;
@@ -176,11 +181,11 @@ constexpr Definition store_cache[] = {
 };
 
 constexpr Definition store[] = {
-    {"url", text("URL"), value("sqlite:oncegate.db"),
+    {"url", store_location(text("URL")), value("sqlite:oncegate.db"),
      "The database in which Oncegate stores idempotency records and responses."},
-    {"url_file", file_path, none, "A file that contains the store URL."},
-    {"schema", text("string (up to 63 lowercase letters, digits and `_`; no leading digit)"), value("oncegate"),
-     "The PostgreSQL schema."},
+    {"url_file", store_location(file_path), none, "A file that contains the store URL."},
+    {"schema", store_location(text("string (up to 63 lowercase letters, digits and `_`; no leading digit)")),
+     value("oncegate"), "The PostgreSQL schema."},
     {"connections", integer(0, 1000), value("0"), "The maximum number of database connections per process."},
     {"timeout", duration(10ms, 1h), value("2s"), "The timeout for one store operation or connection attempt."},
     {"required", boolean, value("false"), "Whether Oncegate exits if its database is unavailable at startup."},

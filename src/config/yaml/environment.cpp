@@ -32,8 +32,11 @@ Result<std::string, Error> expand_reference(std::string_view reference, const En
             return Error{fmt::format("environment variable {} is empty; set it, or unset it to use the default", name)};
         return {boost::system::in_place_value, std::string(fallback)};
     }
-    if (value) return {boost::system::in_place_value, *value};
-    return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
+    if (!value) return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
+    // An empty variable usually means a missing secret, and a blank setting can disable encryption or client checks.
+    if (value->empty())
+        return Error{fmt::format("environment variable {0} is empty; set it, or use ${{{0}:-}} to allow that", name)};
+    return {boost::system::in_place_value, *value};
 }
 
 }  // namespace

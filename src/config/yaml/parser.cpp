@@ -9,6 +9,8 @@
 #include <map>
 #include <sstream>
 
+#include "config/schema/definition.hpp"
+
 namespace oncegate::config {
 
 namespace {
@@ -201,8 +203,7 @@ void expand_variables(Node& node, const Environment& environment, Diagnostics& e
     for (auto& item : node.items) expand_variables(item, environment, errors);
     for (auto& entry : node.entries) expand_variables(entry.value, environment, errors);
     if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
-    // An empty variable usually means a missing secret. The default store would lack the records of earlier requests.
-    const bool selects_store = node.path == "store.url" || node.path == "store.url_file" || node.path == "store.schema";
+    const bool selects_store = node.type != nullptr && node.type->selects_store;
     const auto empty = selects_store ? EmptyVariable::rejected : EmptyVariable::selects_default;
     auto text = substitute(node.text, environment, empty);
     if (!text) {
@@ -288,6 +289,7 @@ std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environ
     auto root = parse_tree(yaml, max_nodes, Tags::rejected, errors);
     if (!root) return std::nullopt;
     assign_paths(*root, "");
+    assign_types(*root, configuration_type());
     expand_variables(*root, environment, errors);
     return root;
 }

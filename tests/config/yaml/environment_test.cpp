@@ -27,8 +27,14 @@ TEST_CASE("variables are expanded anywhere in a value but not recursively") {
     CHECK(expand("postgresql://u@${HOST}/db") == "postgresql://u@db.internal/db");
     CHECK(expand("${HOST}${HOST}") == "db.internaldb.internal");
     CHECK(expand("${NESTED}") == "${HOST}");
-    CHECK(expand("${EMPTY}") == "");
     CHECK(expand("") == "");
+}
+
+TEST_CASE("an empty variable is an error unless the reference allows it") {
+    const std::string message = "environment variable EMPTY is empty; set it, or use ${EMPTY:-} to allow that";
+    CHECK(expansion_error("${EMPTY}") == message);
+    CHECK(expansion_error("orders_${EMPTY}") == message);
+    CHECK(expand("orders_${EMPTY:-}") == "orders_");
 }
 
 TEST_CASE("the default is used if a variable is unset or empty") {
@@ -46,7 +52,7 @@ TEST_CASE("a caller can reject an empty variable that would select a default") {
     CHECK(rejected.error().message == "environment variable EMPTY is empty; set it, or unset it to use the default");
     CHECK(strict("${NONE:-x}").value() == "x");
     CHECK(strict("${HOST:-x}").value() == "db.internal");
-    CHECK(strict("a${EMPTY}${EMPTY:-}").value() == "a");
+    CHECK(strict("a${EMPTY:-}").value() == "a");
 }
 
 TEST_CASE("dollar signs outside variable references are preserved") {
