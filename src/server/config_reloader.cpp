@@ -8,6 +8,7 @@
 #include <fmt/ranges.h>
 #include <set>
 #include "server/orphaned_keys.hpp"
+#include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
 namespace oncegate::server {
@@ -94,7 +95,11 @@ Task<void> stop_check(std::unique_ptr<async::TaskSet> task) {
 
 ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Config config, telemetry::Metrics& metrics,
                                telemetry::Logger& log)
-    : executor_(std::move(executor)), load_(std::move(load)), metrics_(metrics), log_(log) {
+    : executor_(std::move(executor)),
+      load_(std::move(load)),
+      metrics_(metrics),
+      log_(log),
+      tasks_(executor_, LogTaskFailure{log, "file or key refresh"}) {
     if (const auto result = replace_snapshot(std::move(config)); !result) throw UnusableFile(result.error().message);
 }
 
@@ -165,7 +170,7 @@ void ConfigReloader::update_health_checks() {
             checks_.push_back(std::move(*same));
             continue;
         }
-        auto task = std::make_unique<async::TaskSet>(executor_, [](std::exception_ptr) {});
+        auto task = std::make_unique<async::TaskSet>(executor_, LogTaskFailure{log_, "health check"});
         auto& check = checks_.emplace_back(Check{options.health, options.tls, std::move(task)});
         check.task->spawn(upstream::check_health(std::move(options)));
     }

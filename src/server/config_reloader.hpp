@@ -63,7 +63,7 @@ class ConfigReloader {
     std::function<void()> on_change_;
     FileStamps stamps_;
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;
-    async::TaskSet tasks_{executor_, [](std::exception_ptr) {}};
+    async::TaskSet tasks_;
     std::vector<Check> checks_;
 };
 

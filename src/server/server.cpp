@@ -13,6 +13,7 @@
 #include "config/load/server.hpp"
 #include "server/orphaned_keys.hpp"
 #include "server/startup_summary.hpp"
+#include "server/task_failure.hpp"
 #include "server/version.hpp"
 #include "telemetry/trace_context.hpp"
 
@@ -64,10 +65,9 @@ Server::Server(ConfigLoader load, config::Config config)
       signals_(main_context_),
       exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
                 {std::string(version()), process_.pseudonym}),
-      exporting_(main_context_.get_executor(), [](std::exception_ptr) {}),
-      admin_tasks_(main_context_.get_executor(), [](std::exception_ptr) {}),
-      admin_connections_(main_context_.get_executor(),
-                         [this](std::exception_ptr) { log_.debug("admin connection aborted"); }) {
+      exporting_(main_context_.get_executor(), LogTaskFailure{log_, "span export"}),
+      admin_tasks_(main_context_.get_executor(), LogTaskFailure{log_, "main thread task"}),
+      admin_connections_(main_context_.get_executor(), LogTaskFailure{log_, "admin connection"}) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
     metrics_.access_lines_dropped = &access_log_.dropped();
     metrics_.error_lines_dropped = &log_.dropped();

@@ -1,22 +1,8 @@
 #include "server/worker.hpp"
 
-#include <fmt/format.h>
+#include "server/task_failure.hpp"
 
 namespace oncegate::server {
-
-namespace {
-
-void log_task_failure(proxy::ProcessContext& process, const std::exception_ptr& error) {
-    try {
-        std::rethrow_exception(error);
-    } catch (const std::exception& exception) {
-        // Exceptions are expected during a drain, which cancels the remaining tasks.
-        const auto message = fmt::format("task aborted by an exception: {}", exception.what());
-        process.draining ? process.log.debug(message) : process.log.error(message);
-    }
-}
-
-}  // namespace
 
 Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,
                std::shared_ptr<const proxy::ConfigSnapshot> snapshot, std::unique_ptr<store::Store> worker_store,
@@ -26,7 +12,7 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
       store(std::move(worker_store)),
       config(std::make_shared<proxy::WorkerConfig>(std::move(snapshot), executor, index,
                                                    process.metrics.upstream_connections(), nullptr)),
-      tasks(executor, [this](const std::exception_ptr& error) { log_task_failure(process, error); }),
+      tasks(executor, LogTaskFailure{process.log, "task"}),
       engine{executor, *store, shared, draining, tasks, {executor, *store, tasks}, {*store, tasks, process, draining}},
       deliveries(engine, process, tasks, config) {
     engine.deliveries = &deliveries;

@@ -2,11 +2,13 @@
 
 #include <boost/asio/post.hpp>
 
+#include "server/task_failure.hpp"
+
 namespace oncegate::server {
 
 WorkerThread::WorkerThread(telemetry::Logger& log)
-    : services_(executor(), [&log](const std::exception_ptr&) { log.debug("worker background task stopped"); }),
-      drain_task_(executor(), [&log](const std::exception_ptr&) { log.error("failed to drain a worker thread"); }) {}
+    : services_(executor(), LogTaskFailure{log, "worker background task"}),
+      drain_task_(executor(), LogTaskFailure{log, "worker drain"}) {}
 
 void WorkerThread::start() {
     // Connections over `limits.connections` are accepted only to send a 503, but they still use resources. While this

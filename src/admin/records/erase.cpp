@@ -56,9 +56,12 @@ Task<EraseProgress> erase_matching(store::Store& store, store::ListRecords& quer
                 progress.error = page.error();
                 co_return progress;
             }
-            async::TaskSet tasks(co_await asio::this_coro::executor, [](const std::exception_ptr&) {});
+            std::exception_ptr failure;
+            const auto executor = co_await asio::this_coro::executor;
+            async::TaskSet tasks(executor, [&](const std::exception_ptr& error) { failure = error; });
             for (const auto& record : page->records) tasks.spawn(erase_record(store, record.id, reason, progress));
             co_await tasks.wait_empty();
+            if (failure) std::rethrow_exception(failure);  // The response must not report a complete erasure.
             if (progress.error) co_return progress;
             query.cursor = std::move(page->next);
         } while (!query.cursor.empty() && std::chrono::steady_clock::now() < deadline);
