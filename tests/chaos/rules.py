@@ -96,11 +96,28 @@ def attempts_in_order(index):
             latest = max(latest, execution["attempt"])
 
 
+def overlaps_original(key, retry, grace):
+    """Returns whether the proxy that received `retry` may still have been finishing the original request.
+
+    The history does not show when a proxy finished a request whose client disconnected. That request counts as running
+    until `grace` seconds after the execution that it started."""
+    for request in key.requests:
+        if request["proxy"] != retry["proxy"] or request["from"] > retry["to"]:
+            continue
+        if "lost" in request:
+            if any(request["from"] <= execution["from"] <= request["to"] and retry["from"] <= execution["to"] + grace
+                   for execution in key.executions):
+                return True
+        elif request["execution"] is not None and not request["replayed"] and retry["from"] <= request["to"]:
+            return True
+    return False
+
+
 def same_response(index):
     """After a response is recorded, every retry gets the same bytes and the outcome never becomes unknown.
 
-    An in-flight rejection is allowed near a fault, because a proxy reports a key as in flight until it has written the
-    result of its attempt to the store."""
+    A proxy reports a key as in flight until the store has acknowledged the result of its attempt. An in-flight
+    rejection is therefore allowed near a fault, and from a proxy that is still finishing the original request."""
     for name, key in index.keys.items():
         successes = key.successes()
         # An operator can supply a response for a key whose original response was delivered but not recorded.
@@ -115,7 +132,8 @@ def same_response(index):
             if (request["from"] <= recorded or "lost" in request or request in successes
                     or request["problem"] in ("store-unavailable", "overloaded")):
                 continue
-            if request["problem"] != "in-flight" or not index.near_fault(request, index.run["grace"]):
+            if request["problem"] != "in-flight" or not (index.near_fault(request, index.run["grace"])
+                                                         or overlaps_original(key, request, index.run["grace"])):
                 yield f"{name}: recorded at {recorded}, got {request['status']} {request['problem']} at {request['to']}"
 
 

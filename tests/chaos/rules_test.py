@@ -27,7 +27,7 @@ def rejected(at, problem, status=409, **fields):
 
 
 def lost(at):
-    return {"event": "request", "from": at, "to": at + 0.2, "route": "hold", "tenant": "a", "key": "k",
+    return {"event": "request", "from": at, "to": at + 0.2, "proxy": 0, "route": "hold", "tenant": "a", "key": "k",
             "lost": "TimeoutError"}
 
 
@@ -74,6 +74,19 @@ class Rules(unittest.TestCase):
         self.assert_violates("same-response", execution(1), request(), rejected(2.0, "in-flight"))
         self.assert_violates(None, execution(1), request(), rejected(2.0, "in-flight"), fault(0.5, 1.5))
         self.assert_violates(None, execution(1), request(), rejected(2.0, "store-unavailable", 503))
+
+    def test_only_the_proxy_with_the_original_request_may_report_a_recorded_key_as_in_flight(self):
+        replayed = [execution(1), request(1.1, proxy=1, replayed=True)]
+        original = request(to=1.5)
+        self.assert_violates(None, *replayed, original, rejected(1.4, "in-flight"))
+        self.assert_violates("same-response", *replayed, original, rejected(1.6, "in-flight"))
+        self.assert_violates("same-response", *replayed, original, rejected(1.4, "in-flight", proxy=1))
+        self.assert_violates("same-response", *replayed, original, rejected(1.4, "outcome-unknown"))
+        self.assert_violates("same-response", *replayed, {**original, "replayed": True}, rejected(1.4, "in-flight"))
+        self.assert_violates(None, *replayed, lost(1.0), rejected(1.4, "in-flight"))
+        self.assert_violates("same-response", *replayed, lost(1.0), rejected(1.4, "in-flight", proxy=1))
+        self.assert_violates("same-response", *replayed, lost(1.0), rejected(3.2, "in-flight"))
+        self.assert_violates("same-response", *replayed, lost(1.2), rejected(1.4, "in-flight"))
 
     def test_retry_may_differ_from_unrecorded_response(self):
         events = [execution(1, route="retry"), execution(2, 3.0, route="retry", attempt=2),
