@@ -175,7 +175,7 @@ class ProblemDocuments(SystemCase):
         for fragment, response in responses.items():
             with self.subTest(fragment):
                 self.assert_problem(response, fragment)
-                text = json.dumps([response.json(), response.raw.decode("latin-1")])
+                text = response.without_reference()
                 for word in ("secret", str(unused_port), str(upstream.port), "localhost", "offline-route", "sqlite",
                              "SELECT", self.directory, os.sep + "tmp"):
                     self.assertNotIn(word, text.replace("api.example.com", ""))

@@ -11,6 +11,7 @@ from harness.certificates import CertificateAuthority
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
+from harness.proxy import is_sanitized_build
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -89,6 +90,16 @@ class Reload(SystemCase):
         unreadable = "/proc/self/mem"  # Root can open this file, but a read at address 0 fails with EIO.
         proxy.reload({**config, "admin": {"token_file": unreadable}}, expect="failure")
         self.assertIn(f"cannot read file '{unreadable}'", proxy.stderr_text())
+        self.assertEqual(proxy.post('"k"').status, 201)
+
+    @unittest.skipIf(is_sanitized_build(), "a sanitizer cannot run with a limited address space")
+    def test_allocation_failure_keeps_running_configuration(self):
+        config = self.config(self.upstream())
+        proxy = self.proxy(config)
+        proxy.limit_address_space(256 * 2**20)
+        proxy.reload({**config, "admin": {"token_file": "/dev/zero"}}, expect="failure")
+        self.assertIn("bad_alloc", proxy.stderr_text())
+        proxy.reload(config)
         self.assertEqual(proxy.post('"k"').status, 201)
 
     def test_setting_that_requires_restart_fails_reload(self):

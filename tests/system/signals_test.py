@@ -75,11 +75,12 @@ class Signals(SystemCase):
 
     @unittest.skipIf(is_sanitized_build(), "a sanitizer cannot run with a limited address space")
     def test_sigterm_exits_when_no_thread_can_start(self):
+        # The proxy inherits this limit, which is also the stack size of a new thread.
+        stack = resource.getrlimit(resource.RLIMIT_STACK)
+        self.addCleanup(resource.setrlimit, resource.RLIMIT_STACK, stack)
+        resource.setrlimit(resource.RLIMIT_STACK, (8 * 2**20, stack[1]))
         proxy = self.proxy(self.config(self.upstream()))
-        with open(f"/proc/{proxy.process.pid}/statm", encoding="ascii") as file:
-            size = int(file.read().split()[0]) * resource.getpagesize()
-        limit = size + 6 * 2**20  # The stack of a new thread needs 8 MiB by default.
-        resource.prlimit(proxy.process.pid, resource.RLIMIT_AS, (limit, limit))
+        proxy.limit_address_space(6 * 2**20)
         proxy.terminate()
         self.assertEqual(proxy.wait(), 0)
 

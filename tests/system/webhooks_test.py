@@ -240,7 +240,7 @@ class SenderSpecific(WebhookCase):
         rejected = self.deliver(proxy, message.replace(b'"amount":2000', b'"amount":9000'))
         self.assert_problem(rejected, "key-reused")
         self.assertIn("body", rejected.json()["detail"])
-        self.assertNotIn("9000", rejected.body.decode())
+        self.assertNotIn("9000", rejected.without_reference())
         self.assertEqual(upstream.hits(), 1)
 
 

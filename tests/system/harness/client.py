@@ -37,6 +37,10 @@ class Response(Head):
             return None
         return self.json()["type"].partition("#")[2]
 
+    def without_reference(self):
+        """Returns the head and body as text. The random reference is removed, because it can contain any number."""
+        return (self.raw + self.body).decode("latin-1").replace(self.get("Idempotency-Reference") or "", "")
+
     def summary(self):
         """Returns (status, problem type fragment)."""
         return (self.status, self.problem())

@@ -6,6 +6,7 @@ import glob
 import json
 import mmap
 import os
+import resource
 import signal
 import subprocess
 
@@ -238,6 +239,11 @@ class Oncegate(HttpEndpoint):
         """Returns the number of open file descriptors."""
         path = f"/proc/{self.process.pid}/fd"
         return os.stat(path).st_size if KERNEL_COUNTS_DESCRIPTORS else len(os.listdir(path))
+
+    def limit_address_space(self, extra_bytes):
+        """Makes allocations fail once the address space has grown by `extra_bytes`. Sanitizers do not support this."""
+        limit = self._memory("VmSize:") + extra_bytes
+        resource.prlimit(self.process.pid, resource.RLIMIT_AS, (limit, limit))
 
     def memory_bytes(self):
         """Returns the resident set size."""
