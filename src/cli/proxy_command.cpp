@@ -24,6 +24,7 @@ struct ProxyOptions {
     std::string store = config::Store().url;
     std::string admin = config::Admin().bind;
     std::string token_file;
+    bool wants_token = false;         ///< The option or its variable is present, even if it is empty.
     std::vector<std::string> labels;  ///< each in the form NAME=SOURCE
 };
 
@@ -50,7 +51,7 @@ constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempoten
 /// the route `api`.
 ///
 /// The loader expands variables after it has parsed the document, and only once. An option's value therefore cannot add
-/// settings or read the process environment. An option that may be empty uses `:-`, so that an error names the option.
+/// settings or read the process environment. `:-` lets the loader treat an empty option as a blank setting.
 constexpr std::string_view proxy_document = R"(
 server:
   listeners:
@@ -130,6 +131,8 @@ std::optional<config::Config> load_proxy_config(const ProxyOptions& options, boo
     if (options.to.empty()) return fail(to_flag.text() + " is required, as in --to http://127.0.0.1:3000");
     // If a secret is missing, replicas must not fall back to separate SQLite stores.
     if (options.store.empty()) return fail(store_flag.text() + " is empty; set a URL, or unset it to use SQLite");
+    if (options.wants_token && options.token_file.empty())
+        return fail(token_flag.text() + " is empty; set a file, or unset it to run without a token");
     const auto admin = admin_bind(options.admin);
     // The loader would report this conflict with a line number.
     if (config::binds_overlap(options.listen, admin))
@@ -193,6 +196,7 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     command->callback([command, options, &exit_code] {
         // CLI11 ignores a variable that is set but empty.
         if (command->count(store_flag.name) == 0 && std::getenv(store_flag.variable) != nullptr) options->store.clear();
+        options->wants_token = command->count(token_flag.name) > 0 || std::getenv(token_flag.variable) != nullptr;
         const bool on_terminal = ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1;
         const auto load = [&](std::vector<std::string>& errors) {
             return load_proxy_config(*options, on_terminal, errors);

@@ -160,6 +160,12 @@ class Startup(ProxyCase):
             self.assertIn("--store (ONCEGATE_STORE) is empty", errors)
         self.start(*TO, "--store", "sqlite:a.db", ONCEGATE_STORE="")
 
+    def test_empty_token_file_does_not_disable_authentication(self):
+        for arguments, environment in (((), {"ONCEGATE_TOKEN_FILE": ""}), (("--token-file", ""), {})):
+            code, errors = self.fail_to_start(*TO, *arguments, **environment)
+            self.assertEqual(code, 1, errors)
+            self.assertIn("--token-file (ONCEGATE_TOKEN_FILE) is empty", errors)
+
     def test_log_names_the_listener_the_routes_the_store_and_the_console(self):
         proxy = self.start(*TO, ONCEGATE_TO="http://127.0.0.1:10")
         for text in (f"listening on 127.0.0.1:{proxy.port}", "protecting POST, PUT, PATCH, DELETE /** on 127.0.0.1:9 ",
