@@ -44,8 +44,8 @@ struct ValueType {
     Scalar scalar = Scalar::none;
     Shape shape = Shape::single;
     Blank blank = Blank::invalid;
-    /// If true, an empty variable must not select the default in `${NAME:-default}`, because the default store would
-    /// lack the records of earlier requests.
+    /// The setting selects the store. An empty variable in `${NAME:-default}` is then an error, because the default
+    /// store would lack the records of earlier requests.
     bool selects_store = false;
     /// The name of the type in the reference, in Markdown. `{}` stands for the range, or else for the keywords.
     std::string_view label{};

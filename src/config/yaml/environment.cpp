@@ -33,10 +33,10 @@ Result<std::string, Error> expand_reference(std::string_view reference, const En
         return {boost::system::in_place_value, std::string(fallback)};
     }
     if (!value) return Error{fmt::format("environment variable {0} is not set; set it or use ${{{0}:-default}}", name)};
-    // An empty variable usually means a missing secret, and a blank setting can disable encryption or client checks.
-    if (value->empty())
-        return Error{fmt::format("environment variable {0} is empty; set it, or use ${{{0}:-}} to allow that", name)};
-    return {boost::system::in_place_value, *value};
+    if (!value->empty()) return {boost::system::in_place_value, *value};
+    // An empty variable usually means a missing secret, and a blank setting can disable encryption.
+    if (empty == EmptyVariable::rejected) return Error{fmt::format("environment variable {} is empty; set it", name)};
+    return Error{fmt::format("environment variable {0} is empty; set it, or use ${{{0}:-}} if it is optional", name)};
 }
 
 }  // namespace

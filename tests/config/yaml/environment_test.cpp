@@ -31,7 +31,7 @@ TEST_CASE("variables are expanded anywhere in a value but not recursively") {
 }
 
 TEST_CASE("an empty variable is an error unless the reference allows it") {
-    const std::string message = "environment variable EMPTY is empty; set it, or use ${EMPTY:-} to allow that";
+    const std::string message = "environment variable EMPTY is empty; set it, or use ${EMPTY:-} if it is optional";
     CHECK(expansion_error("${EMPTY}") == message);
     CHECK(expansion_error("orders_${EMPTY}") == message);
     CHECK(expand("orders_${EMPTY:-}") == "orders_");
@@ -50,6 +50,7 @@ TEST_CASE("a caller can reject an empty variable that would select a default") {
     const auto rejected = strict("sqlite:${EMPTY:-x}");
     REQUIRE(rejected.has_error());
     CHECK(rejected.error().message == "environment variable EMPTY is empty; set it, or unset it to use the default");
+    CHECK(strict("${EMPTY}").error().message == "environment variable EMPTY is empty; set it");
     CHECK(strict("${NONE:-x}").value() == "x");
     CHECK(strict("${HOST:-x}").value() == "db.internal");
     CHECK(strict("a${EMPTY:-}").value() == "a");
