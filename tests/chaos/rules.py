@@ -99,18 +99,18 @@ def attempts_in_order(index):
 def overlaps_original(key, retry, grace):
     """Returns whether the proxy that received `retry` may still have been finishing the original request.
 
-    The history does not show when a proxy finished a request whose client disconnected. That request counts as running
-    until `grace` seconds after the execution that it started."""
-    for request in key.requests:
-        if request["proxy"] != retry["proxy"] or request["from"] > retry["to"]:
-            continue
-        if "lost" in request:
-            if any(request["from"] <= execution["from"] <= request["to"] and retry["from"] <= execution["to"] + grace
-                   for execution in key.executions):
-                return True
-        elif request["execution"] is not None and not request["replayed"] and retry["from"] <= request["to"]:
-            return True
-    return False
+    If the client of the original request disconnected, the history does not show when the proxy finished. The request
+    then counts as running until that proxy returns the response, or for `grace` seconds after the execution."""
+    recorded = [request for request in key.successes() if request["recorded"]]
+    if any(request["proxy"] == retry["proxy"] and request["to"] < retry["from"] for request in recorded):
+        return False
+    senders = [request for request in recorded if not request["replayed"]]
+    if not senders:
+        numbers = {request["execution"] for request in recorded}
+        senders = [request for execution in key.executions for request in key.requests
+                   if execution["number"] in numbers and retry["from"] <= execution["to"] + grace
+                   and "lost" in request and request["from"] <= execution["from"] <= request["to"]]
+    return any(request["proxy"] == retry["proxy"] for request in senders)
 
 
 def same_response(index):

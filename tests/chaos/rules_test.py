@@ -83,7 +83,15 @@ class Rules(unittest.TestCase):
         self.assert_violates("same-response", *replayed, original, rejected(1.4, "in-flight", proxy=1))
         self.assert_violates("same-response", *replayed, original, rejected(1.4, "outcome-unknown"))
         self.assert_violates("same-response", *replayed, {**original, "replayed": True}, rejected(1.4, "in-flight"))
+        self.assert_violates("same-response", *replayed, {**original, "proxy": 1}, lost(1.0), rejected(1.4, "in-flight"))
+
+    def test_original_request_may_finish_after_its_client_has_disconnected(self):
+        replayed = [execution(1), request(1.1, proxy=1, replayed=True)]
         self.assert_violates(None, *replayed, lost(1.0), rejected(1.4, "in-flight"))
+        self.assert_violates("same-response", *replayed, lost(1.0), request(1.1, replayed=True),
+                             rejected(1.4, "in-flight"))
+        self.assert_violates("same-response", execution(1, done=False), lost(1.0), execution(2, 1.5),
+                             request(1.6, proxy=1, execution=2, replayed=True), rejected(2.0, "in-flight"))
         self.assert_violates("same-response", *replayed, lost(1.0), rejected(1.4, "in-flight", proxy=1))
         self.assert_violates("same-response", *replayed, lost(1.0), rejected(3.2, "in-flight"))
         self.assert_violates("same-response", *replayed, lost(1.2), rejected(1.4, "in-flight"))
