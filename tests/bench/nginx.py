@@ -7,8 +7,9 @@ import socket
 import subprocess
 
 from harness.ports import free_port
+from harness.processes import spawn
 from harness.programs import NGINX
-from harness.waiting import parent_death_signal, wait_until
+from harness.waiting import wait_until
 
 CONFIG = """\
 user {user};
@@ -73,8 +74,8 @@ class NginxProcess:
         path = os.path.join(directory, f"{name}.conf")
         with open(path, "w", encoding="ascii") as file:
             file.write(config)
-        self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
-                                         stderr=subprocess.DEVNULL, preexec_fn=parent_death_signal(signal.SIGTERM))
+        self._process = spawn([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL, stop_signal=signal.SIGTERM)
         wait_until(self._listening, f"{name} is listening")
 
     @property

@@ -12,7 +12,8 @@ from pathlib import Path
 from documents import ROOT
 
 from harness.ports import free_port
-from harness.waiting import parent_death_signal, wait_until
+from harness.processes import spawn
+from harness.waiting import wait_until
 
 TOOLS = ("helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd", "openssl")
 TIMEOUT_SECONDS = 120
@@ -81,8 +82,8 @@ class Cluster:
 
     def _start(self, program, *arguments):
         with open(self._directory / f"{program}.log", "wb") as log:
-            process = subprocess.Popen([program, *arguments], cwd=self._directory, env=self._environment,
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=parent_death_signal())
+            process = spawn([program, *arguments], cwd=self._directory, env=self._environment,
+                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self._servers[program] = process
         self._cleanup.callback(process.wait)
         self._cleanup.callback(process.kill)

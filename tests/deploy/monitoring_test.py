@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import subprocess
 import tempfile
 import unittest
 import urllib.parse
@@ -13,9 +12,10 @@ from documents import load_document, repo_path, read_text
 from harness.cases import OnPostgres, SystemCase
 from harness.client import Connection, keyed
 from harness.ports import free_port
+from harness.processes import spawn
 from harness.programs import run
 from harness.upstream import CLOSE
-from harness.waiting import parent_death_signal, wait_until
+from harness.waiting import wait_until
 
 SELECTOR = re.compile(r"\b(oncegate_\w+)(\{[^}]*\})?")
 MATCHER = re.compile(r'(\w+)\s*(=~|!=|!~|=)\s*"([^"]*)"')
@@ -106,9 +106,9 @@ class Prometheus:
         with open(f"{directory}/prometheus.yaml", "w", encoding="utf-8") as file:
             json.dump(config, file)
         with open(f"{directory}/prometheus.log", "wb") as log:
-            self._process = subprocess.Popen(
+            self._process = spawn(
                 ["prometheus", f"--config.file={directory}/prometheus.yaml", f"--storage.tsdb.path={directory}/series",
-                 f"--web.listen-address=127.0.0.1:{self._port}"], stdout=log, stderr=log, preexec_fn=parent_death_signal())
+                 f"--web.listen-address=127.0.0.1:{self._port}"], stdout=log, stderr=log)
         wait_until(self._ready, "Prometheus is ready")
 
     def _ready(self):

@@ -12,9 +12,10 @@ from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.ports import free_port
 from harness.postgres import shared_postgres
+from harness.processes import spawn
 from harness.programs import NodeServer
 from harness.proxy import binary
-from harness.waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 # Headers to ignore when comparing output. Date depends on the time, and Content-Length depends on the number of digits
 # in a port number in the body.
@@ -57,9 +58,8 @@ class WalkthroughCase(SystemCase):
         name = command.split()[1]
         self.stop(name)
         with open(f"{self.directory}/{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen([binary(), *command.split()[1:]], cwd=self.directory,
-                                                    stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                                    preexec_fn=parent_death_signal())
+            self.processes[name] = spawn([binary(), *command.split()[1:]], cwd=self.directory,
+                                         stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         port, path = ("127.0.0.1:9000", "/healthz") if name == "demo-upstream" else ("127.0.0.1:9901", "/readyz")
         wait_until(lambda: self.is_ready(int(self.addresses[port].rpartition(":")[2]), path), f"{command} is ready")
 

@@ -7,7 +7,8 @@ import subprocess
 from harness.client import HttpEndpoint
 from harness.http import ProtocolError
 from harness.ports import free_port
-from harness.waiting import parent_death_signal, wait_until
+from harness.processes import spawn
+from harness.waiting import wait_until
 
 RESPONSE_TIMEOUT = 5.0  # Seconds to wait for a response from a third-party peer.
 
@@ -63,9 +64,9 @@ class Program(Peer):
         environment = {**os.environ, **{name: self.expand(value) for name, value in self.environment.items()}}
         with open(os.path.join(self.directory, "output"), "ab") as output:
             # Use a new process group, so that kill() also kills the worker processes.
-            self._process = subprocess.Popen([self.expand(part) for part in self.command], stdin=subprocess.DEVNULL,
-                                             stdout=output, stderr=output, cwd=self.directory, env=environment,
-                                             start_new_session=True, preexec_fn=parent_death_signal())
+            self._process = spawn([self.expand(part) for part in self.command], stdin=subprocess.DEVNULL,
+                                  stdout=output, stderr=output, cwd=self.directory, env=environment,
+                                  start_new_session=True)
         wait_until(self._is_listening, f"{self.name} accepts connections")
         return self
 

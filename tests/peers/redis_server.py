@@ -5,7 +5,8 @@ import socket
 import subprocess
 
 from harness.ports import free_port
-from harness.waiting import parent_death_signal, wait_until
+from harness.processes import spawn
+from harness.waiting import wait_until
 
 
 class RedisServer:
@@ -17,8 +18,7 @@ class RedisServer:
     def start(self):
         command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self._directory, "--save",
                    "", "--appendonly", "yes", "--appendfsync", "always"]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                                         preexec_fn=parent_death_signal())
+        self._process = spawn(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
         wait_until(self._responds_to_ping, "Redis responds to PING")
         return self
 

@@ -11,8 +11,9 @@ from harness.certificates import CertificateAuthority
 from harness.client import Connection, keyed
 from harness.http import response_bytes
 from harness.ports import free_port
+from harness.processes import spawn
 from harness.proxy import binary, run_command
-from harness.waiting import parent_death_signal, wait_until
+from harness.waiting import wait_until
 
 VALID_CONFIG = """\
 server:
@@ -249,9 +250,8 @@ class DemoUpstream(SystemCase):
     def test_retried_payment_is_replayed(self):
         """A retry returns the original payment, and a new key creates a new payment."""
         port = free_port()
-        process = subprocess.Popen([binary(), "demo-upstream", "--bind", f"127.0.0.1:{port}"],
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                                   preexec_fn=parent_death_signal())
+        process = spawn([binary(), "demo-upstream", "--bind", f"127.0.0.1:{port}"],
+                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(lambda: (process.kill(), process.wait()))
 
         def try_connect():

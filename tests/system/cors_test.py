@@ -12,8 +12,9 @@ import unittest
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import response_bytes
+from harness.processes import spawn
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, parent_death_signal
+from harness.waiting import DEFAULT_TIMEOUT
 
 SHOP, BACK_OFFICE = "https://shop.example", "http://localhost:3000"
 ALLOW_HEADERS = ("Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",
@@ -289,8 +290,8 @@ class Browser(CorsCase):
         command = [CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run",
                    "--disable-dev-shm-usage", "--disable-background-networking", "--disable-component-update",
                    "--disable-sync", f"--user-data-dir={profile}", "--remote-debugging-port=0", url]
-        browser = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                                   stderr=subprocess.DEVNULL, start_new_session=True, preexec_fn=parent_death_signal())
+        browser = spawn(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                        stderr=subprocess.DEVNULL, start_new_session=True)
 
         def stop_browser():
             os.killpg(browser.pid, signal.SIGKILL)

@@ -19,8 +19,9 @@ import yaml
 from harness.cases import SystemCase
 from harness.load import report
 from harness.ports import free_port
+from harness.processes import spawn
 from harness.programs import NGINX, NGINX_CONFIG, NODE
-from harness.waiting import parent_death_signal, wait_until
+from harness.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 LONG = "--long" in sys.argv
@@ -57,10 +58,10 @@ class Application:
 
     def start(self):
         command = (SERVERS | HTTP2_SERVERS)[self.name]
-        self._processes.append(subprocess.Popen(
+        self._processes.append(spawn(
             [word.format(port=self.port, ledger=self._ledger) for word in command], cwd=os.path.join(HERE, "apps"),
             env={**os.environ, "LEDGER": self._ledger}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-            start_new_session=True, preexec_fn=parent_death_signal()))
+            start_new_session=True))
         wait_until(self._is_listening, f"{self.name} accepts connections")
 
     def _is_listening(self):

@@ -227,7 +227,10 @@ TEST_CASE("deleting records between pages does not cause a listing to skip any")
 TEST_CASE("a listing returns the newest records first") {
     const auto sut = make_store(GENERATE(Kind::sqlite, Kind::postgres));
     Client client(sut->database());
-    for (std::uint32_t number = 0; number < 50; ++number) require_claimed(client.claim(make_claim(make_id(number))));
+    for (std::uint32_t number = 0; number < 50; ++number) {
+        if (number == 40) sut->advance(1s);  // Records that share a millisecond have no order by age.
+        require_claimed(client.claim(make_claim(make_id(number))));
+    }
     ListRecords query;
     query.limit = 10;
     const auto page = client.execute(query);

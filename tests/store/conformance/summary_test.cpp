@@ -56,7 +56,7 @@ TEST_CASE("a listing is limited to a range of creation times") {
         for (const auto& record : page.records) ids.push_back(record.id);
         query.cursor = page.next;
     } while (!query.cursor.empty());
-    CHECK_THAT(ids, Catch::UnorderedEquals(std::vector{make_id(1), make_id(2)}));
+    CHECK_THAT(ids, Catch::Matchers::UnorderedEquals(std::vector{make_id(1), make_id(2)}));
 }
 
 TEST_CASE("a deletion does not apply to a later use of the key") {

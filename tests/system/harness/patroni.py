@@ -11,7 +11,8 @@ import tempfile
 from .client import Connection
 from .ports import free_port
 from .postgres import as_server_user, bin_directory, child_processes
-from .waiting import parent_death_signal, wait_until
+from .processes import spawn
+from .waiting import wait_until
 
 # Patroni's minimum `ttl`. It must be at least loop_wait + 2 * retry_timeout.
 LEADER_TTL_SECONDS = 20
@@ -41,9 +42,9 @@ class Member:
         with open(f"{self._data}.yaml", "w", encoding="utf-8") as file:
             json.dump(config, file)
         with open(f"{self._data}.log", "ab") as log:
-            self._process = subprocess.Popen(["patroni", f"{self._data}.yaml"], stdin=subprocess.DEVNULL, stdout=log,
-                                             stderr=log, cwd=directory, preexec_fn=parent_death_signal(signal.SIGTERM),
-                                             **as_server_user())
+            self._process = spawn(["patroni", f"{self._data}.yaml"], stdin=subprocess.DEVNULL, stdout=log,
+                                  stderr=log, cwd=directory, stop_signal=signal.SIGTERM,
+                                  **as_server_user())
 
     def api(self, method, path, body=None):
         """Sends a request to Patroni's REST API and returns the response."""
@@ -95,12 +96,11 @@ class Patroni:
     def _start_etcd(directory, add_cleanup):
         port = free_port()
         clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
-        etcd = subprocess.Popen(
+        etcd = spawn(
             ["etcd", f"--data-dir={directory}/etcd", f"--listen-client-urls={clients}", f"--listen-peer-urls={peers}",
              f"--advertise-client-urls={clients}", f"--initial-advertise-peer-urls={peers}",
              f"--initial-cluster=default={peers}"],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-            preexec_fn=parent_death_signal())
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         add_cleanup(etcd.wait)
         add_cleanup(etcd.kill)
 

@@ -9,7 +9,8 @@ import tempfile
 
 from .ports import free_port
 from .postgres import as_server_user
-from .waiting import parent_death_signal, wait_until
+from .processes import spawn
+from .waiting import wait_until
 
 PGBOUNCER = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
 
@@ -54,8 +55,8 @@ class PgBouncer:
 
     def _spawn(self):
         with open(os.path.join(self._directory, "log"), "ab") as log:
-            self._process = subprocess.Popen([PGBOUNCER, self._config], stdin=subprocess.DEVNULL, stdout=log,
-                                             stderr=log, preexec_fn=parent_death_signal(), **self._identity)
+            self._process = spawn([PGBOUNCER, self._config], stdin=subprocess.DEVNULL, stdout=log,
+                                  stderr=log, **self._identity)
 
     def _listening(self):
         try:

@@ -11,8 +11,9 @@ import subprocess
 import tempfile
 
 from .ports import free_port
+from .processes import spawn
 from .small_disk import SmallDisk
-from .waiting import parent_death_signal, wait_until
+from .waiting import wait_until
 
 
 # Killing the server does not discard the page cache, and no test simulates a power failure, so fsync is unnecessary.
@@ -42,11 +43,17 @@ def psql(url, *commands):
 
 
 def as_server_user():
-    """Returns the Popen arguments that switch from root to the postgres user. PostgreSQL does not run as root."""
+    """Returns the spawn() arguments that switch from root to the postgres user. PostgreSQL does not run as root."""
     if os.geteuid() != 0:
         return {}
     user = pwd.getpwnam("postgres")
-    return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+    return {"user": user.pw_uid, "group": user.pw_gid}
+
+
+def run_to_completion(command, **options):
+    """Runs `command` with the spawn() options. Raises CalledProcessError if it fails."""
+    if status := spawn(command, stdout=subprocess.DEVNULL, **options).wait():
+        raise subprocess.CalledProcessError(status, command)
 
 
 def child_processes(parent):
@@ -83,7 +90,7 @@ class Postgres:
         # Debian's initdb created the template, so another version cannot use it.
         template = None if disk_size or CHOSEN_BIN else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
         if standby_of is None and template and os.path.exists(template):
-            subprocess.run(["cp", "-a", template, self._data], check=True, **self._identity)
+            run_to_completion(["cp", "-a", template, self._data], **self._identity)
         elif standby_of is None:
             self._run("initdb", "-D", self._data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C",
                       "--no-sync", *(["--wal-segsize=1"] if disk_size else []))
@@ -93,11 +100,10 @@ class Postgres:
 
     def _run(self, program, *arguments):
         command, identity = self._command(program, *arguments)
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=self._directory,
-                       **identity)
+        run_to_completion(command, stderr=subprocess.DEVNULL, cwd=self._directory, **identity)
 
     def _command(self, program, *arguments):
-        """Returns (command line, additional Popen arguments)."""
+        """Returns (command line, additional spawn() arguments)."""
         command = [f"{self._bin}/{program}", *arguments]
         if self.disk is None:
             return command, self._identity
@@ -149,9 +155,9 @@ class Postgres:
             settings = (argument for setting in self._settings for argument in ("-c", setting))
             command, identity = self._command("postgres", "-D", self._data, "-p", str(self.port), "-c",
                                               "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=", *settings)
-            self._process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                                             cwd=self._directory, preexec_fn=parent_death_signal(signal.SIGQUIT),
-                                             **identity)
+            self._process = spawn(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                                  cwd=self._directory, stop_signal=signal.SIGQUIT,
+                                  **identity)
 
     def is_ready(self):
         result = subprocess.run([f"{self._bin}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port), "-q"], check=False)

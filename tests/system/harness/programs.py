@@ -7,7 +7,8 @@ import socket
 import subprocess
 
 from .ports import free_port
-from .waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
+from .processes import spawn
+from .waiting import DEFAULT_TIMEOUT, wait_until
 
 NODE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "node")
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
@@ -49,8 +50,8 @@ class NodeServer:
     """Runs a Node.js server script, which must print its port as the first line of output."""
 
     def __init__(self, script, *arguments):
-        self._process = subprocess.Popen(["node", os.path.join(NODE, script), *arguments], stdin=subprocess.DEVNULL,
-                                         stdout=subprocess.PIPE, preexec_fn=parent_death_signal())
+        self._process = spawn(["node", os.path.join(NODE, script), *arguments], stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE)
         self.port = int(self._process.stdout.readline())
 
     def stop(self):
@@ -67,8 +68,8 @@ class Nginx:
         path = os.path.join(directory, "nginx.conf")
         with open(path, "w", encoding="ascii") as file:
             file.write(NGINX_CONFIG.format(directory=directory, content=content.replace("{port}", str(self.port))))
-        self._process = subprocess.Popen([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
-                                         stderr=subprocess.DEVNULL, preexec_fn=parent_death_signal(signal.SIGTERM))
+        self._process = spawn([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL, stop_signal=signal.SIGTERM)
         wait_until(self._listening, "nginx accepts connections")
 
     def _listening(self):

@@ -13,7 +13,8 @@ import subprocess
 from .client import Connection, HttpEndpoint
 from .http import request_bytes
 from .ports import free_port
-from .waiting import DEFAULT_TIMEOUT, parent_death_signal, wait_until
+from .processes import spawn
+from .waiting import DEFAULT_TIMEOUT, wait_until
 
 EXIT_STARTUP_FAILED = 2  # For example, because the port is in use.
 
@@ -90,10 +91,9 @@ class Oncegate(HttpEndpoint):
         self._exit_expected = False
         arguments = self._prepare_command()
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
-            self.process = subprocess.Popen([*LAUNCHER, binary(), *arguments], stdout=out, stderr=err,
-                                            stdin=subprocess.DEVNULL, cwd=self._directory,
-                                            env={**os.environ, **SANITIZER_OPTIONS, **self._environment},
-                                            preexec_fn=parent_death_signal())
+            self.process = spawn([*LAUNCHER, binary(), *arguments], stdout=out, stderr=err,
+                                 stdin=subprocess.DEVNULL, cwd=self._directory,
+                                 env={**os.environ, **SANITIZER_OPTIONS, **self._environment})
 
     def _prepare_command(self):
         """Writes the configuration for the current ports and returns the program's arguments."""

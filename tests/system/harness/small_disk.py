@@ -3,7 +3,8 @@
 import os
 import subprocess
 
-from .waiting import parent_death_signal
+from .processes import spawn
+
 
 
 class SmallDisk:
@@ -15,9 +16,9 @@ class SmallDisk:
         self._directory = directory
         flags = ["--mount"] if os.geteuid() == 0 else ["--mount", "--user", "--map-current-user", "--keep-caps"]
         mount = f"mount -t tmpfs -o size={size},mode=0777 none '{directory}' && echo mounted && exec cat"
-        self._holder = subprocess.Popen(["unshare", *flags, "--propagation", "private", "sh", "-c", mount],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                        text=True, preexec_fn=parent_death_signal())
+        self._holder = spawn(["unshare", *flags, "--propagation", "private", "sh", "-c", mount],
+                             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                             text=True)
         if self._holder.stdout.readline() != "mounted\n":
             reason = self._holder.stderr.read().strip()
             self.close()

@@ -1,8 +1,6 @@
-"""Polling with a deadline, which tests use instead of fixed sleeps, and child process cleanup."""
+"""Polling with a deadline, which tests use instead of fixed sleeps."""
 
-import ctypes
 import os
-import signal
 import threading
 
 # Seconds to wait for any single event. The value is generous because only a failing test should reach it.
@@ -22,10 +20,3 @@ def wait_until(condition, description, seconds=DEFAULT_TIMEOUT, pause_seconds=0.
         if monotonic() > deadline:
             raise AssertionError(f"timed out after {seconds:.0f} s waiting for: {description}")
         pause.wait(pause_seconds)
-
-
-def parent_death_signal(signum=signal.SIGKILL):
-    """Returns a Popen preexec_fn that makes the kernel send `signum` to the child when the test process dies."""
-    pr_set_pdeathsig = 1
-    libc = ctypes.CDLL(None)
-    return lambda: libc.prctl(pr_set_pdeathsig, signum)
