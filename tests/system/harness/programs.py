@@ -1,17 +1,26 @@
-"""Runs third-party clients and servers, such as Node.js and nginx."""
+"""Runs third-party clients and servers, such as Node.js, nginx and HAProxy."""
 
 import os
 import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 
 from .ports import free_port
 from .processes import spawn
 from .waiting import DEFAULT_TIMEOUT, wait_until
 
 NODE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "node")
-NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+APPS = os.path.join(os.path.dirname(NODE), "apps")
+
+
+def find_program(name):
+    """Returns the path of a program that may be in /usr/sbin, which is on the PATH of root only."""
+    return shutil.which(name) or shutil.which(name, path="/usr/sbin")
+
+
+NGINX = find_program("nginx")
 
 NGINX_CONFIG = """\
 worker_processes 1;
@@ -31,6 +40,17 @@ http {{
 }}
 """
 
+HAPROXY_DEFAULTS = """\
+global
+  nbthread 1
+  maxconn 256
+defaults
+  mode http
+  timeout connect 5s
+  timeout client 60s
+  timeout server 60s
+"""
+
 
 def run(*command, env=None, stdin=None):
     """Runs a command and returns its stdout as bytes. Raises AssertionError if the exit code is not zero."""
@@ -46,12 +66,11 @@ def node(script, *arguments, env=None):
     return run("node", os.path.join(NODE, script), *map(str, arguments), env=env)
 
 
-class NodeServer:
-    """Runs a Node.js server script, which must print its port as the first line of output."""
+class PortPrintingServer:
+    """Runs a server that prints its port as the first line of output."""
 
-    def __init__(self, script, *arguments):
-        self._process = spawn(["node", os.path.join(NODE, script), *arguments], stdin=subprocess.DEVNULL,
-                              stdout=subprocess.PIPE)
+    def __init__(self, command):
+        self._process = spawn(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
         self.port = int(self._process.stdout.readline())
 
     def stop(self):
@@ -60,17 +79,38 @@ class NodeServer:
         self._process.stdout.close()
 
 
-class Nginx:
-    """Runs nginx with `content` in its http block. `{port}` in `content` is replaced with a free port."""
+class NodeServer(PortPrintingServer):
+    """Runs a script in the folder `node`."""
 
-    def __init__(self, directory, content):
+    def __init__(self, script, *arguments):
+        super().__init__(["node", os.path.join(NODE, script), *arguments])
+
+
+class GoServer(PortPrintingServer):
+    """Builds a file in the folder `apps` into `directory`, and runs it. It can import only the standard library."""
+
+    def __init__(self, directory, source, *arguments):
+        program = os.path.join(directory, os.path.splitext(source)[0])
+        run("go", "build", "-o", program, os.path.join(APPS, source),
+            env={"CGO_ENABLED": "0", "GOCACHE": os.path.join(tempfile.gettempdir(), "oncegate-go-cache")})
+        super().__init__([program, *arguments])
+
+
+class ConfiguredServer:
+    """Runs a server that listens on `self.port`, which a subclass writes into the server's configuration."""
+
+    def __init__(self):
         self.port = free_port()
-        path = os.path.join(directory, "nginx.conf")
+
+    def _write(self, path, text):
         with open(path, "w", encoding="ascii") as file:
-            file.write(NGINX_CONFIG.format(directory=directory, content=content.replace("{port}", str(self.port))))
-        self._process = spawn([NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
+            file.write(text.replace("{port}", str(self.port)))
+        return path
+
+    def _start(self, program, *arguments):
+        self._process = spawn([program, *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                               stderr=subprocess.DEVNULL, stop_signal=signal.SIGTERM)
-        wait_until(self._listening, "nginx accepts connections")
+        wait_until(self._listening, f"{program} accepts connections")
 
     def _listening(self):
         try:
@@ -82,3 +122,31 @@ class Nginx:
     def stop(self):
         self._process.terminate()
         self._process.wait()
+
+
+class Nginx(ConfiguredServer):
+    """Runs nginx with `content` in its http block. `{port}` in `content` is replaced with a free port."""
+
+    def __init__(self, directory, content):
+        super().__init__()
+        path = self._write(f"{directory}/nginx.conf", NGINX_CONFIG.format(directory=directory, content=content))
+        self._start(NGINX, "-p", directory, "-c", path)
+
+
+class Haproxy(ConfiguredServer):
+    """Runs HAProxy with the sections in `content`. `{port}` in `content` is replaced with a free port."""
+
+    def __init__(self, directory, content):
+        super().__init__()
+        path = self._write(f"{directory}/haproxy-{self.port}.cfg", HAPROXY_DEFAULTS + content + "\n")
+        self._start(find_program("haproxy"), "-db", "-f", path)
+
+
+class Varnish(ConfiguredServer):
+    """Runs Varnish with its built-in rules in front of a server."""
+
+    def __init__(self, directory, backend_port):
+        super().__init__()
+        self._start(find_program("varnishd"), "-F", "-j", "none", "-n", f"{directory}/varnish", "-T", "none",
+                    "-s", "malloc,8m", "-p", "vsl_space=1m", "-p", "thread_pool_min=5",
+                    "-a", f"127.0.0.1:{self.port}", "-b", f"127.0.0.1:{backend_port}")
