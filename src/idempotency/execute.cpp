@@ -37,7 +37,7 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
     using OnRefused = proxy::UpstreamRequest::OnRefused;
     // Shadow mode must not change how a request is sent, and stored requests have their own retry schedule.
     const auto on_refused = transparent_ || policy_.stores_requests() ? OnRefused::fail : OnRefused::retry;
-    upstream_.prepare(std::move(head), body.length, transparent_ ? http::Handoff::reuse : request_.upstream().handoff);
+    upstream_.prepare(std::move(head), body, transparent_ ? http::Handoff::reuse : request_.upstream().handoff);
     for (;;) {
         const auto connected = co_await upstream_.connect(on_refused);
         if (!connected) co_return co_await record_failure(connected.error());

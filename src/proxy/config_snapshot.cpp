@@ -49,7 +49,7 @@ std::optional<std::size_t> find_identical_upstream(const config::Config& previou
 }
 
 upstream::PoolOptions pool_options(const config::Upstream& upstream, const ConfigSnapshot::Upstream& shared,
-                                   WorkerIndex worker, std::atomic<int>& open_connections) {
+                                   WorkerIndex worker, std::atomic<int>& open_connections, telemetry::Logger& log) {
     upstream::PoolOptions options;
     options.servers = upstream.servers;
     options.tls = shared.tls;
@@ -61,6 +61,9 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.connect = upstream.timeouts.connect;
     options.idle = upstream.timeouts.idle;
     options.open = &open_connections;
+    options.warn = [&log, topic = "upstream " + upstream.name](std::string_view message) {
+        log.warn_throttled(topic, message);
+    };
     options.max_connections = per_worker_limit(upstream.max_connections, worker.index, worker.workers);
     return options;
 }
@@ -266,7 +269,7 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
 }
 
 WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
-                           std::atomic<int>& open_connections, const WorkerConfig* previous)
+                           std::atomic<int>& open_connections, telemetry::Logger& log, const WorkerConfig* previous)
     : snapshot_(std::move(loaded)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
@@ -276,8 +279,8 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
         const bool reusable = old_index && previous->snapshot().upstream(*old_index).tls == snapshot().upstream(i).tls;
         pools_.push_back(
             reusable ? previous->pools_[*old_index]
-                     : std::make_shared<upstream::Pool>(
-                           executor, pool_options(upstreams[i], snapshot().upstream(i), worker, open_connections)));
+                     : std::make_shared<upstream::Pool>(executor, pool_options(upstreams[i], snapshot().upstream(i),
+                                                                               worker, open_connections, log)));
     }
 }
 

@@ -105,9 +105,9 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
 class WorkerConfig {
  public:
     /// Reuses the pools of unchanged upstreams from `previous`, which may be null. `open_connections` counts upstream
-    /// connections and must outlive them.
+    /// connections and must outlive them. `log` must outlive the pools.
     WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
-                 std::atomic<int>& open_connections, const WorkerConfig* previous);
+                 std::atomic<int>& open_connections, telemetry::Logger& log, const WorkerConfig* previous);
 
     const ConfigSnapshot& snapshot() const { return *snapshot_; }
     const config::Config& config() const { return snapshot_->config(); }

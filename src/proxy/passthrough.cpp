@@ -63,7 +63,7 @@ struct ForwardOptions {
 
 Task<Result<void, core::Failure>> forward_once(RequestContext& request, UpstreamRequest& upstream,
                                                const RequestBody& body, ForwardOptions options) {
-    upstream.prepare(request.upstream_head(options.upgrade), body.length);
+    upstream.prepare(request.upstream_head(options.upgrade), body);
     Result<void, core::Failure> result;
     Result<http::ResponseHead, core::Failure> response;
     do {

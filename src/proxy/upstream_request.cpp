@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <boost/asio/experimental/awaitable_operators.hpp>
 
+#include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {
@@ -17,6 +18,7 @@ using upstream::HandoffResult;
 constexpr codec::Timeout watch_client_after{500};
 /// How long a handoff waits for the server to read. This delays every request to a server that only peeks at its input.
 constexpr codec::Timeout handoff_wait{500};
+constexpr int max_resends = 2;
 
 }  // namespace
 
@@ -41,10 +43,16 @@ std::string_view span_error(std::optional<ErrorKind> kind) {
     return kind == ErrorKind::malformed ? "malformed" : "";
 }
 
-void UpstreamRequest::prepare(http::RequestHead head, codec::BodyLength length,
+void UpstreamRequest::prepare(http::RequestHead head, const RequestBody& body,
                               std::optional<http::Handoff> keyed_handoff) {
     head_ = std::move(head);
-    purpose_ = upstream::purpose_of(head_, keyed_handoff.has_value());
+    const auto length = body.length;
+    if (request_.upstream().protocol != base::Protocol::http1) {
+        // The trailers of a streamed body are not known yet. A gRPC request has none.
+        const bool is_streamed = !body.first.last && body.spool == nullptr;
+        const bool may_have_trailers = !body.trailers.empty() || (is_streamed && !http::is_grpc(head_.fields));
+        purpose_ = upstream::purpose_of(head_, keyed_handoff.has_value(), may_have_trailers);
+    }
     const auto handoff = keyed_handoff.value_or(http::Handoff::reuse);
     has_host_ = head_.fields.contains("Host");
     length_ = length;
@@ -192,7 +200,8 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
         }
         part = *next;
         reads_client_ = !part.last;
-        if (part.last) stream().set_trailers(request_.upstream_trailers());
+        const bool shares_connection = connection_->is_http2() && purpose_ != upstream::Purpose::isolated;
+        if (part.last && !shares_connection) stream().set_trailers(request_.upstream_trailers());
     }
     sending_ = false;
 }
@@ -221,11 +230,22 @@ Task<void> UpstreamRequest::finish() {
     connection_.reset();
 }
 
+/// Returns true if the failed request can be sent again on another HTTP/2 stream, and counts the refusal.
+bool UpstreamRequest::accept_refusal() {
+    if (!connection_->is_http2() || !is_body_repeatable_ || cancelled_by_client_) return false;
+    const auto state = stream().send_state();
+    if (state == http::SendState::maybe_processed) return false;
+    if (state == http::SendState::refused && ++resends_ > max_resends) return false;
+    // A server is least likely to refuse the only request on a connection.
+    if (++refusals_ == max_resends) purpose_ = upstream::Purpose::isolated;
+    return true;
+}
+
 Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError error) {
     // Stop the body upload first. While a write is in progress, the stream cannot report reliably whether the upstream
     // may have received the request.
     if (pump_) co_await stop_pump();
-    was_refused_ = is_body_repeatable_ && !cancelled_by_client_ && stream().send_state() == http::SendState::refused;
+    was_refused_ = accept_refusal();
     if (was_refused_) {
         pump_.reset();
         co_return core::Failure{core::Failure::Cause::broken, http::SendState::refused};
@@ -233,9 +253,11 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
     request_.info.upstream.current().error = span_error(error.kind);
     timer_.reset();
     if (error.kind == ErrorKind::malformed) response_started_ = true;
-    // If the server closed a reused connection, the cause may just be its idle timeout, so do not count the error
-    // against the server's health.
-    const bool stale = connection_->reused() && (error.kind == ErrorKind::closed || error.kind == ErrorKind::truncated);
+    // If the server closed a reused connection, the cause may just be its idle timeout. If it closed the connection of
+    // an unusual request, the cause may be that request. Neither error counts against the server's health.
+    const bool is_isolated = connection_->is_http2() && purpose_ == upstream::Purpose::isolated;
+    const bool stale = (connection_->reused() || is_isolated) &&
+                       (error.kind == ErrorKind::closed || error.kind == ErrorKind::truncated);
     if (!stale && !cancelled_by_client_ && !request_.process.draining) connection_->report_failure();
     co_return fail(error);
 }

@@ -39,7 +39,7 @@ class UpstreamRequest {
     }
 
     /// Sets the request to send. Call it once, before connect(). `keyed_handoff` is set for a keyed request.
-    void prepare(http::RequestHead head, codec::BodyLength length,
+    void prepare(http::RequestHead head, const RequestBody& body,
                  std::optional<http::Handoff> keyed_handoff = std::nullopt);
     /// Acquires an upstream connection and performs the handoff. The request still counts as not sent afterwards. With
     /// OnRefused::retry, the call waits up to the connect timeout for an upstream that is restarting.
@@ -50,8 +50,9 @@ class UpstreamRequest {
     /// Sends the request and returns the final response head, or a 101 if the request asked for an upgrade. Other 1xx
     /// responses are relayed to the client. The data of `body` must stay valid until finish().
     Task<Result<http::ResponseHead, core::Failure>> send(RequestBody body, OnDisconnect on_disconnect);
-    /// Returns true if send() failed because an HTTP/2 server refused the stream without processing it, and the body
-    /// can be sent again. The caller should then call connect() and send() again.
+    /// Returns true if send() failed because an HTTP/2 stream was not started or provably not processed, and the body
+    /// can be sent again. The caller should then call connect() and send() again. A request whose head was sent is
+    /// resent at most twice.
     bool was_refused() const { return was_refused_; }
     /// Reads the next part of the response body. The data is valid until the next read or finish().
     Task<Result<codec::BodyPart, core::Failure>> read();
@@ -79,6 +80,7 @@ class UpstreamRequest {
 
  private:
     Task<bool> back_off();
+    bool accept_refusal();
     core::Failure fail_unsent(std::string_view message);
     Task<void> pump_body(RequestBody body);
     Task<void> abort_request();
@@ -98,6 +100,8 @@ class UpstreamRequest {
     bool has_host_ = false;
     bool is_body_repeatable_ = false;
     bool was_refused_ = false;
+    int refusals_ = 0;
+    int resends_ = 0;  ///< The number of refusals after the head was sent.
     std::optional<telemetry::ScopedTimer> timer_;
     std::optional<upstream::PooledConnection> connection_;
     std::optional<async::ChildTask> pump_;

@@ -11,7 +11,7 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
       index(worker_index),
       store(std::move(worker_store)),
       config(std::make_shared<proxy::WorkerConfig>(std::move(snapshot), executor, index,
-                                                   process.metrics.upstream_connections(), nullptr)),
+                                                   process.metrics.upstream_connections(), process.log, nullptr)),
       tasks(executor, LogTaskFailure{process.log, "task"}),
       engine{executor, *store, shared, draining, tasks, {executor, *store, tasks}, {*store, tasks, process, draining}},
       deliveries(engine, process, tasks, config) {
@@ -19,8 +19,8 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
 }
 
 void Worker::apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot) {
-    auto next = std::make_shared<proxy::WorkerConfig>(std::move(snapshot), engine.executor, index,
-                                                      process.metrics.upstream_connections(), config.get());
+    auto next = std::make_shared<proxy::WorkerConfig>(
+        std::move(snapshot), engine.executor, index, process.metrics.upstream_connections(), process.log, config.get());
     config->retire(next.get());
     config = std::move(next);
     deliveries.apply_config(config);

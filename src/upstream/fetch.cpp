@@ -8,9 +8,10 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
                                                         codec::FetchLimits limits, const base::Endpoint** server) {
     using Kind = codec::StreamError::Kind;
     const bool has_host = head.fields.contains("Host");
+    const auto purpose = purpose_of(head, false, false);
     // Each retry uses up an idle HTTP/1.1 connection, but a server can reset any number of HTTP/2 streams.
     for (int stream_retries = 2;;) {
-        auto connection = co_await pool.acquire();
+        auto connection = co_await pool.acquire(Reuse::any, purpose);
         if (!connection) co_return FetchError{std::nullopt, connection.error().text};
         const auto& authority = connection->server().authority;
         if (server != nullptr) *server = &connection->server();

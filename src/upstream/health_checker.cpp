@@ -33,8 +33,10 @@ Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server,
     const bool is_http2 = options.protocol == base::Protocol::http2 || connection.stream().negotiated_http2();
     std::unique_ptr<codec::ClientStream> request;
     if (is_http2) {
-        const auto opened = co_await codec::http2::ClientConnection::open(std::move(connection), timeout, timeout);
-        if (opened) request = opened->open_stream(1, codec::http2::Start::queued);
+        const codec::http2::StreamRules rules;
+        const auto opened =
+            co_await codec::http2::ClientConnection::open(std::move(connection), rules, timeout, timeout);
+        if (opened) request = opened->open_stream();
         if (!request) co_return Error{"the HTTP/2 handshake failed"};
     } else {
         request = codec::http1::open_request(connection);

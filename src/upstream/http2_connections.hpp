@@ -20,16 +20,25 @@ class Http2Connections {
         std::erase_if(open_, [&](const auto& connection) { return predicate(*connection); });
     }
 
-    /// Returns a stream on the oldest connection with capacity, so that surplus connections expire, or null. See
-    /// ClientConnection::open_stream().
-    std::unique_ptr<codec::ClientStream> open_stream(std::size_t limit, codec::http2::Start start) {
-        remove_if([](const auto& connection) { return !connection.is_usable(); });
-        for (const auto& connection : open_)
-            if (auto stream = connection->open_stream(limit, start)) return stream;
-        return nullptr;
+    /// Returns a stream on the oldest connection that has capacity and is not silent, or null. This order lets surplus
+    /// connections expire.
+    std::unique_ptr<codec::http2::RequestStream> open_stream() { return open_first(false); }
+    /// Like open_stream(), but falls back to a silent connection. The caller must then ping it.
+    std::unique_ptr<codec::http2::RequestStream> open_any_stream() {
+        auto stream = open_first(false);
+        return stream ? std::move(stream) : open_first(true);
     }
 
  private:
+    std::unique_ptr<codec::http2::RequestStream> open_first(bool allow_silent) {
+        remove_if([](const auto& connection) { return !connection.is_usable(); });
+        for (const auto& connection : open_) {
+            if (!allow_silent && connection->is_silent()) continue;
+            if (auto stream = connection->open_stream()) return stream;
+        }
+        return nullptr;
+    }
+
     std::vector<std::unique_ptr<codec::http2::ClientConnection>> open_;
 };
 

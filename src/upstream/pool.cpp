@@ -63,15 +63,6 @@ Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
 
 }  // namespace
 
-Purpose purpose_of(const http::RequestHead& head, bool is_keyed) {
-    constexpr std::size_t max_shared_head_bytes = 7U << 10;
-    constexpr std::size_t max_shared_fields = 90;  // Several servers accept 100, including the pseudo-headers.
-    if (head.fields.contains("Upgrade")) return Purpose::upgrade;
-    if (head.target.size() + head.fields.text_bytes() > max_shared_head_bytes || head.fields.size() > max_shared_fields)
-        return Purpose::large_head;
-    return is_keyed ? Purpose::keyed : Purpose::plain;
-}
-
 bool AcquireError::may_be_restart() const {
     if (kind != Kind::tls_failed) return kind == Kind::refused;
     return cause == asio::error::connection_reset || cause == asio::error::broken_pipe || cause == asio::error::eof ||
@@ -132,15 +123,10 @@ struct Pool::State {
     bool expects_http2(const Server& server, Purpose purpose) const {
         return protocol_for(purpose) != base::Protocol::http1 && server.may_use_http2;
     }
-    std::size_t stream_limit(Purpose purpose) const {
-        if (purpose == Purpose::large_head) return 1;
-        return purpose == Purpose::keyed ? options.max_keyed_streams : codec::http2::max_client_streams;
-    }
-    /// Reserves a stream on `connections`, which is a ClientConnection or Http2Connections. Returns null if it is full.
-    std::unique_ptr<codec::ClientStream> open_stream(auto& connections, Purpose purpose) const {
+    codec::http2::StreamRules stream_rules(Purpose purpose) const {
         using codec::http2::Start;
-        return connections.open_stream(stream_limit(purpose),
-                                       purpose == Purpose::plain ? Start::queued : Start::immediate);
+        if (purpose == Purpose::plain) return {codec::http2::max_client_streams, Start::queued};
+        return {purpose == Purpose::keyed ? options.max_keyed_streams : 1, Start::immediate};
     }
 
     int load(std::size_t server) const { return options.health->active_requests(server); }
@@ -240,9 +226,11 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
         co_return Result<void, AcquireError>();
     }
     const auto remaining = std::chrono::ceil<codec::Timeout>(deadline - clock::now());
-    auto opened = co_await codec::http2::ClientConnection::open(std::move(connection), remaining, state.options.idle);
+    const auto rules = state.stream_rules(purpose);
+    auto opened =
+        co_await codec::http2::ClientConnection::open(std::move(connection), rules, remaining, state.options.idle);
     if (opened) server.max_streams = opened->max_streams();
-    if (opened) acquired.http2_stream_ = state.open_stream(*opened, purpose);
+    if (opened) acquired.http2_stream_ = opened->open_stream();
     if (!acquired.is_http2()) {
         acquired.report_failure();
         const auto* reason = opened ? "the server accepts no HTTP/2 streams"
@@ -265,13 +253,13 @@ Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquire
     for (int round = 0; round < 2 && server.may_use_http2; ++round) {
         const auto other = group.connecting.lock();
         if (!other || other->finished.is_set() ||
-            other->requests >= std::min(state.stream_limit(purpose), server.max_streams))
+            other->requests >= std::min(state.stream_rules(purpose).limit, server.max_streams))
             break;
         ++other->requests;
         Timer timer(state.executor, state.options.connect);
         co_await other->finished.wait(timer);
         if (other->error) co_return *other->error;
-        acquired.http2_stream_ = state.open_stream(group.open, purpose);
+        acquired.http2_stream_ = group.open.open_stream();
         acquired.reused_ = acquired.is_http2();
         if (acquired.reused_) co_return Result<void, AcquireError>();
     }
@@ -287,6 +275,26 @@ Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquire
     co_return result;
 }
 
+/// Pings the silent connection of `acquired`. If that fails, `acquired` gets a stream on another connection or none.
+Task<void> Pool::confirm_stream(PooledConnection& acquired, Purpose purpose) {
+    using Ping = codec::http2::RequestStream::Ping;
+    const auto result = co_await acquired.http2_stream_->ping();
+    if (result == Ping::acknowledged) co_return;
+    auto& server = state_->servers[acquired.index_];
+    if (result == Ping::unanswered) {
+        if (state_->options.warn) {
+            state_->options.warn(fmt::format(
+                "{}: no response to an HTTP/2 PING within {} ms; no further requests are sent on this connection",
+                display_name(server.address), codec::http2::ping_timeout.count()));
+        }
+        // The other silent connections have probably failed too, and each would delay a request.
+        for (auto& group : server.http2)
+            group.open.remove_if([](const auto& connection) { return connection.is_silent(); });
+    }
+    acquired.http2_stream_ = server.group(purpose).open.open_stream();
+    acquired.reused_ = acquired.is_http2();
+}
+
 Pool::Pool(Executor executor, PoolOptions options)
     : state_(std::make_unique<State>(std::move(executor), std::move(options))) {}
 
@@ -298,7 +306,7 @@ PooledConnection Pool::check_out(std::size_t server, clock::time_point now, Reus
     acquired.pool_ = this;
     acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
     if (auto& selected = state_->servers[server]; state_->expects_http2(selected, purpose)) {
-        acquired.http2_stream_ = state_->open_stream(selected.group(purpose).open, purpose);
+        acquired.http2_stream_ = selected.group(purpose).open.open_any_stream();
     } else {
         acquired.connection_.reset(state_->idle.take(server, now, reuse).release());
     }
@@ -317,7 +325,7 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) 
     state.close_unhealthy();
     const std::size_t server = state.preferred(now).value_or(state.round_robin_index(0));
     auto acquired = check_out(server, now, reuse, purpose);
-    if (!acquired.reused_) return std::nullopt;
+    if (!acquired.reused_ || acquired.needs_ping()) return std::nullopt;
     state.options.health->admit(server, now);
     state.next_server = server + 1;
     acquired.permit_ = state.permits.try_acquire();
@@ -341,6 +349,7 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
             if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
             if (tried++ == 0) state.next_server = server + 1;
             auto acquired = check_out(server, clock::now(), reuse, purpose);
+            if (acquired.needs_ping()) co_await confirm_stream(acquired, purpose);
             if (!acquired.reused_) {
                 const auto connected = co_await connect_or_join(acquired, purpose);
                 if (!connected) {

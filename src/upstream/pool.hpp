@@ -5,6 +5,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -14,11 +15,13 @@
 #include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "codec/http1/client_connection.hpp"
+#include "codec/http2/client_connection.hpp"
 #include "net/buffered_stream.hpp"
 #include "net/resolver.hpp"
 #include "net/tls/client_context.hpp"
 #include "upstream/health.hpp"
 #include "upstream/idle_connections.hpp"
+#include "upstream/purpose.hpp"
 
 namespace oncegate::upstream {
 
@@ -36,6 +39,7 @@ struct PoolOptions {
     std::atomic<int>* open = nullptr;        ///< An optional gauge of open connections, including idle ones.
     net::Resolver::Lookup lookup;            ///< If empty, the system resolver is used.
     std::chrono::milliseconds dns_refresh_interval{10'000};  ///< The interval between background DNS lookups.
+    std::function<void(std::string_view)> warn;  ///< Optional. Logs a failure that the pool has recovered from.
 };
 
 /// The reason why no connection could be acquired. No request data has been sent.
@@ -55,25 +59,16 @@ struct HandoffWaits {
     std::int64_t finished = 0;
 };
 
-/// The kind of request. Only requests of one kind share an HTTP/2 connection, because a server may close the whole
-/// connection over one request, and the outcomes of all keyed requests on it are then unknown.
-enum class Purpose : std::uint8_t {
-    plain,
-    keyed,       ///< At most `max_keyed_streams` share a connection.
-    large_head,  ///< The request uses a connection alone. By default, nginx closes it if a field exceeds 8 KiB.
-    upgrade,     ///< The request uses HTTP/1.1 if the protocol is negotiated.
-};
-
-/// Returns the kind of the request with `head`.
-Purpose purpose_of(const http::RequestHead& head, bool is_keyed);
-
 class Pool;
 
 /// An HTTP/1.1 connection or an HTTP/2 stream in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
     /// Returns the request stream. The caller may send one request each time it acquires a connection.
-    codec::ClientStream& request() { return is_http2() ? *http2_stream_ : http1_request(); }
+    codec::ClientStream& request() {
+        if (is_http2()) return *http2_stream_;
+        return http1_request();
+    }
     bool is_http2() const { return http2_stream_ != nullptr; }
     /// This function and connection() require HTTP/1.1.
     codec::http1::ClientRequest& http1_request() {
@@ -107,13 +102,14 @@ class PooledConnection {
         void operator()(net::BufferedStream* connection) const;
     };
     PooledConnection() = default;
+    bool needs_ping() const { return is_http2() && http2_stream_->needs_ping(); }
 
     Pool* pool_ = nullptr;
     async::Semaphore::Permit permit_;
     async::CounterGuard active_;
     std::unique_ptr<net::BufferedStream, Close> connection_;
     std::unique_ptr<codec::http1::ClientRequest> request_;
-    std::unique_ptr<codec::ClientStream> http2_stream_;
+    std::unique_ptr<codec::http2::RequestStream> http2_stream_;
     const base::Endpoint* server_ = nullptr;
     std::size_t index_ = 0;
     std::uint64_t dns_version_ = 0;  ///< The version of the DNS result that supplied the address.
@@ -159,6 +155,7 @@ class Pool {
     /// Returns a handle for `server`. It holds an idle connection if there is one; otherwise, the caller must connect.
     PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now, Reuse reuse,
                                Purpose purpose);
+    Task<void> confirm_stream(PooledConnection& acquired, Purpose purpose);
     Task<Result<void, AcquireError>> connect_or_join(PooledConnection& acquired, Purpose purpose);
     Task<Result<void, AcquireError>> connect(PooledConnection& acquired, Purpose purpose);
     std::unique_ptr<State> state_;

@@ -41,10 +41,10 @@ def outcome(call):
 class Service(grpc.GenericRpcHandler):
     """A gRPC server that passes every call to `handler(requests, context)`, which yields the response messages."""
 
-    def __init__(self, handler):
+    def __init__(self, handler, *options):
         self.handler, self.calls = handler, []
         self._threads = concurrent.futures.ThreadPoolExecutor(8)
-        self._server = grpc.server(self._threads, [self])
+        self._server = grpc.server(self._threads, [self], options=options)
         self.port = self._server.add_insecure_port(f"127.0.0.1:{free_port()}")
         self._server.start()
 

@@ -11,9 +11,9 @@ import unittest
 
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
-from harness.frames import (CANCEL, INITIAL_WINDOW_SIZE, INTERNAL_ERROR, MAX_INT31, NO_ERROR, PREFACE, REFUSED_STREAM,
-                            FrameClient, FrameUpstream, data, goaway, headers, keyed_post, request_fields, rst_stream,
-                            settings, window_update)
+from harness.frames import (CANCEL, INITIAL_WINDOW_SIZE, INTERNAL_ERROR, MAX_INT31, NO_ERROR, PING, PREFACE,
+                            REFUSED_STREAM, FrameClient, FrameUpstream, data, frame, goaway, headers, keyed_post,
+                            request_fields, rst_stream, settings, window_update)
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
 from harness.programs import NODE, Nginx, NodeServer, node, run
@@ -318,7 +318,7 @@ class Pools(Http2Case):
 
 
 class UpstreamFailures(Http2Case):
-    """Only REFUSED_STREAM and GOAWAY prove that a request was not processed (RFC 9113, section 8.7)."""
+    """Only GOAWAY proves that a request was not processed (RFC 9113, section 6.8)."""
 
     def setUp(self):
         super().setUp()
@@ -328,11 +328,18 @@ class UpstreamFailures(Http2Case):
 
     @staticmethod
     def refuse(connection, stream):
-        connection.send(rst_stream(stream, REFUSED_STREAM))
+        connection.send(goaway(max(0, stream - 2)))
+
+    def refuse_in_two_steps(self, connection, stream):
+        """Sends GOAWAY after the proxy has processed REFUSED_STREAM."""
+        connection.send(rst_stream(stream, REFUSED_STREAM), frame(PING, 0, 0, bytes(8)))
+        while not (connection.pongs or connection.closed):
+            connection.receive()
+        self.refuse(connection, stream)
 
     def test_refused_request_is_sent_again_and_executed_once(self):
-        refusals = {"REFUSED_STREAM": self.refuse,
-                    "GOAWAY": lambda connection, stream: connection.send(goaway(max(0, stream - 2))),
+        refusals = {"GOAWAY after REFUSED_STREAM": self.refuse_in_two_steps,
+                    "GOAWAY": self.refuse,
                     "GOAWAY with an error": lambda connection, stream: (
                         connection.send(goaway(max(0, stream - 2), INTERNAL_ERROR)), connection.close())}
         for number, (name, script) in enumerate(refusals.items()):
@@ -346,9 +353,16 @@ class UpstreamFailures(Http2Case):
                 self.app.scripts.append(script)
                 self.assertEqual(self.oncegate.request("GET", "/").status, 201)
 
-    def test_key_is_released_if_every_attempt_is_refused(self):
+    def test_get_request_is_sent_again_after_refused_stream(self):
+        self.app.scripts.append(lambda connection, stream: connection.send(rst_stream(stream, REFUSED_STREAM)))
+        self.assertEqual(self.oncegate.request("GET", "/").status, 201)
+
+    def test_request_is_resent_at_most_twice_and_then_its_key_is_released(self):
         self.app.default = self.refuse
+        self.assert_problem(self.oncegate.request("POST", "/plain", body=b"1"), "upstream-unreachable")
+        self.assertEqual(len(self.app.requests), 3)
         self.assert_problem(self.oncegate.post("k"), "upstream-unreachable")
+        self.assertEqual(len(self.app.requests), 6)
         self.app.default = self.app.created
         response = self.oncegate.post("k")
         self.assertEqual((response.status, response.replayed), (201, False))
@@ -386,6 +400,10 @@ class UpstreamFailures(Http2Case):
                 started(stream), rst_stream(stream, REFUSED_STREAM)),
             "GOAWAY that excludes a started response": lambda connection, stream: connection.send(
                 started(stream), goaway(0)),
+            "REFUSED_STREAM and GOAWAY that includes the stream": lambda connection, stream: (
+                connection.send(rst_stream(stream, REFUSED_STREAM), goaway(stream)), connection.close()),
+            "GOAWAY that excludes a stream with a window update": lambda connection, stream: connection.send(
+                window_update(stream, 1), goaway(0)),
             "lost connection": lambda connection, stream: connection.close(),
             "lost connection after GOAWAY that includes the stream": lambda connection, stream: (
                 connection.send(goaway(stream)), connection.close()),
@@ -397,6 +415,15 @@ class UpstreamFailures(Http2Case):
                 self.assert_problem(self.oncegate.post(f"k{number}"), "upstream-failed")
                 self.assert_problem(self.oncegate.post(f"k{number}"), "outcome-unknown")
                 self.assertEqual(len(self.app.requests), 1)
+
+    def test_goaway_that_excludes_an_earlier_response_proves_nothing(self):
+        self.app.scripts.extend([lambda connection, stream: None, lambda connection, stream: (
+            self.app.created(connection, 1), connection.send(goaway(0)))])
+        answered = self.send(self.oncegate, "answered")
+        self.app.wait_for(1)
+        self.assert_problem(self.oncegate.post("k"), "upstream-failed")
+        self.assert_problem(self.oncegate.post("k"), "outcome-unknown")
+        self.assertEqual((answered.receive().status, len(self.app.requests)), (201, 2))
 
     def test_head_without_a_body_is_not_relayed_before_the_stream_ends(self):
         """For an HTTP/1.1 client, such a head is a complete response, although nothing has been recorded."""

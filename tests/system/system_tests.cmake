@@ -11,7 +11,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
-        http2_peers http2_hostile http2_conformance
+        http2_peers http2_hostile http2_conformance http2_upstream
         init equivalent_requests incident grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
         citus)

@@ -211,7 +211,9 @@ class ServerSession final : public Session {
  private:
     /// A new stream must have a higher identifier than all earlier ones (RFC 9113, section 5.1.1). nghttp2 ignores a
     /// violation, because it cannot tell a skipped identifier from a stream that the server has reset.
-    void before_headers(std::int32_t id) override {
+    void before_frame(const nghttp2_frame_hd& header) override {
+        if (header.type != NGHTTP2_HEADERS) return;
+        const auto id = header.stream_id;
         if (id > skipped_.first && id < skipped_.second)
             nghttp2_session_terminate_session(native(), NGHTTP2_PROTOCOL_ERROR);
         if (id - highest_id_ > 2) skipped_ = {highest_id_, id};

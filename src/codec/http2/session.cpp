@@ -60,7 +60,7 @@ struct Session::Callbacks {
 
     static int begin_frame(nghttp2_session*, const nghttp2_frame_hd* header, void* user_data) {
         auto& self = *static_cast<Session*>(user_data);
-        if (header->type == NGHTTP2_HEADERS) self.before_headers(header->stream_id);
+        self.before_frame(*header);
         if (header->type != NGHTTP2_WINDOW_UPDATE || self.free_window_updates_ == 0)
             return self.spend_credit(1) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
         --self.free_window_updates_;
@@ -97,6 +97,7 @@ struct Session::Callbacks {
     static int frame_received(Session& self, const nghttp2_frame* frame) {
         if (frame->hd.stream_id == 0) {
             self.has_peer_settings_ = true;  // nghttp2 requires SETTINGS to be the first frame.
+            self.on_connection_frame(*frame);
         } else if (auto* stream = self.find_stream(frame->hd.stream_id);
                    stream != nullptr && is_message_frame(*frame)) {
             stream->on_frame_received(frame->hd.type == NGHTTP2_HEADERS,
@@ -223,7 +224,6 @@ Task<void> Session::read_frames() {
 void Session::receive() {
     const auto input = connection_.buffered();
     connection_.consume(input.size());
-    ++read_count_;
     const auto result =
         nghttp2_session_mem_recv(native(), reinterpret_cast<const std::uint8_t*>(input.data()), input.size());
     if (result == NGHTTP2_ERR_BAD_CLIENT_MAGIC) return terminate(NGHTTP2_PROTOCOL_ERROR);
@@ -305,6 +305,7 @@ void Session::terminate(std::uint32_t error_code) {
 void Session::end() {
     if (std::exchange(has_ended_, true)) return;
     for (auto* stream : streams_) stream->on_closed(NGHTTP2_CANCEL);
+    on_end();
     connection_.stream().deadline(Timeout(0));  // Interrupts the read in run().
 }
 

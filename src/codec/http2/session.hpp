@@ -32,6 +32,8 @@ class StreamListener {
     virtual void on_frame_sent(bool is_headers, bool ends_stream, std::size_t bytes) = 0;
     virtual void on_write_error() = 0;
     virtual void on_closed(std::uint32_t error_code) = 0;
+    /// Called on a client when the server has sent GOAWAY or the session has ended, even if the stream is closed.
+    virtual void on_shutdown() {}
 
  protected:
     explicit StreamListener(std::int32_t id) : id_(id) {}
@@ -80,21 +82,22 @@ class Session {
     bool has_failed() const { return has_failed_; }
     /// Returns true if new frames cannot be written immediately.
     bool is_blocked() const { return is_blocked_ || write_failed_; }
-    /// Returns the number of reads that returned data.
-    std::uint64_t read_count() const { return read_count_; }
 
  protected:
     /// `connection` may already hold buffered input. `settings` are sent in the first SETTINGS frame.
     Session(net::BufferedStream connection, Role role, Timeouts timeouts,
             std::span<const nghttp2_settings_entry> settings);
 
-    /// Called before each HEADERS frame from the peer is processed.
-    virtual void before_headers(std::int32_t /*id*/) {}
+    /// Called before each frame from the peer is processed, even if its stream is closed.
+    virtual void before_frame(const nghttp2_frame_hd& header) = 0;
+    /// Called after each valid frame that has no stream, such as PING or GOAWAY.
+    virtual void on_connection_frame(const nghttp2_frame& /*frame*/) {}
     /// Called when the peer opens a stream.
     virtual void on_new_stream(std::int32_t /*id*/) {}
     /// Called after the frames of each read have been processed.
     virtual void on_input() = 0;
     virtual void on_stream_removed() {}
+    virtual void on_end() {}
     virtual bool is_receiving_head() const { return false; }
 
     bool has_peer_settings() const { return has_peer_settings_; }
@@ -127,7 +130,6 @@ class Session {
     StreamListener* last_found_ = nullptr;
     std::string output_;
     std::size_t output_written_ = 0;
-    std::uint64_t read_count_ = 0;
     int credit_;  ///< The number of frames that the peer may still send without transferring a message.
     std::uint64_t free_window_updates_ = 0;  ///< The number of WINDOW_UPDATE frames that cost no credit.
     std::chrono::steady_clock::time_point credit_refilled_at_;

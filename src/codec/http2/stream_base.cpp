@@ -44,6 +44,12 @@ void FieldList::add_all(const http::Fields& fields, BodyLength length, bool add_
     if (length && add_length) add("content-length", length_);
 }
 
+std::size_t FieldList::section_bytes() const {
+    std::size_t bytes = 0;
+    for (const auto& field : list_) bytes += field.namelen + field.valuelen + field_overhead_bytes;
+    return bytes;
+}
+
 StreamBase::StreamBase(Session& session, std::int32_t id, std::size_t max_head_bytes)
     : StreamListener(id), session_(session), max_head_bytes_(max_head_bytes) {
     session_.add_stream(*this);

@@ -21,6 +21,8 @@ class FieldList {
 
     const nghttp2_nv* data() const { return list_.data(); }
     std::size_t size() const { return list_.size(); }
+    /// Returns the size that SETTINGS_MAX_HEADER_LIST_SIZE limits.
+    std::size_t section_bytes() const;
 
  private:
     std::vector<nghttp2_nv> list_;

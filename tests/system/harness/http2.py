@@ -36,7 +36,7 @@ class Session:
     """An HTTP/2 connection with prior knowledge. `changed` protects the session and its channels.
 
     A server passes `handler`, which is called with a Channel on a new thread for each request. While `refusing()` is
-    true, the server does not process new requests. It alternates between REFUSED_STREAM and GOAWAY."""
+    true, the server does not process new requests. It sends GOAWAY, every second time after REFUSED_STREAM."""
 
     _refusals = itertools.count()
 
@@ -89,13 +89,13 @@ class Session:
             self._last_accepted = stream_id
             self.channels[stream_id] = Channel(self, stream_id=stream_id)
             threading.Thread(target=self._serve, args=(self.channels[stream_id],), daemon=True).start()
-        elif next(self._refusals) % 2:
+            return
+        if next(self._refusals) % 2:
             with contextlib.suppress(h2.exceptions.StreamClosedError):
                 self.h2.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)
-        else:
-            self._sent_goaway = True
-            self.flush()
-            self.sock.sendall(GoAwayFrame(last_stream_id=self._last_accepted).serialize())
+        self._sent_goaway = True
+        self.flush()
+        self.sock.sendall(GoAwayFrame(last_stream_id=self._last_accepted).serialize())
 
     def _serve(self, channel):
         with contextlib.closing(channel), contextlib.suppress(OSError):
