@@ -14,7 +14,7 @@
 namespace oncegate::store {
 
 struct Migration {
-    int version;  ///< consecutive, starting at 1
+    int version;  ///< consecutive, starting at 8; lower numbers belong to development builds
     std::string_view name;
     std::string_view sql;
 };
@@ -22,8 +22,11 @@ struct Migration {
 std::span<const Migration> postgres_migrations();
 std::span<const Migration> sqlite_migrations();
 
-/// Succeeds if a program built for schema version `known` can use version `found` (0 if there is no schema). A program
-/// accepts its own version and the next one.
-Result<void, Error> check_schema_version(int found, int known);
+/// Returns whether `migrations` can bring a database from version `found` (0 if there is no schema) to the latest one.
+bool needs_migration(int found, std::span<const Migration> migrations);
+
+/// Succeeds if a program with `migrations` can use version `found` (0 if there is no schema). A program accepts its own
+/// version and the next one.
+Result<void, Error> check_schema_version(int found, std::span<const Migration> migrations);
 
 }  // namespace oncegate::store

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <limits>
 
-#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -19,9 +18,7 @@ bool matches_token(const StoredRecord& row, const FencingToken& token) {
 }
 
 /// Returns whether the upstream, rather than the proxy, completed the record.
-bool is_committed(const StoredRecord& row) {
-    return row.state == State::completed && (row.upstream_committed || row.reason == legacy_committed_reason);
-}
+bool is_committed(const StoredRecord& row) { return row.state == State::completed && row.upstream_committed; }
 
 bool is_running(const StoredRecord& row, std::int64_t now_ms) {
     return row.state == State::in_flight && row.lease_until_ms > now_ms;

@@ -27,8 +27,8 @@ struct StoredRecord {
     std::string reason;
     http::SpanContext trace;
     std::string summary;
-    bool awaits_delivery = false;     ///< the record is unfinished and has an acknowledged request to deliver
-    bool upstream_committed = false;  ///< the committed_owner column equals `owner`
+    bool awaits_delivery = false;  ///< the record is unfinished and has an acknowledged request to deliver
+    bool upstream_committed = false;
 };
 
 /// Returns the state at `now_ms`, accounting for lease and TTL expiry. Returns nullopt if the record and any tombstone

@@ -159,6 +159,7 @@ Task<Response> put_response(const Request& request) {
         completion.token = store::fencing_token(*record);
         completion.response = supplied.response;
         completion.by = store::Complete::By::upstream;
+        completion.reason = "committed by the upstream";
         const auto result = co_await store.complete(std::move(completion));
         if (result.has_error()) co_return unavailable();
         if (*result == WriteResult::applied) co_return co_await with_checkpoint(request, *record, State::completed);

@@ -233,7 +233,7 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     bool give_up = false;
     if (count >= max_missing_route_count) give_up = co_await restart_ttl(engine_.store, due.id);
     if (!give_up) command.after = delay_without_route;
-    command.reason = fmt::format("no route '{}' keeps requests any more; times looked: {}", due.route, count);
+    command.reason = fmt::format("route '{}' was removed or no longer stores requests", due.route);
     process_.log.warn_throttled("delivery on route " + due.route,
                                 fmt::format("cannot deliver a stored request because the route was removed or no "
                                             "longer stores requests (attempt {} of {})",

@@ -8,7 +8,6 @@
 #include <utility>
 #include <vector>
 
-#include "store/legacy_reasons.hpp"
 #include "store/postgres/listing.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -109,7 +108,7 @@ class PgCommand {
         return convert(
             database_.query(Sql::reschedule, command.id, command.created_ms, command.attempt,
                             command.unless_dead_lettered, command.after.value_or(milliseconds(0)), !command.after,
-                            PgText(stored_reason(command)), command.tries == Reschedule::RetryCount::reset,
+                            PgText(command.reason), command.tries == Reschedule::RetryCount::reset,
                             command.maybe_executed, command.missing_route_count),
             applied_if_any_row);
     }

@@ -22,9 +22,6 @@ namespace {
 /// Serializes migrations across processes. The lock key is arbitrary. Request processing never uses advisory locks.
 constexpr const char* migration_lock_sql = "SELECT pg_advisory_xact_lock(7236832098130573)";
 
-/// The migration that creates the whole schema. Earlier ones run only on databases that already exist.
-constexpr int baseline_version = 6;
-
 constexpr const char* versions_sql =
     "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
     "    version    integer     NOT NULL PRIMARY KEY,\n"
@@ -43,9 +40,9 @@ constexpr const char* pause_sql = "SELECT pg_sleep(0.5)";
 /// The time limit for one migration, which may have to rewrite many records.
 constexpr std::chrono::hours migration_timeout{1};
 
-std::string record_migration_sql(const Migration& migration) {
-    return "INSERT INTO schema_migrations (version, name) VALUES (" + std::to_string(migration.version) + ", '" +
-           std::string(migration.name) + "');\n";
+std::string migration_script(const Migration& migration) {
+    return fmt::format("{}INSERT INTO schema_migrations (version, name) VALUES ({}, '{}');\n", migration.sql,
+                       migration.version, migration.name);
 }
 
 void ignore_notice(void*, const PGresult*) {}
@@ -183,19 +180,6 @@ Result<void, Error> check_workers(BlockingPg& database, PgSetup& setup) {
     return Error{fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers)};
 }
 
-/// Returns the SQL of a migration. `found` is the schema version before the first migration of this run.
-std::string migration_script(const Migration& migration, int found) {
-    auto sql = std::string(migration.sql) + record_migration_sql(migration);
-    if (migration.version != baseline_version || found == 0) return sql;
-    return sql_text(Sql::retire_version_5) + "\n" + sql + sql_text(Sql::import_version_5);
-}
-
-/// Returns the migrations that a database with the schema version `found` needs.
-std::span<const Migration> missing_migrations(int found) {
-    const auto all = postgres_migrations();
-    return all.subspan(std::min(all.size(), static_cast<std::size_t>(found == 0 ? baseline_version - 1 : found)));
-}
-
 /// Applies the missing migrations in one transaction, under the migration lock.
 Result<void, Error> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
@@ -207,16 +191,20 @@ Result<void, Error> run_migrations(BlockingPg& database, const std::string& sche
         database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));
     const int found = read_version(database, schema);
-    const auto known = static_cast<int>(postgres_migrations().size());
-    if (found < known) database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
     if (!database.status()) return database.status();
-    for (const auto& migration : missing_migrations(found)) {
-        database.run(migration_script(migration, found), migration_timeout);
+    if (needs_migration(found, postgres_migrations())) {
+        database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
+    } else if (auto usable = check_schema_version(found, postgres_migrations()); !usable) {
+        return usable;
+    }
+    for (const auto& migration : postgres_migrations()) {
+        if (migration.version <= found) continue;
+        database.run(migration_script(migration), migration_timeout);
         if (!database.status()) return Error{fmt::format("{}: {}", migration.name, database.status().error().message)};
     }
     database.run(sql_text(Sql::distribute), migration_timeout);
     database.run("COMMIT", migration_timeout);
-    return found > known ? check_schema_version(found, known) : database.status();
+    return database.status();
 }
 
 class PgDatabase final : public Database {
@@ -252,7 +240,7 @@ class PgDatabase final : public Database {
     std::string migration_sql() const override {
         std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
                           search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
-        for (const auto& migration : missing_migrations(0)) sql.append(migration_script(migration, 0)).append("\n");
+        for (const auto& migration : postgres_migrations()) sql.append(migration_script(migration)).append("\n");
         return sql + sql_text(Sql::distribute) + "\nCOMMIT;\n";
     }
 
@@ -260,8 +248,7 @@ class PgDatabase final : public Database {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
         const int found = read_version(database, options_.schema);
         if (!database.status()) return database.status();
-        if (auto result = check_schema_version(found, static_cast<int>(postgres_migrations().size())); !result)
-            return result;
+        if (auto result = check_schema_version(found, postgres_migrations()); !result) return result;
         return check_workers(database, *setup_);
     }
 

@@ -4,7 +4,6 @@
 #include <optional>
 #include <tuple>
 
-#include "store/legacy_reasons.hpp"
 #include "store/postgres/rows.hpp"
 #include "store/record_codec.hpp"
 
@@ -25,8 +24,8 @@ auto record_values(const Complete& operation) {
     const auto* response = response_of(operation);
     const auto& token = operation.token;
     return std::tuple(token.id, token.owner, token.attempt, PgText(pg_state_name(operation.state)),
-                      PgText(stored_reason(operation)), operation.by == Complete::By::upstream,
-                      response ? response->chunks : 0, response ? response->body_bytes : 0);
+                      PgText(operation.reason), operation.by == Complete::By::upstream, response ? response->chunks : 0,
+                      response ? response->body_bytes : 0);
 }
 
 auto parameter_values(const Complete& operation) {

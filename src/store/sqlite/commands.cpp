@@ -6,7 +6,6 @@
 #include <type_traits>
 #include <vector>
 
-#include "store/legacy_reasons.hpp"
 #include "store/sqlite/rows.hpp"
 
 namespace oncegate::store {
@@ -48,8 +47,7 @@ DeliveryStatus read_status(const SqliteStatement& row) {
     status.dead_lettered = row.integer(status_column::dead_lettered) != 0;
     status.due_ms = row.integer(status_column::due_at);
     status.reason = row.bytes(status_column::reason);
-    status.maybe_executed =
-        row.integer(status_column::maybe_executed) != 0 || status.reason.starts_with(legacy_maybe_executed_prefix);
+    status.maybe_executed = row.integer(status_column::maybe_executed) != 0;
     status.missing_route_count = static_cast<std::uint32_t>(row.integer(status_column::missing_route_count));
     return status;
 }
@@ -206,10 +204,9 @@ StoreResult<CommandResult> SqliteCommands::run(const FindScanBound& command, std
 StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
     const auto due_ms = now_ms + command.after.value_or(milliseconds(0)).count();
     const bool reset_tries = command.tries == Reschedule::RetryCount::reset;
-    return applied_if_changed(db_->execute(sql_.reschedule, now_ms, command.id, command.created_ms, due_ms,
-                                           !command.after, stored_reason(command), reset_tries, command.attempt,
-                                           command.unless_dead_lettered, command.maybe_executed,
-                                           command.missing_route_count));
+    return applied_if_changed(db_->execute(
+        sql_.reschedule, now_ms, command.id, command.created_ms, due_ms, !command.after, command.reason, reset_tries,
+        command.attempt, command.unless_dead_lettered, command.maybe_executed, command.missing_route_count));
 }
 
 StoreResult<CommandResult> SqliteCommands::run(const DropRequest& command, std::int64_t) {

@@ -25,8 +25,6 @@ std::string record_migration_sql(const Migration& migration) {
            ", '" + std::string(migration.name) + "', strftime('%s', 'now') * 1000);\n";
 }
 
-int known_version() { return static_cast<int>(sqlite_migrations().size()); }
-
 /// Returns the schema version, or 0 if there is no schema.
 StoreResult<int> read_version(SqliteConnection& connection) {
     auto exists = connection.prepare("SELECT 1 FROM sqlite_master WHERE name = 'schema_migrations'");
@@ -44,8 +42,7 @@ StoreResult<int> read_version(SqliteConnection& connection) {
 Result<void, Error> run_migrations(SqliteConnection& connection) {
     const auto found = read_version(connection);
     if (!found) return Error{found.error().detail};
-    const int known = known_version();
-    if (*found > known) return check_schema_version(*found, known);
+    if (!needs_migration(*found, sqlite_migrations())) return check_schema_version(*found, sqlite_migrations());
     if (connection.run(versions_sql) != SQLITE_OK) return Error{connection.message()};
     for (const auto& migration : sqlite_migrations()) {
         if (migration.version <= *found) continue;
@@ -113,7 +110,7 @@ class SqliteDatabase final : public Database {
         if (!connection) return Error{connection.error().detail};
         // Avoid the write lock if the schema is up to date, because a backup might be holding it.
         const auto found = read_version(*connection);
-        if (found && *found == known_version()) return {};
+        if (found && *found == sqlite_migrations().back().version) return {};
         if (connection->run("BEGIN IMMEDIATE") != SQLITE_OK) return Error{connection->message()};
         // After an error, closing the connection rolls the transaction back.
         if (auto result = run_migrations(*connection); !result) return result;
@@ -137,7 +134,7 @@ class SqliteDatabase final : public Database {
         if (!connection) return Error{connection.error().detail};
         const auto found = read_version(*connection);
         if (!found) return Error{found.error().detail};
-        return check_schema_version(*found, known_version());
+        return check_schema_version(*found, sqlite_migrations());
     }
 
     std::string log_secret() override {

@@ -3,7 +3,6 @@
 #include <utility>
 #include <vector>
 
-#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -51,15 +50,14 @@ StoreResult<std::size_t> SqliteRecords::store_request(const Claim& operation, co
 
 StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const StoredRecord& row,
                                                       const std::optional<SqliteRow>& previous) {
-    const auto write = [&](SqliteStatement& statement, const auto&... rest) {
+    const auto write = [&](SqliteStatement& statement, const auto& key) {
         return db_->execute(statement, row.route, row.attempt, row.owner, Blob{row.fingerprint}, row.created_ms,
                             row.lease_until_ms, row.expires_ms, row.tombstone_until_ms, row.due_ms, row.trace.trace(),
-                            rest...);
+                            key, Blob{row.summary});
     };
-    if (!previous) return write(sql_.insert, id, Blob{row.summary});
+    if (!previous) return write(sql_.insert, id);
     // A takeover keeps the chunks, because the earlier attempt can own the record again (MarkUnknown::restore_attempt).
     if (auto replaced = write(sql_.replace, previous->rowid); !replaced || row.attempt > 1) return replaced;
-    if (auto set = db_->execute(sql_.set_summary, previous->rowid, Blob{row.summary}); !set) return set;
     return db_->execute(sql_.remove_other_chunks, id, row.owner);
 }
 
@@ -80,7 +78,7 @@ OperationResult SqliteRecords::run(const Complete& operation, std::int64_t now_m
     return fenced_write(operation, [&](const SqliteRow& row) {
         const auto write = [&](std::uint32_t chunks, std::uint64_t body_bytes, const auto& head, const auto& body) {
             return db_->execute(sql_.complete, row.rowid, static_cast<std::int64_t>(operation.state), now_ms,
-                                stored_reason(operation), chunks, static_cast<std::int64_t>(body_bytes), head, body,
+                                operation.reason, chunks, static_cast<std::int64_t>(body_bytes), head, body,
                                 operation.by == Complete::By::upstream);
         };
         if (!replayable) return write(0, 0, std::nullopt, std::nullopt);

@@ -37,7 +37,7 @@ static_assert(row_column::count == row_columns_count);
 
 const std::string_view row_columns =
     "rowid, id, route, state, attempt, owner, fingerprint, created_at, lease_until, expires_at, remembered_until,"
-    " due_at, completed_at, reason, committed_owner = owner, chunks, body_bytes, trace_id, summary,"
+    " due_at, completed_at, reason, upstream_committed, chunks, body_bytes, trace_id, summary,"
     " CASE WHEN state < 2 THEN EXISTS (SELECT 1 FROM requests q WHERE q.id = records.id AND"
     " q.created_at = records.created_at AND q.acknowledged = 1 AND q.given_up = 0) ELSE 0 END AS awaits_delivery";
 

@@ -45,15 +45,13 @@ constexpr std::string_view insert_sql =
 
 constexpr std::string_view replace_sql =
     "UPDATE records SET route = ?1, state = 0, attempt = ?2, owner = ?3, fingerprint = ?4, created_at = ?5,"
-    " lease_until = ?6, expires_at = ?7, remembered_until = ?8, due_at = ?9, trace_id = ?10,"
-    " completed_at = NULL, reason = '', chunks = 0, body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?11";
-
-/// This is separate from replace_sql, because the trigger clear_summary runs after that statement.
-constexpr std::string_view set_summary_sql = "UPDATE records SET summary = ?2 WHERE rowid = ?1";
+    " lease_until = ?6, expires_at = ?7, remembered_until = ?8, due_at = ?9, trace_id = ?10, summary = ?12,"
+    " completed_at = NULL, reason = '', upstream_committed = 0, chunks = 0, body_bytes = 0, head = NULL, body = NULL"
+    " WHERE rowid = ?11";
 
 constexpr std::string_view complete_sql =
     "UPDATE records SET state = ?2, completed_at = ?3, reason = ?4, chunks = ?5, body_bytes = ?6, head = ?7, body = ?8,"
-    " committed_owner = CASE WHEN ?9 THEN owner ELSE x'' END WHERE rowid = ?1";
+    " upstream_committed = ?9 WHERE rowid = ?1";
 
 constexpr std::string_view mark_unknown_sql =
     "UPDATE records SET state = 1, reason = ?2, lease_until = ?3, owner = ?4, attempt = ?5 WHERE rowid = ?1";
@@ -78,7 +76,7 @@ constexpr std::string_view get_chunk_sql =
 
 constexpr std::string_view make_tombstone_sql =
     "UPDATE records SET state = 4, due_at = ?2, remembered_until = ?2, completed_at = NULL, reason = '', chunks = 0,"
-    " body_bytes = 0, head = NULL, body = NULL WHERE rowid = ?1";
+    " body_bytes = 0, upstream_committed = 0, summary = x'', head = NULL, body = NULL WHERE rowid = ?1";
 
 /// Records an invalidation. Repeated invalidations of one ID always get increasing timestamps.
 constexpr std::string_view add_invalidation_sql =
@@ -106,7 +104,6 @@ StoreResult<SqliteStatements> SqliteStatements::prepare(SqliteConnection& connec
         {&statements.response, response_sql},
         {&statements.insert, insert_sql},
         {&statements.replace, replace_sql},
-        {&statements.set_summary, set_summary_sql},
         {&statements.insert_request, insert_request_sql},
         {&statements.upsert_request, upsert_request_sql},
         {&statements.insert_contents, insert_contents_sql},

@@ -12,8 +12,7 @@ struct SqliteStatements {
     SqliteStatement find;      ///< selects a record by ID
     SqliteStatement response;  ///< selects the response head and body by rowid
     SqliteStatement insert;
-    SqliteStatement replace;  ///< has the parameters of `insert`, but a rowid instead of the ID and summary
-    SqliteStatement set_summary;
+    SqliteStatement replace;         ///< has the parameters of `insert`, but a rowid instead of the ID
     SqliteStatement insert_request;  ///< inserts the delivery status of a stored request
     SqliteStatement upsert_request;
     SqliteStatement insert_contents;       ///< inserts the head and body of a stored request

@@ -565,5 +565,23 @@ TEST_CASE("DropRequest deletes the stored request but not its record") {
     CHECK(require_record(client.lookup(make_id(1))).state == State::unknown);
 }
 
+TEST_CASE("rescheduling a stored request overwrites its previous delivery state", "[R62][R63]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto status = [&] { return client.execute(store::FindRequest{make_id(1)}).value(); };
+    require_claimed(client.claim(with_request(make_claim(make_id(1)))));
+    store::Reschedule command{make_id(1), 0, std::nullopt, "502"};
+    command.maybe_executed = true;
+    command.missing_route_count = 9;
+    client.execute(command);
+    CHECK(status().maybe_executed);
+    CHECK(status().missing_route_count == 9);
+    CHECK(status().reason == "502");
+
+    client.execute(store::Reschedule{make_id(1), 0, std::nullopt, "404"});
+    CHECK_FALSE(status().maybe_executed);
+    CHECK(status().missing_route_count == 0);
+}
+
 }  // namespace
 }  // namespace oncegate::test::conformance_requests_test

@@ -47,6 +47,7 @@ std::string checkpoint_name(Client& client, const store::FencingToken& token) {
 store::Complete upstream_completion(const store::FencingToken& token, std::string body) {
     auto complete = make_completion(token, std::move(body));
     complete.by = store::Complete::By::upstream;
+    complete.reason = "any wording";
     return complete;
 }
 
@@ -147,7 +148,7 @@ TEST_CASE("a response committed by the upstream takes precedence over the proxy'
 
     const auto record = require_existing(client.claim(make_claim(make_id(1))));
     CHECK(record.state == State::completed);
-    CHECK(record.reason == "committed by the upstream");
+    CHECK(record.reason == "any wording");
     CHECK(record.upstream_committed);
     CHECK(record.response->body == "committed");
 }

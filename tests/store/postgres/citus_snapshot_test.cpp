@@ -19,8 +19,6 @@ namespace {
 constexpr const char* snapshot_path = ONCEGATE_TEST_DATA "/citus-verified.txt";
 constexpr const char* update_variable = "ONCEGATE_UPDATE_CITUS_SNAPSHOT";
 constexpr const char* version_key = "citus";
-/// Earlier migrations do not create a schema that works on Citus.
-constexpr int first_citus_migration = 6;
 
 /// Maps a path below src/store to a SHA-256 hash, and `version_key` to the version of Citus.
 using Snapshot = std::map<std::string, std::string>;
@@ -46,8 +44,7 @@ Snapshot current_hashes() {
     for (const auto& [statement, path] : store::sql_files())
         hashes[fmt::format("postgres/sql/{}", path)] = sha256(store::sql_text(statement));
     for (const auto& [version, name, sql] : store::postgres_migrations())
-        if (version >= first_citus_migration)
-            hashes[fmt::format("schema/{:03}_{}.postgres.sql", version, name)] = sha256(without_comment_lines(sql));
+        hashes[fmt::format("schema/{:03}_{}.postgres.sql", version, name)] = sha256(without_comment_lines(sql));
     return hashes;
 }
 

@@ -95,21 +95,6 @@ TEST_CASE("a PostgreSQL schema from a much newer release is rejected") {
     CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
-TEST_CASE("version 6 is upgraded in place, unless a development build created it without the responses table") {
-    auto& server = PostgresServer::shared();
-    const auto schema = new_schema();
-    const auto database = open(schema);
-    const auto downgrade = "SET search_path TO " + schema +
-                           "; DELETE FROM schema_migrations WHERE version > 6; ALTER TABLE records DROP COLUMN summary";
-    REQUIRE(database->migrate().has_value());
-    server.query(downgrade);
-    CHECK(database->migrate().has_value());
-    server.query(downgrade + "; DROP TABLE responses");
-    CHECK(test::error_message(database->migrate()).find("cannot be upgraded") != std::string::npos);
-    Client client(*database);
-    CHECK(client.claim(make_claim(make_id(1))).has_error());
-}
-
 TEST_CASE("the next release's schema is usable during a rolling upgrade") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
@@ -149,32 +134,28 @@ TEST_CASE("a missing schema produces an actionable error, and claims succeed aft
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a migration that waits for a backup does not block claims", "[R70]") {
+TEST_CASE("a migration that waits for a lock does not block other sessions", "[R70]") {
     const TemporarySchema schema;
-    schema.create_version(5);
-    const store::PgConn backup(PQconnectdb(store_url().c_str()));
+    REQUIRE(schema.open()->migrate().has_value());
+    const store::PgConn other(PQconnectdb(store_url().c_str()));
     const auto execute = [&](const std::string& sql) {
-        return PQresultStatus(store::PgResult(PQexec(backup.get(), sql.c_str())).get());
+        return PQresultStatus(store::PgResult(PQexec(other.get(), sql.c_str())).get());
     };
-    REQUIRE(execute("BEGIN; SELECT count(*) FROM " + schema.name() + ".records") == PGRES_TUPLES_OK);
+    REQUIRE(execute("BEGIN; LOCK TABLE " + schema.name() + ".schema_migrations") == PGRES_COMMAND_OK);
 
+    // Claims queue behind a migration that waits for a table lock, so each wait must end while the lock is still held.
     auto migration = std::async(std::launch::async, [&] { return test::error_message(schema.open()->migrate()); });
     const auto lock_waiters_sql =
-        "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation IN ('generations'::regclass, "
-        "'records_0'::regclass)";
-    const auto deadline = std::chrono::steady_clock::now() + 20s;
-    for (int observed = 0; observed < 3 && std::chrono::steady_clock::now() < deadline;) {
-        if (schema.query(lock_waiters_sql) == "0") continue;
-        ++observed;
-        // This INSERT needs the same table lock as a claim, so it queues behind the waiting migration. Without the
-        // migration's lock timeout, the INSERT would be blocked until the backup ended.
-        schema.query("SET statement_timeout = '5s'; INSERT INTO records_0 SELECT * FROM records_0 WHERE false");
+        "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'schema_migrations'::regclass";
+    const auto deadline = std::chrono::steady_clock::now() + 10s;
+    for (const auto* waiters : {"1", "0", "1"}) {
+        while (schema.query(lock_waiters_sql) != waiters && std::chrono::steady_clock::now() < deadline) {
+        }
     }
     CHECK(std::chrono::steady_clock::now() < deadline);
 
     CHECK(execute("COMMIT") == PGRES_COMMAND_OK);
     CHECK(migration.get().empty());
-    CHECK(schema.open()->check().has_value());
 }
 
 TEST_CASE("check and migrate time out if the database does not respond", "[R70]") {

@@ -5,7 +5,6 @@
 
 #include "async/one_shot.hpp"
 #include "async/task.hpp"
-#include "store/legacy_reasons.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::test {
@@ -226,7 +225,7 @@ OperationResult MemoryDatabase::run(const store::Complete& operation) {
     if (transition != Transition::write) return store::write_result(transition);
     row->record.state = operation.state;
     row->record.completed_ms = now_ms_;
-    row->record.reason = store::stored_reason(operation);
+    row->record.reason = operation.reason;
     row->record.upstream_committed = operation.by == store::Complete::By::upstream;
     row->record.awaits_delivery = false;
     row->response = operation.response;

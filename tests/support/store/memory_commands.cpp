@@ -2,7 +2,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "store/legacy_reasons.hpp"
 #include "support/store/memory_backend.hpp"
 
 namespace oncegate::test {
@@ -86,7 +85,7 @@ CommandResult MemoryDatabase::run(const store::Reschedule& command) {
     row->record.awaits_delivery = command.after && row->delivery->request->acknowledged;
     if (command.after) row->delivery->due_ms = now_ms_ + command.after->count();
     if (command.tries == store::Reschedule::RetryCount::reset) row->delivery->tries = 0;
-    row->delivery->reason = store::stored_reason(command);
+    row->delivery->reason = command.reason;
     row->delivery->maybe_executed = command.maybe_executed;
     row->delivery->missing_route_count = command.missing_route_count;
     return WriteResult::applied;

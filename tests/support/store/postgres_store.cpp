@@ -85,16 +85,6 @@ TemporarySchema::TemporarySchema() : name_(unique_name()) {}
 
 TemporarySchema::~TemporarySchema() { clean_up("DROP SCHEMA IF EXISTS " + name_ + " CASCADE"); }
 
-void TemporarySchema::create_version(int version) const {
-    store_query("CREATE SCHEMA " + name_);
-    std::string sql =
-        "CREATE TABLE schema_migrations (version integer NOT NULL PRIMARY KEY, name text NOT NULL,"
-        " applied_at timestamptz NOT NULL DEFAULT now());";
-    for (const auto& [number, name, script] : store::postgres_migrations().first(static_cast<std::size_t>(version)))
-        sql += fmt::format("{}INSERT INTO schema_migrations VALUES ({}, '{}');", script, number, name);
-    query(sql);
-}
-
 std::string TemporarySchema::query(const std::string& sql) const {
     return store_query("SET search_path TO " + name_ + "; " + sql);
 }

@@ -33,8 +33,6 @@ class TemporarySchema {
     const std::string& name() const { return name_; }
     /// Runs store_query() with this schema as the search path.
     std::string query(const std::string& sql) const;
-    /// Creates the schema by running the migrations up to `version`, as an earlier release did.
-    void create_version(int version) const;
     /// Opens the store in this schema without migrating it.
     std::unique_ptr<store::Database> open(const std::string& url = store_url()) const;
 

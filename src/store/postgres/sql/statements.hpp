@@ -74,8 +74,6 @@ enum class Sql : std::uint8_t {
     list_by_id,
 
     // setup/
-    retire_version_5,
-    import_version_5,
     distribute,
     find_unsafe_workers,
 };

@@ -1,5 +1,4 @@
--- The complete PostgreSQL schema. A new database starts here. Migrations 1 to 5 run only to upgrade an older database,
--- whose data postgres/sql/setup/import_version_5.sql then copies into these tables.
+-- The PostgreSQL schema of the first release.
 --
 -- Times are milliseconds since the Unix epoch on the database's clock, and durations are milliseconds. Integers keep
 -- all arithmetic immutable, which Citus requires in writes.
@@ -76,7 +75,8 @@ CREATE TABLE records (
     trace_id           text         NOT NULL DEFAULT '',
     reason             text         NOT NULL DEFAULT '',
     checkpoint_name    text,
-    checkpoint_state   jsonb
+    checkpoint_state   jsonb,
+    summary            bytea        NOT NULL DEFAULT ''
 );
 CREATE INDEX records_by_expiry ON records (expires_ms);
 CREATE INDEX records_by_state ON records (state, created_ms);
@@ -87,6 +87,7 @@ COMMENT ON COLUMN records.owner IS 'secret token of the latest attempt';
 COMMENT ON COLUMN records.expires_ms IS 'when the record expires; for a tombstone, the end of the tombstone period';
 COMMENT ON COLUMN records.tombstone_ms IS 'how long the key is retained as a tombstone after the record expires';
 COMMENT ON COLUMN records.chunks IS 'number of rows in the table chunks that hold the body, or 0 if it is inline';
+COMMENT ON COLUMN records.summary IS 'method, host, path, upstream, request ID and labels; may be encrypted';
 
 -- Responses are not stored in `records`, because large rows leave gaps that small claims would fill. Each claim would
 -- then read an old page and write all of it to the WAL. The key starts with the time, so inserts append to the index.
@@ -163,11 +164,11 @@ INSERT INTO maintenance_leader VALUES (true, '', 0);
 COMMENT ON TABLE maintenance_leader IS 'the lease of the one instance that deletes expired data';
 
 -- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
-CREATE TABLE IF NOT EXISTS log_secret (
+CREATE TABLE log_secret (
     one    boolean PRIMARY KEY CHECK (one),
     secret text    NOT NULL
 );
-INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text) ON CONFLICT DO NOTHING;
+INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text);
 
 -- Views. LATERAL with LIMIT forces a primary key lookup for each row. With a plain join, a plan that was made while a
 -- table was nearly empty scans all of it.
@@ -196,8 +197,7 @@ CROSS JOIN LATERAL (SELECT full_id, route, attempt, state, expires_ms FROM recor
                     LIMIT 1) r
 WHERE is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());
 
--- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md. They replace those of
--- an older schema, so that existing grants remain valid.
+-- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md.
 
 -- Holds an upstream's responses and checkpoints until its transaction commits. The record is locked only at commit, so
 -- a long transaction does not block the proxy. The table is unlogged because rows never outlive their transaction.
@@ -220,7 +220,7 @@ END
 $$;
 
 -- Parses an Idempotency-Token (core/record/attempt_token). Returns nulls if the token is malformed.
-CREATE OR REPLACE FUNCTION read_token(token text, OUT id bytea, OUT owner bytea, OUT attempt integer)
+CREATE FUNCTION read_token(token text, OUT id bytea, OUT owner bytea, OUT attempt integer)
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     bytes bytea;
@@ -262,13 +262,13 @@ END
 $$;
 
 -- Returns the value with a four-byte length prefix, as in store/record_codec.
-CREATE OR REPLACE FUNCTION counted(value bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+CREATE FUNCTION counted(value bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
     SELECT int4send(length(value)) || value
 $$;
 
 -- Encodes the status and headers in the stored response format. Hop-by-hop and framing headers are omitted, because the
 -- proxy generates them for each client.
-CREATE OR REPLACE FUNCTION response_head(status integer, headers jsonb) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION response_head(status integer, headers jsonb) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 DECLARE
     line     record;
     lines    bytea := '';
@@ -309,7 +309,7 @@ $$;
 
 -- Records the response when the calling transaction commits. Retries then receive it even if the upstream or the proxy
 -- crashes. If the attempt was taken over, this call or the commit raises an error and the transaction rolls back.
-CREATE OR REPLACE FUNCTION complete(token text, status integer, headers jsonb, body bytea) RETURNS void
+CREATE FUNCTION complete(token text, status integer, headers jsonb, body bytea) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
     IF status IN (204, 304) AND length(body) > 0 THEN
@@ -322,7 +322,7 @@ END
 $$;
 
 -- Saves a checkpoint when the calling transaction commits. The next attempt can resume from it.
-CREATE OR REPLACE FUNCTION checkpoint(token text, name text, state jsonb) RETURNS void
+CREATE FUNCTION checkpoint(token text, name text, state jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
     IF name IS NULL OR name !~ '^[\x21-\x7e]{1,255}$' THEN
@@ -334,7 +334,7 @@ END
 $$;
 
 -- Returns the latest checkpoint of any attempt for this key, or no row if there is none.
-CREATE OR REPLACE FUNCTION recovery_point(token text, OUT name text, OUT state jsonb) RETURNS SETOF record
+CREATE FUNCTION recovery_point(token text, OUT name text, OUT state jsonb) RETURNS SETOF record
 LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 BEGIN
     RETURN QUERY SELECT a.checkpoint_name, a.checkpoint_state FROM current_attempt(token) a
@@ -344,7 +344,7 @@ $$;
 
 -- Returns an idempotency key for a call to another service. It is a version 8 UUID and is the same for every attempt
 -- (core/record/derived_key).
-CREATE OR REPLACE FUNCTION derived_key(token text, name text) RETURNS text
+CREATE FUNCTION derived_key(token text, name text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 DECLARE
     digest bytea;
