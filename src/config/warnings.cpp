@@ -95,9 +95,9 @@ void warn_about_client_ip(const Server& server, const Route& route, std::vector<
 }
 
 /// A premature or misdirected outcome probe gets 404, after which the request is executed again.
-void warn_about_probe(const Route& route, std::vector<std::string>& messages) {
+void warn_about_probe(const Upstream& upstream, const Route& route, std::vector<std::string>& messages) {
     const auto& ask = route.policy->ask;
-    if (route.response_timeout && *route.response_timeout > ask.not_done_after) {
+    if (route.response_timeout.value_or(upstream.timeouts.response) > ask.not_done_after) {
         messages.push_back(
             fmt::format("route '{}': timeouts.response exceeds ask.not_done_after ({}), so a request that is still "
                         "running can be executed again; raise ask.not_done_after",
@@ -130,7 +130,8 @@ std::vector<std::string> warnings(const Config& config) {
         warn_about_scope(route, messages);
         if (route.policy->grpc) warn_about_grpc(server, route, messages);
         warn_about_client_ip(config.server, route, messages);
-        if (route.policy->unknown_outcome == core::UnknownOutcome::ask) warn_about_probe(route, messages);
+        if (route.policy->unknown_outcome == core::UnknownOutcome::ask)
+            warn_about_probe(config.upstreams[route.upstream], route, messages);
     }
     for (auto& overlap : find_overlaps(config)) messages.push_back(std::move(overlap));
     return messages;

@@ -209,6 +209,7 @@ class Handler {
         operation.request = stored_request_;
         operation.take_over_unknown =
             existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
+        if (existing_) operation.previous = store::ended_attempt(*existing_);
         auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
         if (!result) co_return claim_failed(result.error(), pending.owner());
 
@@ -348,8 +349,9 @@ class Handler {
         if (!claim_ || !granted_.took_over) co_return co_await forward();
 
         auto recorder = take_claim();
-        auto probe =
-            co_await probe_outcome(request_, identity_.key, milliseconds(unknown->now_ms - unknown->created_ms));
+        // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
+        const milliseconds age(unknown->now_ms - unknown->lease_until_ms);
+        auto probe = co_await probe_outcome(request_, identity_.key, std::max(age, milliseconds(0)));
         if (probe.result == core::ProbeResult::done) {
             Execution execution(engine_.store, request_, recorder);
             co_return co_await execution.record_probe_response(std::move(probe.response));
@@ -363,7 +365,7 @@ class Handler {
                 probe.result == core::ProbeResult::not_yet
                     ? "outcome probe found no result, but the upstream may still be processing the request"
                     : "outcome probe could not determine whether the upstream executed the request";
-            write = store::MarkUnknown{recorder.claim().token, reason, store::fencing_token(*unknown)};
+            write = store::MarkUnknown{recorder.claim().token, reason, store::ended_attempt(*unknown)};
         }
         co_await recorder.finalize(std::move(write));
         if (!not_done || recorder.result().write != AttemptResult::Write::applied)

@@ -13,7 +13,7 @@ struct ProbeResponse {
 };
 
 /// Requests the `ask.get` URL to find out whether the upstream executed the request with `key`. `age` is the time since
-/// the key's record was created. If the result is inconclusive, logs the cause.
+/// that attempt ended. If the result is inconclusive, logs the cause.
 Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
                                   std::chrono::milliseconds age);
 

@@ -45,6 +45,19 @@ inline FencingToken fencing_token(const Record& record) {
     return {record.id, record.owner, record.attempt, record.created_ms, true};
 }
 
+/// The latest attempt of an `unknown` record, as it was when the record was read.
+struct EndedAttempt {
+    OwnerToken owner{};
+    std::uint32_t attempt = 1;
+    /// The attempt cannot have sent its request after this time. It changes if the owner renews an expired lease.
+    std::int64_t lease_until_ms = 0;
+    friend bool operator==(const EndedAttempt&, const EndedAttempt&) = default;
+};
+
+inline EndedAttempt ended_attempt(const Record& record) {
+    return {record.owner, record.attempt, record.lease_until_ms};
+}
+
 /// The failure of a store operation. If `certainty` is `uncertain`, the operation may have been applied.
 struct StoreError {
     enum class Kind : std::uint8_t {
@@ -104,8 +117,9 @@ struct Claim {
     milliseconds tombstone{0};  ///< how long the key is retained as a tombstone after the TTL
     bool reject_tombstone = false;
     bool take_over_unknown = false;
-    /// If set, `take_over_unknown` applies only if the record's latest attempt has this owner.
-    std::optional<OwnerToken> previous_owner;
+    /// If set, `take_over_unknown` applies only if this is still the record's latest attempt. A caller that decides
+    /// from a record that it read earlier must set it.
+    std::optional<EndedAttempt> previous;
     /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
     /// the process crashes before logging it.
     http::SpanContext trace;
@@ -154,10 +168,10 @@ struct Release {
 struct MarkUnknown {
     FencingToken token;
     std::string reason;
-    /// If set, ownership of the record returns to this earlier attempt. The proxy takes over a record before it queries
-    /// the upstream for the outcome (`on_unknown: ask`). If the query is inconclusive, the earlier attempt may still be
-    /// running and needs ownership to record its response.
-    std::optional<FencingToken> restore_attempt = std::nullopt;
+    /// If set, the record returns to this earlier attempt. The proxy takes over a record before it queries the upstream
+    /// for the outcome (`unknown_outcome: ask`). If the query is inconclusive, the earlier attempt may still be running
+    /// and needs ownership to record its response. The next query also needs the time at which its lease ended.
+    std::optional<EndedAttempt> restore_attempt = std::nullopt;
 };
 
 /// Extends the lease to the store's current time plus `lease`.

@@ -67,7 +67,8 @@ ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::str
         case State::in_flight: return row->owner == claim.owner ? ClaimDecision::repeat : ClaimDecision::existing;
         case State::tombstone: return claim.reject_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
         case State::unknown:
-            if (claim.previous_owner && *claim.previous_owner != row->owner) return ClaimDecision::existing;
+            if (claim.previous && *claim.previous != EndedAttempt{row->owner, row->attempt, row->lease_until_ms})
+                return ClaimDecision::existing;
             return claim.take_over_unknown && row->fingerprint == fingerprint ? ClaimDecision::take_over
                                                                               : ClaimDecision::existing;
         case State::completed:
@@ -142,6 +143,7 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
     if (operation.restore_attempt) {
         row.owner = operation.restore_attempt->owner;
         row.attempt = operation.restore_attempt->attempt;
+        row.lease_until_ms = operation.restore_attempt->lease_until_ms;
     }
     return row;
 }

@@ -4,10 +4,12 @@
 #include "support/catch.hpp"
 #include "support/net/scripted_peer.hpp"
 #include "support/proxy/proxy_under_test.hpp"
+#include "support/store/stores.hpp"
 
 namespace probe_test {
 
 using namespace oncegate;
+using namespace std::chrono_literals;
 using test::Gate;
 using test::has_line;
 using test::MemoryDatabase;
@@ -24,6 +26,11 @@ void enable_probe(config::Config& config) {
     policy.unknown_outcome = core::UnknownOutcome::ask;
     policy.ask.get = "/payments/by-key/{key}";
     policy.ask.not_done_after = {};
+}
+
+void enable_probe_after_a_minute(config::Config& config) {
+    enable_probe(config);
+    config.routes[0].policy->ask.not_done_after = 60s;
 }
 
 void close_after_request(RawSocket& proxy) {
@@ -80,6 +87,53 @@ TEST_CASE("an outcome probe status in ask.not_done releases the key and forwards
     CHECK(has_line(proxy.send(pay("k 1")).head, "Idempotent-Replayed: true"));
     CHECK(upstream.connections() == 3);
     upstream.finish();
+}
+
+TEST_CASE("ask.not_done_after counts from the end of the attempt, and probes do not restart it", "[R62]") {
+    Gate arrived;
+    Gate resume;
+    const auto fail_late = [&](RawSocket& proxy) {
+        proxy.read_message();
+        arrived.open();
+        resume.wait();
+        proxy.close();
+    };
+    ScriptedPeer upstream({fail_late, respond_to_probe(not_done), respond_to_probe(not_done), respond_to_first_attempt});
+    ProxyUnderTest proxy(upstream.port(), enable_probe_after_a_minute);
+    auto first = proxy.connect();
+    first.send(pay("k 1"));
+    arrived.wait();
+    proxy.store().advance(20s);
+    resume.open();
+    CHECK(status_code(first.read_message().head) == 502);
+
+    proxy.store().advance(59s);
+    REQUIRE(status_code(proxy.send(pay("k 1")).head) == 409);
+    proxy.store().advance(1s);
+    CHECK(proxy.send(pay("k 1")).body == "paid");
+    upstream.finish();
+}
+
+TEST_CASE("an outcome probe does not use the age of a record that was replaced after it was read", "[R62]") {
+    ScriptedPeer upstream({close_after_request, respond_to_probe(not_done), respond_to_first_attempt});
+    ProxyUnderTest proxy(upstream.port(), enable_probe_after_a_minute);
+    CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
+    proxy.store().advance(61s);
+
+    // Another instance releases the key and forwards a retry, whose outcome also becomes unknown.
+    auto retry = test::make_claim(proxy.store().ids().at(0));
+    proxy.store().before_takeover([&] {
+        test::Client other(proxy.store());
+        const auto record = other.lookup(retry.id).value().value();
+        retry.route = record.route;
+        retry.fingerprint = record.fingerprint;
+        other.release(store::fencing_token(record));
+        other.claim(retry);
+        other.mark_unknown(test::make_token(retry), "reset");
+    });
+    CHECK(status_code(proxy.send(pay("k 1")).head) == 409);
+    test::Client observer(proxy.store());
+    CHECK(test::require_record(observer.lookup(retry.id)).owner == retry.owner);
 }
 
 TEST_CASE("a failed or inconclusive probe leaves the outcome unknown", "[R62]") {

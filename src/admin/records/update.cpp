@@ -110,7 +110,7 @@ struct Target {
 /// response.
 Task<void> restore_attempt(store::Store& store, store::FencingToken token, const Record& record) {
     token.attempt = record.attempt + 1;
-    store::MarkUnknown unknown{token, record.reason, store::fencing_token(record)};
+    store::MarkUnknown unknown{token, record.reason, store::ended_attempt(record)};
     co_await store.mark_unknown(std::move(unknown));
 }
 
@@ -139,7 +139,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     claim.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
     claim.reject_tombstone = true;
     claim.take_over_unknown = true;
-    claim.previous_owner = record.owner;
+    claim.previous = store::ended_attempt(record);
     store::FencingToken token;
     token.id = record.id;
     token.owner = claim.owner;

@@ -362,7 +362,7 @@ constexpr Definition ask[] = {
     {"not_done", single_or_list(status, "status or status list"), value("404"),
      "The statuses from the `ask.get` URL that mean the original request was not executed."},
     {"not_done_after", duration(0s, 24h), value("60s"),
-     "How long after the original request Oncegate starts to accept an `ask.not_done` status as proof that the request "
+     "How long after an attempt has ended Oncegate starts to accept an `ask.not_done` status as proof that the request "
      "did not execute."},
 };
 

@@ -156,7 +156,7 @@ struct AskRule {
     std::string get;  ///< the path to request; `{key}` is replaced with the idempotency key
     StatusSet done{200};
     StatusSet not_done{404};
-    /// The minimum age of a record before a status in `not_done` is accepted as proof that the request was not
+    /// How long after the end of an attempt a status in `not_done` is accepted as proof that the request was not
     /// executed. Before then, the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };

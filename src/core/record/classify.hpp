@@ -70,7 +70,7 @@ enum class ProbeResult : std::uint8_t {
 };
 
 /// Interprets the HTTP status that the `ask.get` URL returned. `status` is nullopt if there was no response. `age` is
-/// the time since the record was created, and is compared with `ask.not_done_after`.
+/// the time since the latest attempt ended, and is compared with `ask.not_done_after`.
 ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age);
 
 /// Returns the probe's request target with `{key}` replaced by the percent-encoded key (RFC 3986 §2.1). Returns nullopt

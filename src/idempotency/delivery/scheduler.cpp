@@ -50,6 +50,7 @@ Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
     claim.id = id;
     claim.owner = core::new_owner_token(std::chrono::system_clock::now());
     claim.take_over_unknown = true;
+    claim.previous = store::ended_attempt(record);
     claim.route = record.route;
     claim.fingerprint = record.fingerprint;
     claim.trace = record.trace;
@@ -180,6 +181,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
     auto operation = pending.operation(record.fingerprint);
     operation.trace = record.trace;
     operation.take_over_unknown = true;
+    operation.previous = store::ended_attempt(record);
     const auto result = co_await engine_.store.claim(std::move(operation));
     if (!result) {
         if (result.error().certainty == store::StoreError::Certainty::uncertain)
@@ -192,7 +194,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
         co_return std::nullopt;
     }
     auto claim = pending.activate(engine_, std::move(*leader), *granted);
-    if (!granted->took_over || granted->created_ms != due.created_ms) {
+    if (!granted->took_over) {
         // The record that this stored request belongs to has expired or was deleted.
         const store::Release release{claim.token};
         co_await engine_.store.release(release);

@@ -44,7 +44,8 @@ struct AddQueries {
     void operator()(const MarkUnknown& op) const {
         const auto& earlier = op.restore_attempt;
         add(Sql::mark_unknown, op.token, PgText(op.reason), earlier ? std::optional(earlier->owner) : std::nullopt,
-            earlier ? std::optional(earlier->attempt) : std::nullopt);
+            earlier ? std::optional(earlier->attempt) : std::nullopt,
+            earlier ? std::optional(earlier->lease_until_ms) : std::nullopt);
     }
     void operator()(const Renew& op) const { add(Sql::renew, op.token, op.lease); }
     void operator()(const PutChunk& op) const { add(Sql::put_chunk, op.token, op.index, op.bytes); }
@@ -189,7 +190,7 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     const auto offset = queries.size() - start;
     if (progress.step == Step::take_over) {
         queries.push_back(make_query(Sql::take_over, claim.id, progress.found_owner, claim.owner,
-                                     PgText(claim.trace.trace()), claim.lease));
+                                     PgText(claim.trace.trace()), claim.lease, progress.found_lease_until_ms));
     } else {
         queries.push_back(claim_query({&claim}));
     }
@@ -261,6 +262,7 @@ void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     }
     if (record != nullptr) {
         progress_[index].found_owner = record->stored.owner;
+        progress_[index].found_lease_until_ms = record->stored.lease_until_ms;
         progress_[index].found_expires_ms = record->stored.due_ms;
     }
     if (std::holds_alternative<Lookup>(operation)) {

@@ -56,6 +56,7 @@ class PgBatch {
         RecordId id{};  ///< from masked_id(), so that it sorts as in the database
         Step step = Step::run;
         OwnerToken found_owner{};  ///< of the record that `inspect` found
+        std::int64_t found_lease_until_ms = 0;
         std::int64_t found_expires_ms = 0;
         unsigned restarts = 0;
         unsigned retries = 0;

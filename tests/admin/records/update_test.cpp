@@ -74,7 +74,8 @@ TEST_CASE("an operator's change does not apply to a record that returned to an e
     const auto probe = fixture.proxy.claim(1, 1s);
     fixture.database.advance(2s);
     const auto response = fixture.post_interleaved("/v1/records/" + hex_id(1) + "/release", release, [&] {
-        test::run(fixture.proxy.io, fixture.proxy.store->mark_unknown(store::MarkUnknown{probe, "no result", first}));
+        const store::EndedAttempt earlier{first.owner, first.attempt, first.created_ms};
+        test::run(fixture.proxy.io, fixture.proxy.store->mark_unknown(store::MarkUnknown{probe, "no result", earlier}));
     });
     CHECK(response.status == 409);
     CHECK(record_state(fixture) == "unknown");

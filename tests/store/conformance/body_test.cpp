@@ -190,10 +190,11 @@ TEST_CASE("an attempt that owns its record again after a takeover still has the 
     require_claimed(client.claim(first));
     REQUIRE(write_status(client.put_chunk(make_token(first), 0, "start")) == WriteResult::applied);
     sut->advance(60s);
+    const auto earlier = store::ended_attempt(require_record(client.lookup(first.id)));
     auto probe = make_claim(make_id(1));
     probe.take_over_unknown = true;
     require_claimed(client.claim(probe));
-    const store::MarkUnknown inconclusive{make_token(probe, 2), "the probe was inconclusive", make_token(first)};
+    const store::MarkUnknown inconclusive{make_token(probe, 2), "the probe was inconclusive", earlier};
     REQUIRE(write_status(run(client.io, client.store->mark_unknown(inconclusive))) == WriteResult::applied);
 
     REQUIRE(write_status(client.put_chunk(make_token(first), 1, "end")) == WriteResult::applied);

@@ -16,11 +16,14 @@ struct TakenOverKey {
         : first(make_claim(make_id(1))), second(make_claim(make_id(1))) {
         require_claimed(client.claim(first));
         sut.advance(60s);
+        ended = store::ended_attempt(require_record(client.lookup(first.id)));
         second.take_over_unknown = true;
+        second.previous = ended;
         require_claimed(client.claim(second));
     }
     store::Claim first;
     store::Claim second;
+    store::EndedAttempt ended;  ///< The attempt of `first`.
 };
 
 TEST_CASE("completing twice with the same token keeps the first response", "[R68]") {
@@ -59,16 +62,33 @@ TEST_CASE("the original attempt can still record its response after an inconclus
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
-    store::MarkUnknown restore{make_token(key.second, 2), "inconclusive probe", make_token(key.first)};
+    sut->advance(1s);
+    store::MarkUnknown restore{make_token(key.second, 2), "inconclusive probe", key.ended};
     REQUIRE(write_status(run(client.io, client.store->mark_unknown(restore))) == WriteResult::applied);
     const auto record = require_record(client.lookup(key.first.id));
     CHECK(record.state == State::unknown);
     CHECK(record.reason == "inconclusive probe");
     CHECK(record.attempt == 1);
+    CHECK(record.lease_until_ms == key.ended.lease_until_ms);
 
     CHECK(write_status(client.complete(make_completion(make_token(key.second, 2), "probe"))) == WriteResult::stale);
     CHECK(write_status(client.complete(make_completion(make_token(key.first), "late"))) == WriteResult::applied);
     CHECK(require_record(client.lookup(key.first.id)).response->body == "late");
+}
+
+TEST_CASE("a takeover fails if the attempt has continued since the record was read", "[R68]") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto first = make_claim(make_id(1));
+    require_claimed(client.claim(first));
+    sut->advance(61s);
+    auto second = make_claim(first.id);
+    second.take_over_unknown = true;
+    second.previous = store::ended_attempt(require_record(client.lookup(first.id)));
+
+    REQUIRE(write_status(client.renew(make_token(first), 60s)) == WriteResult::applied);
+    REQUIRE(write_status(client.mark_unknown(make_token(first), "reset")) == WriteResult::applied);
+    CHECK(require_existing(client.claim(second)).owner == first.owner);
 }
 
 TEST_CASE("all writes by a previous owner are rejected as stale after another attempt takes over the record", "[R68]") {

@@ -1,5 +1,6 @@
 #include "support/store/memory_backend.hpp"
 
+#include <algorithm>
 #include <boost/asio/post.hpp>
 #include <utility>
 
@@ -92,6 +93,11 @@ void MemoryDatabase::recover() {
     failures_.clear();
 }
 
+void MemoryDatabase::before_takeover(std::function<void()> action) {
+    const std::lock_guard lock(mutex_);
+    before_takeover_ = std::move(action);
+}
+
 void MemoryDatabase::pause() {
     const std::lock_guard lock(mutex_);
     paused_ = true;
@@ -144,7 +150,17 @@ std::size_t MemoryDatabase::chunks() const {
 }
 
 std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
-    const std::lock_guard lock(mutex_);
+    const auto is_takeover = [](const store::Operation& operation) {
+        const auto* claim = std::get_if<store::Claim>(&operation);
+        return claim != nullptr && claim->take_over_unknown;
+    };
+    std::unique_lock lock(mutex_);
+    if (before_takeover_ && std::ranges::any_of(batch, is_takeover)) {
+        const auto action = std::exchange(before_takeover_, nullptr);
+        lock.unlock();
+        action();
+        lock.lock();
+    }
     ++batches_;
     std::vector<OperationResult> results;
     for (const auto& operation : batch)

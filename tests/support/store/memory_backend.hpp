@@ -52,6 +52,9 @@ class MemoryDatabase final : public store::Database {
     void fail_always(store::StoreError error);
     void recover();
 
+    /// Calls `action` once, on the backend's thread, before the next claim that tries to take over a record.
+    void before_takeover(std::function<void()> action);
+
     /// Blocks new backend calls until resume() is called.
     void pause();
     void resume();
@@ -159,6 +162,7 @@ class MemoryDatabase final : public store::Database {
     std::map<std::string, std::size_t, std::less<>> call_counts_;
     std::size_t batches_ = 0;
     std::atomic<bool> distributed_ = false;
+    std::function<void()> before_takeover_;
     bool paused_ = false;
     std::vector<std::shared_ptr<Waiter>> waiters_;
 };
