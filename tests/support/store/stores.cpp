@@ -48,10 +48,9 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
 
     store::Database& database() override { return *database_; }
     std::unique_ptr<store::Database> open() override {
-        return store::open_sqlite_database(path(), store::milliseconds(2000),
-                                           [this] { return store::host_clock_ms() + shift_ms_.load(); });
+        return store::open_sqlite_database(path(), store::milliseconds(2000), [this] { return now_ms_.load(); });
     }
-    void advance(store::milliseconds duration) override { shift_ms_ += duration.count(); }
+    void advance(store::milliseconds duration) override { now_ms_ += duration.count(); }
     std::string url() const override { return "sqlite:" + path(); }
     std::size_t chunks() override;
 
@@ -59,7 +58,8 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
     std::string path() const { return folder_ / "store.db"; }
 
     std::filesystem::path folder_;
-    std::atomic<std::int64_t> shift_ms_ = 0;
+    /// Only advance() changes the time, so that no test can depend on how long an operation takes.
+    std::atomic<std::int64_t> now_ms_ = store::host_clock_ms();
     std::unique_ptr<store::Database> database_;
 };
 
