@@ -165,7 +165,7 @@ routes:                                        # required; the first matching ro
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
       # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }
       record:
-        free_statuses: [307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503]
+        free_statuses: [307, 308, 401, 403, 407, 409, 421, 423, 425, 429, "408?", "503?"]  # ?: only with evidence
         unknown_statuses: [502, 504]
         upstream_decides: false
         body_limit: 64MiB

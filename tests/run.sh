@@ -87,7 +87,7 @@ install_dependencies() {
         python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django python3-flask \
         zstd
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
-    if [ "$tier" = full ]; then install_missing libhttp-parser-dev; fi
+    if [ "$tier" = full ]; then install_missing libhttp-parser-dev default-jdk-headless libjetty9-java; fi
     install_postgresql
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
         haproxy:haproxy varnishd:varnish go:golang-go

@@ -58,7 +58,7 @@ createServer(async (request, response) => {
     response.writeHead(201, headers).end(body);
   } catch (error) {
     // Either another attempt took over (SQLSTATE OG001, HTTP 409) or the database failed, possibly during the commit.
-    // A 502 marks the outcome as unknown, for the next attempt to resolve. A 503 would mean that no payment was made.
+    // A 502 marks the outcome as unknown, for the next attempt to resolve. A 503 could release the key.
     response.writeHead(502, headers).end(JSON.stringify({ error: error.code ?? error.name }));
   }
 }).listen(Number(process.argv[2] ?? 9000), '127.0.0.1');

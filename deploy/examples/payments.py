@@ -58,8 +58,7 @@ class Payments(BaseHTTPRequestHandler):
             self.respond(201, pay(self.headers["Idempotency-Token"], request["amount"]))
         except (psycopg.Error, OSError) as error:
             # Either another attempt took over (SQLSTATE OG001, HTTP 409) or the database failed, possibly during the
-            # commit. A 502 marks the outcome as unknown, for the next attempt to resolve. A 503 would mean that no
-            # payment was made.
+            # commit. A 502 marks the outcome as unknown, for the next attempt to resolve. A 503 could release the key.
             self.respond(502, json.dumps({"error": type(error).__name__}))
 
     def respond(self, status, text):

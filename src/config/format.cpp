@@ -46,7 +46,7 @@ std::string yaml_text(std::string_view text) {
     return out + '"';
 }
 
-std::string yaml_text(const core::StatusSet& statuses) { return fmt::format("[{}]", statuses.describe()); }
+std::string yaml_text(const core::StatusSet& statuses) { return fmt::format("[{}]", statuses.describe("\"")); }
 
 std::string yaml_text(const core::KeyLocation& location) {
     constexpr std::array<std::string_view, 4> kinds{"header:", "query:", "json:", "form:"};

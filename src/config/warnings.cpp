@@ -40,13 +40,8 @@ void warn_about_upstream(const Upstream& upstream, std::vector<std::string>& mes
     const auto warn = [&](std::string_view message) {
         messages.push_back(fmt::format("upstream '{}': {}", upstream.name, message));
     };
-    if (upstream.protocol == base::Protocol::http2 && upstream.handoff != http::Handoff::automatic) {
+    if (upstream.protocol == base::Protocol::http2 && upstream.handoff != http::Handoff::automatic)
         warn("handoff has no effect with protocol: http2 because it applies only to HTTP/1.1 connections");
-    } else if (upstream.handoff == http::Handoff::expect) {
-        warn(
-            "with handoff: expect, a handler that acts before it reads the request body can be executed twice; use "
-            "auto unless every handler reads the body first");
-    }
     if (may_use_http2(upstream)) return;
     if (upstream.protocol == base::Protocol::automatic)
         warn("protocol: auto always selects HTTP/1.1 without TLS; use protocol: http2 for cleartext HTTP/2");

@@ -12,7 +12,6 @@ enum class Handoff : std::uint8_t {
     automatic,  ///< `confirm` if the server's socket is visible to this process, and `fresh` otherwise.
     confirm,    ///< Sends the first byte, and the rest after the server has read that byte.
     fresh,      ///< Uses a new connection for each request.
-    expect,     ///< Sends the head, and the body after 100 Continue (RFC 9110, section 10.1.1).
     reuse,      ///< Sends the whole request on a pooled connection.
 };
 

@@ -44,11 +44,9 @@ Task<Reply> Execution::send(http::RequestHead head, proxy::RequestBody body) {
         // Check the lease immediately before sending. If this process was paused or could not reach the store, the
         // lease may have expired and another instance may now own the key.
         const bool owns_claim = co_await confirm_lease();
-        // With `handoff: expect`, the upstream may already have responded to the head alone.
-        const bool unsent = upstream_.stream().send_state() != http::SendState::maybe_processed;
         const auto* cause = recorder_.claim().before_send ? "cannot store the start of the delivery"
                                                           : "lease expired before forwarding";
-        if (!owns_claim && unsent) co_return co_await record_unsent(cause);
+        if (!owns_claim) co_return co_await record_unsent(cause);
         if (upstream_.needs_new_connection()) continue;
         const auto response = co_await upstream_.send(body, proxy::UpstreamRequest::OnDisconnect::proceed);
         if (response) co_return co_await receive(*response);
@@ -117,7 +115,7 @@ Task<Reply> Execution::record_probe_response(codec::BufferedResponse response) {
 }
 
 Task<Reply> Execution::receive(const http::ResponseHead& received) {
-    ResponseOutcome outcome(request_, received);
+    ResponseOutcome outcome(request_, received, upstream_.response_delay());
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
     std::optional<std::chrono::steady_clock::time_point> buffer_until;
@@ -126,6 +124,7 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
     auto part = upstream_.read_available();
     while (part) {
         body.append(part->data);
+        outcome.examine(received, body);
         if (streaming || body.size() > max_buffered_bytes()) break;
         if (part->last) {
             auto trailers = outcome.finish(policy_, upstream_.stream().trailers(), body.size());

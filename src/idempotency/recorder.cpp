@@ -1,17 +1,40 @@
 #include "idempotency/recorder.hpp"
 
+#include <fmt/format.h>
+
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency {
 
 using core::Disposition;
 
+namespace {
+
+void warn_about_missing_evidence(const proxy::RequestContext& request, const core::UpstreamResponse& response) {
+    const auto cause =
+        response.evidence == core::Evidence::gateway_error
+            ? std::string(
+                  "came from a gateway that may have forwarded the request. If the gateway reached no server, make it "
+                  "send Proxy-Status with attempts=0")
+            : fmt::format(
+                  "took more than {} ms and has no Retry-After, so the handler may have run. If the upstream sends it "
+                  "only before it does any work, add Retry-After to it, or list {} in record.free_statuses",
+                  core::max_refusal_delay.count(), response.status);
+    request.warn("unknown outcome on route",
+                 fmt::format("the key was not released because the {} response {}; key_hash {}", response.status, cause,
+                             request.info.key_hash));
+}
+
+}  // namespace
+
 Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outcome,
                             std::shared_ptr<const core::StoredResponse> response,
                             std::unique_ptr<PendingBody> pending) {
     if (disposition != Disposition::complete) result_.reason = core::reason_text(outcome);
-    if (const auto* received = std::get_if<core::UpstreamResponse>(&outcome))
+    if (const auto* received = std::get_if<core::UpstreamResponse>(&outcome)) {
         result_.retry_after = received->retry_after;
+        if (core::lacks_evidence(*request_.route.policy, *received)) warn_about_missing_evidence(request_, *received);
+    }
     if (core::may_have_checkpoint(*request_.route.policy, outcome, disposition)) {
         const auto checkpoint = co_await get_checkpoint(request_, engine_.store, claim_.token);
         if (!checkpoint || *checkpoint) {

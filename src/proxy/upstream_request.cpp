@@ -46,34 +46,30 @@ std::string_view span_error(std::optional<ErrorKind> kind) {
 void UpstreamRequest::prepare(http::RequestHead head, const RequestBody& body,
                               std::optional<http::Handoff> keyed_handoff) {
     head_ = std::move(head);
-    const auto length = body.length;
     if (request_.upstream().protocol != base::Protocol::http1) {
         // The trailers of a streamed body are not known yet. A gRPC request has none.
         const bool is_streamed = !body.first.last && body.spool == nullptr;
         const bool may_have_trailers = !body.trailers.empty() || (is_streamed && !http::is_grpc(head_.fields));
         purpose_ = upstream::purpose_of(head_, keyed_handoff.has_value(), may_have_trailers);
     }
-    const auto handoff = keyed_handoff.value_or(http::Handoff::reuse);
+    handoff_ = keyed_handoff.value_or(http::Handoff::reuse);
+    reuse_ = keyed_handoff ? upstream::reuse_for(handoff_) : upstream::Reuse::any;
     has_host_ = head_.fields.contains("Host");
-    length_ = length;
-    // Without a body, the head is the whole request, so `expect` has nothing to withhold.
-    handoff_ = handoff == http::Handoff::expect && length == 0U ? http::Handoff::automatic : handoff;
+    length_ = body.length;
     timer_.emplace(request_.info.upstream);
 }
 
 Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused) {
     auto& pool = request_.worker_config.pool(request_.route.upstream);
-    auto reuse = upstream::reuse_for(handoff_);
+    auto reuse = reuse_;
     if (connection_) {
         const auto& server = connection_->server().authority;
         const auto* reason = was_refused_ ? "refused the stream" : "closed the connection before the request was sent";
-        const bool is_graceful = std::exchange(was_refused_, false) || handoff_result_ == HandoffResult::unsupported;
+        const bool is_graceful = std::exchange(was_refused_, false);
         if (!connection_->reused() && !is_graceful) connection_->report_failure();
         connection_.reset();
         const bool retry = co_await back_off();
         if (!retry) co_return fail_unsent(fmt::format("{}: the server {}", server, reason));
-        head_.fields.remove("Connection");
-        head_.fields.remove("Expect");
         reuse = upstream::Reuse::none;  // The other idle connections probably lead to the same process.
     }
     connection_ = pool.try_acquire(reuse, purpose_);
@@ -95,8 +91,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     if (handoff_ == http::Handoff::reuse || connection_->is_http2()) co_return Result<void, core::Failure>();
 
     const upstream::HandoffTimeouts timeouts{request_.response_timeout(), handoff_wait};
-    handoff_result_ = co_await upstream::hand_off(*connection_, head_, handoff_, timeouts);
-    if (handoff_result_ == HandoffResult::unsupported) handoff_ = http::Handoff::automatic;
+    handoff_result_ = co_await upstream::hand_off(*connection_, handoff_, timeouts);
     if (handoff_result_ != HandoffResult::not_accepted) co_return Result<void, core::Failure>();
     connection_->report_failure();
     co_return fail_unsent(fmt::format("{}: the server did not accept the connection in time", server.authority));
@@ -104,7 +99,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
 
 bool UpstreamRequest::needs_new_connection() {
     if (handoff_ == http::Handoff::reuse || connection_->is_http2()) return false;
-    if (handoff_result_ == HandoffResult::stale || handoff_result_ == HandoffResult::unsupported) return true;
+    if (handoff_result_ == HandoffResult::stale) return true;
     if (connection_->http1_request().was_dropped()) return true;
     if (handoff_result_ == HandoffResult::unconfirmed)
         request_.warn("handoff on route", "cannot confirm that the upstream is reading; sending the request anyway");
@@ -134,6 +129,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
     const auto write_idle = request_.server().timeouts.write_idle;
     is_body_repeatable_ = body.first.last || body.spool != nullptr;
     if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
+    sent_at_ = std::chrono::steady_clock::now();
     if (body.first.last && body.first.data.size() <= max_inline_bytes) {
         co_await stream().write(body.first, write_idle);
     } else {
@@ -162,6 +158,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         auto& timing = request_.info.upstream.current();
         timing.status = response->status;
         timer_.reset();
+        response_delay_ = timing.end - sent_at_;
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
         if (reads_client_) request_.client.stream().close_after_response();  // The body may remain unread.
@@ -184,7 +181,11 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     std::uint64_t offset = 0;
     for (auto part = body.first; sending_;) {
         co_await stream().write(part, request_.server().timeouts.write_idle);
-        if (part.last || stream().write_failed()) break;
+        if (stream().write_failed()) break;
+        if (part.last) {
+            sent_at_ = std::chrono::steady_clock::now();
+            break;
+        }
         if (body.spool != nullptr) {
             if (body.spool->read(offset, buffer)) stream().cancel();
             offset += buffer.size();

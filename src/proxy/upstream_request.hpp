@@ -77,6 +77,9 @@ class UpstreamRequest {
     bool reads_client() const { return reads_client_; }
     /// Returns true if any response head arrived, even an informational or malformed one.
     bool response_started() const { return response_started_; }
+    /// Returns the time from the end of the request to the final response head, after send() has succeeded. If the
+    /// response arrived before the whole body was sent, the time counts from the start of the request.
+    std::chrono::nanoseconds response_delay() const { return response_delay_; }
 
  private:
     Task<bool> back_off();
@@ -94,8 +97,11 @@ class UpstreamRequest {
     http::RequestHead head_;
     codec::BodyLength length_;
     http::Handoff handoff_ = http::Handoff::reuse;
+    upstream::Reuse reuse_ = upstream::Reuse::any;
     upstream::HandoffResult handoff_result_ = upstream::HandoffResult::ready;
     std::optional<std::chrono::steady_clock::time_point> first_retry_;
+    std::chrono::steady_clock::time_point sent_at_;
+    std::chrono::nanoseconds response_delay_{};
     upstream::Purpose purpose_ = upstream::Purpose::plain;
     bool has_host_ = false;
     bool is_body_repeatable_ = false;

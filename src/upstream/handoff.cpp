@@ -45,31 +45,18 @@ Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeout
 
 Reuse reuse_for(http::Handoff mode) {
     if (mode == http::Handoff::fresh) return Reuse::none;
-    return mode == http::Handoff::reuse || mode == http::Handoff::expect ? Reuse::any : Reuse::local;
+    return mode == http::Handoff::reuse ? Reuse::recent : Reuse::recent_local;
 }
 
-Task<HandoffResult> hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
-                             HandoffTimeouts timeouts) {
-    auto& request = connection.http1_request();
-    if (mode == http::Handoff::reuse) co_return HandoffResult::ready;
-    if (mode == http::Handoff::expect) {
-        head.fields.add("Expect", "100-continue");
-        const auto status = co_await request.write_head_and_wait(timeouts.read);
-        if (status == 417) co_return HandoffResult::unsupported;
-        co_return status ? HandoffResult::ready : HandoffResult::unconfirmed;
-    }
+Task<HandoffResult> hand_off(PooledConnection& connection, http::Handoff mode, HandoffTimeouts timeouts) {
     if (mode == http::Handoff::fresh || !is_local(connection.connection())) {
-        head.fields.add("Connection", "close");
         connection.close_after_response();
         co_return mode == http::Handoff::confirm ? HandoffResult::unconfirmed : HandoffResult::ready;
     }
-    co_await request.write_first_byte(timeouts.read);
+    co_await connection.http1_request().write_first_byte(timeouts.read);
     const auto result = co_await wait_until_read(connection, timeouts);
-    if (result == HandoffResult::unconfirmed) {
-        // The server may only peek at its input. On a pooled connection, the next request would then wait twice.
-        head.fields.add("Connection", "close");
-        connection.close_after_response();
-    }
+    // The server may only peek at its input. On a pooled connection, the next request would then wait twice.
+    if (result == HandoffResult::unconfirmed) connection.close_after_response();
     co_return result;
 }
 

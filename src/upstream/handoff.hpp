@@ -13,7 +13,7 @@ namespace oncegate::upstream {
 
 struct HandoffTimeouts {
     codec::Timeout accept;  ///< The maximum time in the server's accept queue.
-    codec::Timeout read;    ///< The maximum wait for the server to read the first byte or to send 100 Continue.
+    codec::Timeout read;    ///< The maximum wait for the server to read the first byte.
 };
 
 /// The result of hand_off(). In every case, the server may have closed the connection.
@@ -21,17 +21,14 @@ enum class HandoffResult : std::uint8_t {
     ready,
     unconfirmed,   ///< The wait expired, or `confirm` is unavailable. The caller should send the request anyway.
     stale,         ///< The server did not read from a pooled connection. The caller should open a new one.
-    unsupported,   ///< The server rejected `Expect` with 417. The caller should use another connection and mode.
     not_accepted,  ///< The server did not accept the connection in time.
 };
 
-/// Returns the idle connections that a request may use with `mode`.
+/// Returns the idle connections that a keyed request may use with `mode`.
 Reuse reuse_for(http::Handoff mode);
 
-/// Sends the part of the request that `mode` allows and waits for the server. The caller must have passed `head` to
-/// start_request(). The function may add Connection or Expect to it. `expect` requires a non-empty body, and
-/// the connection must use HTTP/1.1.
-Task<HandoffResult> hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
-                             HandoffTimeouts timeouts);
+/// Sends the part of the request that `mode` allows and waits for the server. The caller must have called
+/// start_request(). The connection must use HTTP/1.1, and `mode` must not be `reuse`.
+Task<HandoffResult> hand_off(PooledConnection& connection, http::Handoff mode, HandoffTimeouts timeouts);
 
 }  // namespace oncegate::upstream

@@ -21,12 +21,15 @@ std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, c
     Entries& entries = servers_[server];
     while (!entries.empty() && reuse != Reuse::none) {
         const bool usable = now < entries.back().expires_at && entries.back().connection->stream().is_idle();
-        if (usable && reuse == Reuse::local && !is_local(*entries.back().connection)) break;
+        if (usable && reuse == Reuse::recent_local && !is_local(*entries.back().connection)) break;
+        const bool is_too_old = reuse != Reuse::any && now - entries.back().released_at > max_recent_idle;
         auto connection = std::move(entries.back().connection);
         entries.pop_back();
         --size_;
-        if (usable) return connection;
+        if (usable && !is_too_old) return connection;
         connection->stream().close();
+        // The caller's new connection replaces this one. The older ones remain available to other requests.
+        if (usable) break;
     }
     return nullptr;
 }

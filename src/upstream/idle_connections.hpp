@@ -12,8 +12,17 @@
 
 namespace oncegate::upstream {
 
-/// The idle connections that a request may use. `local` allows those for which is_local() is true.
-enum class Reuse : std::uint8_t { any, local, none };
+/// A server can close an idle connection at any time, and Go's net/http does so even after it has read the first byte
+/// of a request. A keyed request therefore uses only a connection that is well within the usual idle timeouts.
+inline constexpr std::chrono::milliseconds max_recent_idle{500};
+
+/// The idle connections that a request may use.
+enum class Reuse : std::uint8_t {
+    any,
+    recent,        ///< Those that have been idle for at most `max_recent_idle`.
+    recent_local,  ///< The recent ones for which is_local() is true.
+    none,
+};
 
 /// Returns true if this process can inspect the server's end of `connection`.
 inline bool is_local(net::BufferedStream& connection) {

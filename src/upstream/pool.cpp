@@ -397,8 +397,12 @@ void PooledConnection::finish() && {
         return;
     }
     auto& state = *pool_->state_;
+    const bool server_closes = request_ && request_->server_closes();
     auto stream = std::unique_ptr<net::BufferedStream>(connection_.release())->release_stream();
-    if (*state.closing >= state.options.max_connections) return stream->reset();
+    if (!server_closes || *state.closing >= state.options.max_connections) {
+        stream->notify_close();
+        return stream->reset();  // A reset leaves no port in TIME_WAIT.
+    }
     ++*state.closing;
     // The task is not in a TaskSet, because a reload destroys the pool without waiting. It owns everything it uses.
     asio::co_spawn(state.executor, close_after_server(std::move(stream)),

@@ -79,7 +79,8 @@ class PooledConnection {
     const base::Endpoint& server() const { return *server_; }
     bool reused() const { return reused_; }
     HandoffWaits& handoff_waits();
-    /// Makes finish() close the connection. The request must have `Connection: close`.
+    /// Makes finish() close the connection. The request should not have `Connection: close`, because some servers, such
+    /// as Jetty, then end the body by closing the connection, and a crash looks like the end of the response.
     void close_after_response() { closes_ = true; }
 
     /// Reports to passive health checking that a response head arrived, whatever its status.

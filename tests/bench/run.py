@@ -186,7 +186,7 @@ def sqlite(bench):
 
 def handoff(bench):
     """Adds first-seen keys with each explicit handoff mode."""
-    for mode in ("reuse", "confirm", "fresh", "expect"):
+    for mode in ("reuse", "confirm", "fresh"):
         bench.first_seen(bench.options.connections, mode)
         bench.first_seen(1, mode)
 

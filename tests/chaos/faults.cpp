@@ -142,15 +142,16 @@ bool faulty_is_valid(const LeaseRenewer* renewer, std::uint64_t lease_id) {
 namespace upstream {
 
 // clang-format off
-Task<HandoffResult> real_hand_off(PooledConnection&, http::RequestHead&, http::Handoff, HandoffTimeouts) __asm__(
-    "__real__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionERNS_4http11RequestHeadENS3_7HandoffENS0_15HandoffTimeoutsE");
-Task<HandoffResult> faulty_hand_off(PooledConnection&, http::RequestHead&, http::Handoff, HandoffTimeouts) __asm__(
-    "__wrap__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionERNS_4http11RequestHeadENS3_7HandoffENS0_15HandoffTimeoutsE");
+Task<HandoffResult> real_hand_off(PooledConnection&, http::Handoff, HandoffTimeouts) __asm__(
+    "__real__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionENS_4http7HandoffENS0_15HandoffTimeoutsE");
+Task<HandoffResult> faulty_hand_off(PooledConnection&, http::Handoff, HandoffTimeouts) __asm__(
+    "__wrap__ZN8oncegate8upstream8hand_offERNS0_16PooledConnectionENS_4http7HandoffENS0_15HandoffTimeoutsE");
 // clang-format on
 
-Task<HandoffResult> faulty_hand_off(PooledConnection& connection, http::RequestHead& head, http::Handoff mode,
-                                    HandoffTimeouts timeouts) {
-    return real_hand_off(connection, head, active_fault == "handoff-skipped" ? http::Handoff::reuse : mode, timeouts);
+Task<HandoffResult> skip_handoff() { co_return HandoffResult::ready; }
+
+Task<HandoffResult> faulty_hand_off(PooledConnection& connection, http::Handoff mode, HandoffTimeouts timeouts) {
+    return active_fault == "handoff-skipped" ? skip_handoff() : real_hand_off(connection, mode, timeouts);
 }
 
 }  // namespace upstream

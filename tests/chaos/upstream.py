@@ -56,6 +56,8 @@ class PlannedUpstream(RecordingUpstream):
         fields = [("Content-Type", "application/json"), ("X-Execution", number), ("Link", "</a>; rel=next"),
                   ("Set-Cookie", "a=1"), ("link", "</b>; rel=prev"), ("Set-Cookie", f"b={number}"), ("X-Empty", "")]
         status = {plans.FREE: 503, plans.GATEWAY: 504}.get(kind, 201)
+        if kind == plans.FREE:
+            fields.append(("Retry-After", "0"))
         return response_bytes(status, body, fields, "Made")
 
     def _steps(self, kind, seconds, response, body_bytes):

@@ -81,7 +81,7 @@ TEST_CASE("check warns about protocol and listener settings that cannot work") {
     CHECK(warns_once(load_routes({pay + ", upgrade: true"}, ", protocol: http2"), "upgrade does not work"));
     CHECK(warns_once(load_routes({pay + ", upgrade: true"}, "", "listeners: [{ bind: ':80', protocols: [http2] }]"),
                      "no listener has http1"));
-    CHECK(warns_once(load_routes({pay}, ", protocol: http2, handoff: expect"), "handoff has no effect"));
+    CHECK(warns_once(load_routes({pay}, ", protocol: http2, handoff: fresh"), "handoff has no effect"));
     CHECK(warns_once(load_routes({pay}, "", "listeners: [{ bind: ':80', https_redirect: true }]"), "every listener"));
     CHECK(warns_once(load_routes({pay}, ", protocol: auto"), "always selects HTTP/1.1"));
     CHECK(warns_once(load_routes({pay}, ", max_keyed_streams: 1"), "max_keyed_streams has no effect"));
@@ -137,6 +137,7 @@ TEST_CASE("check warns if an outcome probe can miss an executed request") {
     const std::string ask = ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}' } }";
     CHECK(warns_once(load_routes({pay + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
     CHECK(warns_once(load_routes({pay + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
+    CHECK(warns_once(load_routes({pay + ask}, ", timeouts: { response: 61s }"), "raise ask.not_done_after"));
     CHECK(config::warnings(load_routes({pay + ask + ", timeouts: { response: 60s }"})).empty());
 }
 

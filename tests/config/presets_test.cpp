@@ -11,7 +11,9 @@ using namespace std::chrono_literals;
 
 namespace {
 
-StatusSet default_free_statuses() { return {307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503}; }
+StatusSet default_free_statuses() {
+    return StatusSet{307, 308, 401, 403, 407, 409, 421, 423, 425, 429}.add_conditional({408, 503});
+}
 StatusSet non_success_statuses() { return StatusSet().add(300, 599); }
 KeyLocation header(const char* name) { return {KeyLocation::Kind::header, name}; }
 

@@ -239,7 +239,9 @@ TEST_CASE("an unknown outcome stays unknown if the next attempt gets a retryable
     std::string third_request;
     ScriptedPeer upstream(
         {reset_after_request,
-         [](RawSocket& proxy) { respond(proxy, "HTTP/1.1 503 No\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"); },
+         [](RawSocket& proxy) {
+             respond(proxy, "HTTP/1.1 503 No\r\nRetry-After: 0\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+         },
          [&](RawSocket& proxy) {
              third_request = proxy.read_message().head;
              proxy.send(created);

@@ -98,7 +98,8 @@ TEST_CASE("ask.not_done_after counts from the end of the attempt, and probes do 
         resume.wait();
         proxy.close();
     };
-    ScriptedPeer upstream({fail_late, respond_to_probe(not_done), respond_to_probe(not_done), respond_to_first_attempt});
+    ScriptedPeer upstream(
+        {fail_late, respond_to_probe(not_done), respond_to_probe(not_done), respond_to_first_attempt});
     ProxyUnderTest proxy(upstream.port(), enable_probe_after_a_minute);
     auto first = proxy.connect();
     first.send(pay("k 1"));

@@ -88,7 +88,7 @@ const std::array<SendResult, 8>& send_results() {
         {"is executed and gets 201", respond(201), true},
         {"is executed and gets a response that is too large to record", respond(201, core::Storability::too_large),
          true},
-        {"gets 503 and is not executed", respond(503), false},
+        {"gets 429 and is not executed", respond(429), false},
         {"gets 502 from a gateway and is not executed", respond(502), false},
         {"is executed, but gets 502 from a gateway", respond(502), true},
     }};

@@ -76,7 +76,7 @@ class AsyncDelivery(SystemCase):
         """[R57] The sender will not retry an acknowledged message, so the operator must confirm its deletion."""
         upstream, proxy = self.setup_pair(
             policy={**ASYNC_POLICY, "completer": {"after": "1s", "attempts": 100, "backoff": "30m..30m"}})
-        upstream.respond_with(response_bytes(503, b""))
+        upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
         (record,) = wait_until(
@@ -94,7 +94,7 @@ class AsyncDelivery(SystemCase):
         """[R67] One command requeues all dead letters of a route and writes an audit entry for each."""
         upstream, proxy = self.setup_pair(
             policy={**ASYNC_POLICY, "completer": {"after": "1s", "attempts": 1, "backoff": "1s..1s"}})
-        upstream.respond_with(response_bytes(503, b""))
+        upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
         for number in range(5):
             self.assertEqual(proxy.post(f'"{number}"', b"{}").status, 202)
         wait_until(lambda: proxy.metric("oncegate_deliveries_total", route="pay", result="undelivered") == 5,
@@ -140,7 +140,7 @@ class AsyncDelivery(SystemCase):
         misspelled_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
         misspelled_config["routes"][0]["name"] = "pya"
         misspelled_config["store"]["abandon_keys"] = ["pay"]
-        upstream.respond_with(response_bytes(503, b""))
+        upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
         # Wait for each attempt separately. They are about a second apart, so one wait for all 12 could time out.
         for attempt in range(1, 13):

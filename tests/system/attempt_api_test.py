@@ -133,7 +133,7 @@ class AttemptApi(AttemptApiCase):
     def test_503_without_checkpoint_releases_the_key(self):
         """[R61] The key can then be used for a different request."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
-        upstream.respond_once(response_bytes(503, b""))
+        upstream.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"k"', BODY).status, 503)
         self.assertEqual(proxy.post('"k"', b'{"amount":200}').status, 201)
         self.assertIsNone(upstream.requests[-1].get("Idempotency-Attempt"))

@@ -72,11 +72,11 @@ class Check(ConfigFileCase):
         result = run_command("check", "-c", self.write(VALID_CONFIG))
         self.assertEqual((result.returncode, result.stderr), (0, ""), result.stdout)
 
-    def test_handoff_expect_causes_a_warning(self):
+    def test_handoff_expect_is_rejected(self):
         text = VALID_CONFIG.replace("  app:\n", "  app:\n    handoff: expect\n")
         result = run_command("check", "-c", self.write(text))
-        self.assertEqual(result.returncode, 0, result.stderr)
-        self.assertRegex(result.stderr, "warning: upstream 'app'.*executed twice")
+        self.assertEqual(result.returncode, 1, result.stderr)
+        self.assertRegex(result.stderr, "handoff.*auto.*confirm.*fresh.*reuse")
 
     def test_errors_include_source_location(self):
         """Each error is reported as FILE:LINE:COL: message, and the exit code is 1."""

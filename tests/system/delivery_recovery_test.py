@@ -31,7 +31,7 @@ class DeliveryCase(SystemCase):
 class Recovery(DeliveryCase):
     def test_resent_dead_letter_is_delivered_with_its_new_headers(self):
         """[R57] The new copy is also used for later attempts, because the first signature may have expired."""
-        for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503))):
+        for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503, b"", [("Retry-After", "0")]))):
             upstream, proxy = self.setup_pair(failure, policy={**policy, "completer": {"attempts": 1}})
             for count, signature in enumerate(("old", "new"), 1):
                 self.send(proxy, 1, fields=[("X-Signature", signature)])
@@ -86,7 +86,7 @@ class Recovery(DeliveryCase):
     def test_retries_for_one_entity_do_not_block_each_other(self):
         """The retries are dequeued together, and the last of them still holds the entity lock."""
         policy = {**RETRY, **ORDER, "completer": {"backoff": "1ms..1ms"}}
-        upstream, proxy = self.setup_pair(response_bytes(503), policy=policy, server={"threads": 1})
+        upstream, proxy = self.setup_pair(response_bytes(503, b"", [("Retry-After", "0")]), policy=policy, server={"threads": 1})
         for version in range(1, 5):
             self.send(proxy, version)
         upstream.wait_for(4)

@@ -14,7 +14,6 @@ from harness.ports import free_port, listen
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
-CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 class HandoffCase(SystemCase):
@@ -44,8 +43,6 @@ class HandoffCase(SystemCase):
         reader = SocketReader(connection)
         head = reader.read_until(b"\r\n\r\n")
         self.assertTrue(head.startswith(b"POST /pay HTTP/1.1\r\n"), head)
-        if b"Expect: 100-continue" in head:
-            connection.sendall(CONTINUE)
         self.assertEqual(reader.read_exactly(len(body)), body)
         connection.sendall(response_bytes(201))
         self.assertEqual(pending.result().status, 201)
@@ -186,7 +183,7 @@ class Fresh(HandoffCase):
         self.start(handoff="fresh")
         for key in ("k1", "k2"):
             pending = self.post(key)
-            self.assertIn(b"\r\nConnection: close\r\n", self.serve(self.accept(), pending))
+            self.assertNotIn(b"\r\nConnection:", self.serve(self.accept(), pending))
 
     def test_the_proxy_never_sends_the_first_fin(self):
         """The side that sends the first FIN holds the port in TIME_WAIT (RFC 9293, section 3.6.1)."""
@@ -205,55 +202,24 @@ class Fresh(HandoffCase):
             self.assert_unknown(pending, "k")
 
 
-class Expect(HandoffCase):
-    def receive_head(self, body=BODY):
-        self.start(handoff="expect")
-        pending = self.post("k", body)
-        connection = self.accept()
-        self.assertIn(b"\r\nExpect: 100-continue\r\n", connection.recv(65536))
-        return pending, connection
-
-    def test_a_request_moves_when_the_server_closes_before_the_body(self):
-        pending, connection = self.receive_head(b"x" * 100_000)
-        connection.close()
-        self.assertEqual(self.serve(self.accept(), pending, b"x" * 100_000).count(b"Expect"), 1)
-
-    def test_a_server_that_ignores_expect_gets_the_body(self):
-        pending, connection = self.receive_head()
-        self.assertEqual(connection.recv(65536), BODY)
-        connection.sendall(response_bytes(201))
-        self.assertEqual(pending.result().status, 201)
-
-    def test_417_repeats_the_request_without_expect(self):
-        pending, connection = self.receive_head()
-        connection.sendall(response_bytes(417))
-        self.assertNotIn(b"Expect", self.serve(self.accept(), pending))
-
-    def test_a_response_before_the_body_is_recorded(self):
-        for prefix in (b"", CONTINUE):
+class IdleConnections(HandoffCase):
+    def test_a_keyed_request_does_not_use_a_connection_that_was_idle_for_more_than_500_ms(self):
+        for mode in ("auto", "reuse"):
             self.use_new_store()
-            pending, connection = self.receive_head()
-            connection.sendall(prefix + response_bytes(201, b"early"))
-            self.assertEqual(pending.result().body, b"early")
-            self.assert_replay_of(pending.result(), self.gate.post("k"))
+            self.start(handoff=mode)
+            old = self.pooled_connection()
+            self.assertEqual(select.select([old], [], [], 0.6)[0], [], "the proxy closed the idle connection")
+            pending = self.post("k")
+            self.assertEqual(old.recv(1), b"")
+            self.serve(self.accept(), pending)
 
-    def test_a_partial_response_before_the_body_is_an_unknown_outcome(self):
-        pending, connection = self.receive_head()
-        connection.sendall(b"HTTP/1.1 201")
-        connection.close()
-        self.assert_unknown(pending, "k")
-
-    def test_a_close_after_the_body_is_an_unknown_outcome(self):
-        pending, connection = self.receive_head()
-        connection.sendall(CONTINUE)
-        peek(connection)
-        connection.close()
-        self.assert_unknown(pending, "k")
-
-    def test_an_empty_body_is_sent_without_expect(self):
-        self.start(handoff="expect")
-        pending = self.post("k", b"")
-        self.assertNotIn(b"Expect", self.serve(self.accept(), pending, b""))
+    def test_a_pass_through_request_uses_an_older_connection(self):
+        self.start()
+        old = self.pooled_connection()
+        select.select([old], [], [], 0.6)
+        self.clients.submit(self.gate.request, "GET", "/")
+        self.assertTrue(SocketReader(old).read_until(b"\r\n\r\n").startswith(b"GET / "))
+        old.sendall(response_bytes(200))
 
 
 if __name__ == "__main__":

@@ -170,7 +170,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         """[R59][R92] The waiter is forwarded after the first request fails with 503."""
         gate = Gate()
         upstream, one, two = self.setup_instances(WAIT)
-        upstream.respond_once(gate, response_bytes(503, b"down"))
+        upstream.respond_once(gate, response_bytes(503, b"down", [("Retry-After", "0")]))
         first = self.start_request(one)
         upstream.wait_for(1)
         waiter = self.start_request(two)

@@ -21,6 +21,7 @@ BROKEN_RESPONSES = {
     "truncated before the body": (FULL_RESPONSE[:-1000], CLOSE),
     "truncated in the body": (FULL_RESPONSE[:-1], CLOSE),
     "reset in the body": (FULL_RESPONSE[:-500], RESET),
+    "JSON that ends with the connection": (b'HTTP/1.0 201 Created\r\n\r\n{"id":"pay_', CLOSE),
     "no last chunk": (b"HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n", CLOSE),
     "bad chunk size": (b"HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n0\r\n\r\n",),
     "only an interim response": (b"HTTP/1.1 103 Early Hints\r\n\r\n", CLOSE),

@@ -183,7 +183,7 @@ class OperatorActions(RecordsCase):
         slow_retries = {"after": "60s", "backoff": "30m..30m"}
         upstream, proxy = self.setup_pair(policy={"delivery": "async", "unknown_outcome": "retry",
                                                   "completer": slow_retries})
-        upstream.respond_once(response_bytes(503))
+        upstream.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"m"', BODY).status, 202)
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
         erased = proxy.admin_request("POST", "/v1/records/erase", {"route": "pay", **AUDIT_FIELDS})

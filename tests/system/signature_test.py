@@ -26,7 +26,7 @@ ASYNC = {"delivery": "async", "accepted": {"status": 200},
          "completer": {"after": "1s", "attempts": 100, "backoff": "100ms..200ms"}}
 IETF = {"preset": "ietf", "key": {"from": "header:webhook-id", "syntax": "bare"}}
 BODY, OTHER_BODY = '{"id":"evt_1", "name":"Zoë"}', '{"id":"evt_2"}'
-OK, UNAVAILABLE = response_bytes(200, b"processed"), response_bytes(503, b"")
+OK, UNAVAILABLE = response_bytes(200, b"processed"), response_bytes(503, b"", [("Retry-After", "0")])
 
 
 def setUpModule():

@@ -1,6 +1,6 @@
 # Black-box tests of the binary, with one CTest test per file. To run a file directly, set ONCEGATE_BIN. The files can
 # run in parallel, because each uses its own ports, temporary directories and PostgreSQL server.
-foreach(name real_clients exactly_once kill takeover examples byte_exact bad_input limits keys outcomes
+foreach(name real_clients exactly_once kill takeover examples byte_exact bad_input limits keys outcomes evidence
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         delivery_recovery
         late_response recording handoff handoff_transports upstream_restart
@@ -54,6 +54,7 @@ if(NOT ONCEGATE_SANITIZE)
     oncegate_postgresql_18_test(${name} system/${name}_test.py)
   endforeach()
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
+  oncegate_python_test("system: application_servers" system system/application_servers_test.py FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
       FULL)

@@ -48,40 +48,11 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         if (written.error) cancel();
     }
 
-    Task<std::optional<int>> write_head_and_wait(Timeout timeout) override {
-        const BodyPart no_data;
-        co_await write(no_data, timeout);
-        expect_head_bytes_ = bytes_written();
-        sent_at_ = async::coarse_now();
-        auto head = co_await read_head(timeout);
-        while (head && head->status > 101 && head->status < 200) head = co_await read_head(timeout);
-        sent_at_.reset();
-        head_timeout_.reset();
-        connection_.stream().no_deadline();
-        std::optional<int> status;
-        if (head) status = head->status;
-        if (!head && head.error().kind == StreamError::Kind::closed) {
-            cancel();
-        } else if (head ? status != 100 : head.error().kind != StreamError::Kind::timeout) {
-            // The server responded without the body, so it may have executed the request.
-            expect_head_bytes_ = 0;
-            write_failed_ = true;
-            early_response_ = std::move(head);
-        }
-        co_return status;
-    }
-
     bool was_dropped() override {
-        if (expect_head_bytes_ > 0) {
-            const auto filled = connection_.try_fill(max_response_head_bytes);
-            if (!connection_.buffered().empty()) expect_head_bytes_ = 0;  // A response has started.
-            return expect_head_bytes_ > 0 && (write_failed_ || !net::would_block(filled.error));
-        }
         return send_state() == http::SendState::not_sent && (write_failed_ || !connection_.stream().is_idle());
     }
 
     Task<HeadResult> read_head(Timeout timeout) override {
-        if (early_response_) co_return *std::exchange(early_response_, std::nullopt);
         const bool follows_informational = parser_->is_done();
         if (follows_informational) {
             parser_.emplace(max_response_head_bytes, is_head_);
@@ -110,12 +81,10 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         MessageStream::cancel();
     }
 
-    http::SendState send_state() const override {
-        return bytes_written() == expect_head_bytes_ ? http::SendState::not_sent
-                                                     : http::send_state_after(bytes_written());
-    }
+    http::SendState send_state() const override { return http::send_state_after(bytes_written()); }
 
     bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
+    bool server_closes() const override { return !keep_alive_ || unframed_body_; }
     std::optional<std::chrono::seconds> keep_alive_timeout() const override { return idle_timeout_; }
 
  private:
@@ -146,14 +115,13 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
                                 (head.fields.contains("Content-Length") || head.fields.contains("Transfer-Encoding"));
         keep_alive_ = head.status >= 200 && !stray_body && keeps_alive(head.version, head.fields);
         idle_timeout_ = announced_idle_timeout(head.fields);
+        if (parser_->need_eof()) unframed_body_ = std::make_unique<base::JsonTruncationDetector>();
         return std::move(head);
     }
 
     std::optional<std::chrono::steady_clock::time_point> sent_at_;
     std::optional<Timeout> head_timeout_;
     std::optional<std::chrono::seconds> idle_timeout_;
-    std::optional<HeadResult> early_response_;
-    std::uint64_t expect_head_bytes_ = 0;  ///< The size of a head that was sent alone and has no final response.
     char first_byte_ = 0;
     bool is_head_ = false;
     bool keep_alive_ = false;

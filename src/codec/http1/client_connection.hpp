@@ -12,16 +12,14 @@ class ClientRequest : public ClientStream {
  public:
     /// Sends only the first byte of the request. The next write() sends the rest of the head.
     virtual Task<void> write_first_byte(Timeout timeout) = 0;
-    /// Sends only the head, which must contain `Expect: 100-continue`, and waits up to `timeout` for a response.
-    /// Returns 100, a final status, or nullopt if neither arrived. After a final status, write() sends nothing and
-    /// read_head() returns that response. Otherwise the request counts as not sent until a part of its body is written.
-    virtual Task<std::optional<int>> write_head_and_wait(Timeout timeout) = 0;
     /// Returns true if the request counts as not sent and the server has closed the connection or sent unexpected
     /// data. The caller can then use another connection. Does not block.
     virtual bool was_dropped() = 0;
 
     /// Returns true if both messages are complete and the connection can carry another request.
     virtual bool is_reusable() const = 0;
+    /// Returns false if the response head says that the server keeps the connection open.
+    virtual bool server_closes() const = 0;
     /// Returns the idle timeout that the server announced in a Keep-Alive field.
     virtual std::optional<std::chrono::seconds> keep_alive_timeout() const = 0;
 };

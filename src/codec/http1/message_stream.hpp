@@ -5,6 +5,7 @@
 #include <boost/asio/post.hpp>
 
 #include "async/coarse_clock.hpp"
+#include "base/json/truncation.hpp"
 #include "codec/http1/parser.hpp"
 #include "codec/http1/serializer.hpp"
 #include "codec/minimum_rate.hpp"
@@ -35,6 +36,7 @@ class MessageStream : public Interface {
         const auto decoded = parser_->parse_body(input);
         connection_.consume(decoded.consumed);
         bytes_read_ += decoded.data.size();
+        if (unframed_body_) unframed_body_->add(decoded.data);
         if (decoded.malformed) read_error_ = malformed("The chunked encoding of the body is malformed.");
         if (!decoded.data.empty() || parser_->is_done()) return BodyPart{decoded.data, parser_->is_done()};
         if (read_error_) return *read_error_;
@@ -52,7 +54,7 @@ class MessageStream : public Interface {
             const auto wait_start = async::coarse_now();
             const auto filled = co_await connection_.fill(connection_.buffered().size() + max_read_bytes);
             min_rate_.add_wait(async::coarse_now() - wait_start);
-            if (filled.error == asio::error::eof && parser_->need_eof() && !read_error_) {
+            if (filled.error == asio::error::eof && unframed_body_ && !unframed_body_->is_truncated() && !read_error_) {
                 part = BodyPart{{}, true};
                 break;
             }
@@ -106,6 +108,9 @@ class MessageStream : public Interface {
     std::optional<Serializer<!is_server>> serializer_;
     std::optional<StreamError> read_error_;
     std::optional<Timeout> write_timeout_;  ///< Set while a write is in progress.
+    /// Set if the body ends when the connection closes (RFC 9112, section 6.3). A crash of the server looks the same as
+    /// the end of such a body, so only its content can show that it is incomplete.
+    std::unique_ptr<base::JsonTruncationDetector> unframed_body_;
     bool write_failed_ = false;
     bool skip_first_byte_ = false;  ///< The first byte of the head was sent separately.
     MinimumRate min_rate_{0};

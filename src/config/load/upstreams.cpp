@@ -25,7 +25,6 @@ const Choice<base::Balance> balance_methods{
 const Choice<http::Handoff> handoff_modes{{{"auto", http::Handoff::automatic},
                                            {"confirm", http::Handoff::confirm},
                                            {"fresh", http::Handoff::fresh},
-                                           {"expect", http::Handoff::expect},
                                            {"reuse", http::Handoff::reuse}}};
 
 const Choice<base::Protocol> upstream_protocols{

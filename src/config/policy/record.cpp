@@ -30,6 +30,21 @@ std::optional<StatusSet> statuses(const Node& node, Diagnostics& errors) {
     return status_set(list_items(node, errors), errors);
 }
 
+/// Like statuses(), but an entry with the suffix `?` is conditional.
+std::optional<StatusSet> free_statuses(const Node& node, Diagnostics& errors) {
+    StatusSet all;
+    StatusSet conditional;
+    for (const Node* item : list_items(node, errors)) {
+        auto entry = text(*item, errors);
+        if (!entry) continue;
+        const bool is_conditional = entry->ends_with('?');
+        if (is_conditional) entry->pop_back();
+        if (const auto added = add_statuses(is_conditional ? conditional : all, *entry); !added)
+            errors.add(*item, added.error().message);
+    }
+    return all.add_conditional(conditional);
+}
+
 /// Returns true if `name` cannot be used for `replay.marker`, the header that marks a response as a replay, because it
 /// would overwrite a header that HTTP or the proxy relies on.
 bool is_reserved_header(std::string_view name) {
@@ -98,7 +113,7 @@ std::optional<std::vector<LabelRule>> read_labels(const Node& node, Diagnostics&
 
 std::vector<Setting> record_settings() {
     return {
-        field<&Policy::record, &RecordRule::free_statuses>("record.free_statuses", statuses),
+        field<&Policy::record, &RecordRule::free_statuses>("record.free_statuses", free_statuses),
         field<&Policy::record, &RecordRule::unknown_statuses>("record.unknown_statuses", statuses),
         field<&Policy::record, &RecordRule::upstream_decides>("record.upstream_decides", flag),
         field<&Policy::record, &RecordRule::body_limit>("record.body_limit", Size{}),

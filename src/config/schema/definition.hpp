@@ -29,6 +29,7 @@ struct ValueType {
         duration_range,
         size,
         status,
+        free_status,  ///< A status that may have the suffix `?`.
         date,
     };
     enum class Shape : std::uint8_t {

@@ -54,6 +54,7 @@ json::object variable() { return {{"$ref", "#/definitions/variable"}}; }
 
 Forms scalar_forms(const ValueType& type) {
     constexpr std::string_view duration = "[0-9]+(ms|s|m|h|d)";
+    constexpr std::string_view status = "[2-5](xx|[0-9]{2}(-[2-5][0-9]{2})?)";
     switch (type.scalar) {
         case Scalar::none:
         case Scalar::keyword: break;
@@ -67,7 +68,8 @@ Forms scalar_forms(const ValueType& type) {
         case Scalar::size:
             if (type.min > 0) return {matching("[0-9]+([KMGT]i)?B")};
             return {matching("0|[0-9]+([KMGT]i)?B"), json::object{{"const", 0}}};
-        case Scalar::status: return {matching("[2-5](xx|[0-9]{2}(-[2-5][0-9]{2})?)"), in_range("integer", 200, 599)};
+        case Scalar::status: return {matching(status), in_range("integer", 200, 599)};
+        case Scalar::free_status: return {matching(fmt::format("{}\\??", status)), in_range("integer", 200, 599)};
         case Scalar::date: return {matching("[0-9]{4}-[0-9]{2}-[0-9]{2}")};
     }
     return {};

@@ -104,6 +104,7 @@ constexpr ValueType blank_is_empty(ValueType type) {
 constexpr ValueType boolean{.scalar = Scalar::boolean, .label = "boolean"};
 constexpr ValueType fraction{.scalar = Scalar::fraction, .label = "number (0–1)"};
 constexpr ValueType status{.scalar = Scalar::status};
+constexpr ValueType free_status{.scalar = Scalar::free_status};
 constexpr ValueType date{.scalar = Scalar::date};
 constexpr ValueType file_path = text("file path");
 constexpr ValueType header_names = list(text(), "list of header names");
@@ -248,7 +249,7 @@ constexpr Definition upstream[] = {
     {"max_keyed_streams", integer(1, 100), value("16"),
      "The maximum number of concurrent keyed requests on one HTTP/2 connection."},
     {"balance", one_of("round_robin least_requests"), value("round_robin"), "The load balancing algorithm."},
-    {"handoff", one_of("auto confirm fresh expect reuse"), value("auto"),
+    {"handoff", one_of("auto confirm fresh reuse"), value("auto"),
      "How Oncegate sends a keyed request, so that a restart of the upstream does not leave its outcome unknown."},
     {"timeouts", mapping(upstream_timeouts), none, "Timeouts for connections to this upstream."},
     {"pool", mapping(pool), none, "The pool of connections to this upstream."},
@@ -367,8 +368,8 @@ constexpr Definition ask[] = {
 };
 
 constexpr Definition record[] = {
-    {"free_statuses", list(status, "status list"),
-     value("[307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503]"),
+    {"free_statuses", list(free_status, "status list"),
+     value(R"([307, 308, 401, 403, 407, 409, 421, 423, 425, 429, "408?", "503?"])"),
      "The upstream response statuses that mean the request had no effect."},
     {"unknown_statuses", list(status, "status list"), value("[502, 504]"),
      "The upstream response statuses that leave it uncertain whether the request executed."},

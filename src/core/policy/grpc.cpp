@@ -93,7 +93,7 @@ std::string encode_grpc_message(std::string_view text) {
 
 GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fields& status_fields) {
     const auto code = base::parse_integer<std::size_t>(status_fields.combined("grpc-status").value_or(""));
-    if (!code) return {rule.free_statuses.contains(http_status) ? http_status : 502, "missing"};
+    if (!code) return {rule.free_statuses.mentions(http_status) ? http_status : 502, "missing"};
     return grpc_results.at(*code < grpc_results.size() ? *code : static_cast<std::size_t>(GrpcCode::unknown));
 }
 

@@ -8,6 +8,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "core/policy/error_template.hpp"
@@ -31,15 +32,27 @@ class StatusSet {
     bool contains(int status) const {
         return status >= 0 && status < 600 && bits_.test(static_cast<std::size_t>(status));
     }
-    bool empty() const { return bits_.none(); }
+    /// Adds the statuses of `other` as conditional members, which are written with the suffix `?`. contains() and
+    /// overlaps() ignore them.
+    StatusSet& add_conditional(const StatusSet& other) {
+        conditional_ |= other.bits_;
+        return *this;
+    }
+    /// Returns true if `status` is a member, conditional or not.
+    bool mentions(int status) const {
+        return contains(status) || (status >= 0 && status < 600 && conditional_.test(static_cast<std::size_t>(status)));
+    }
+    bool empty() const { return bits_.none() && conditional_.none(); }
     bool overlaps(const StatusSet& other) const { return (bits_ & other.bits_).any(); }
-    /// Formats the set as a compact list of codes and ranges, such as "307, 308, 500-599".
-    std::string describe() const;
+    /// Formats the set as a compact list of codes and ranges, such as "307, 308, 500-599, 408?". `quote` encloses each
+    /// conditional member.
+    std::string describe(std::string_view quote = {}) const;
 
     friend bool operator==(const StatusSet&, const StatusSet&) = default;
 
  private:
     std::bitset<600> bits_;
+    std::bitset<600> conditional_;
 };
 
 enum class Mode : std::uint8_t { enforce, shadow, off };
@@ -172,7 +185,8 @@ struct LabelRule {
 };
 
 struct RecordRule {
-    StatusSet free_statuses{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
+    /// A conditional member releases the key only with Evidence::refusal, and is an unknown outcome otherwise.
+    StatusSet free_statuses = StatusSet{307, 308, 401, 403, 407, 409, 421, 423, 425, 429}.add_conditional({408, 503});
     StatusSet unknown_statuses{502, 504};
     bool upstream_decides = false;
     std::uint64_t body_limit = 64ULL << 20;  ///< bytes

@@ -30,27 +30,43 @@ Disposition classify_failure(const Policy& policy, const Failure& failure, std::
     return policy.unknown_outcome == UnknownOutcome::fail ? Disposition::complete_failure : Disposition::unknown;
 }
 
-Disposition classify_response(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt) {
-    if (policy.record.upstream_decides) {
+/// What a response means according to the `record` settings.
+enum class Meaning : std::uint8_t { unlisted, executed, not_executed, unknown, lacks_evidence };
+
+Meaning interpret(const RecordRule& rule, const UpstreamResponse& response) {
+    if (rule.upstream_decides) {
         const auto directive = base::trim_ows(response.outcome_field);
-        if (directive == "record") return classify_executed(response.storability);
-        if (directive == "free") return classify_not_executed(attempt);
-        if (directive == "unknown") return classify_unknown(policy, response.storability);
+        if (directive == "record") return Meaning::executed;
+        if (directive == "free") return Meaning::not_executed;
+        if (directive == "unknown") return Meaning::unknown;
     }
-    if (policy.record.free_statuses.contains(response.status)) return classify_not_executed(attempt);
-    if (policy.record.unknown_statuses.contains(response.status)) return classify_unknown(policy, response.storability);
-    return classify_executed(response.storability);
+    if (response.evidence == Evidence::not_forwarded || rule.free_statuses.contains(response.status))
+        return Meaning::not_executed;
+    if (rule.unknown_statuses.contains(response.status)) return Meaning::unknown;
+    if (!rule.free_statuses.mentions(response.status)) return Meaning::unlisted;
+    return response.evidence == Evidence::refusal ? Meaning::not_executed : Meaning::lacks_evidence;
+}
+
+Disposition classify_response(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt) {
+    switch (interpret(policy.record, response)) {
+        case Meaning::unlisted:
+        case Meaning::executed: return classify_executed(response.storability);
+        case Meaning::not_executed: return classify_not_executed(attempt);
+        case Meaning::unknown:
+        case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);
+    }
+    std::abort();
 }
 
 Disposition classify_async(const Policy& policy, const UpstreamResponse& response) {
-    if (policy.record.upstream_decides) {
-        const auto directive = base::trim_ows(response.outcome_field);
-        if (directive == "record") return classify_executed(response.storability);
-        if (directive == "free") return Disposition::retryable;
-        if (directive == "unknown") return Disposition::unknown;
+    switch (interpret(policy.record, response)) {
+        case Meaning::executed: return classify_executed(response.storability);
+        case Meaning::not_executed: return Disposition::retryable;
+        case Meaning::unknown:
+        case Meaning::lacks_evidence: return Disposition::unknown;
+        case Meaning::unlisted: break;
     }
-    if (policy.record.free_statuses.contains(response.status)) return Disposition::retryable;
-    if (policy.record.unknown_statuses.contains(response.status) || response.status >= 500) return Disposition::unknown;
+    if (response.status >= 500) return Disposition::unknown;
     return response.status < 300 ? classify_executed(response.storability) : Disposition::permanent_failure;
 }
 
@@ -84,6 +100,10 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::
     if (policy.delivery == Delivery::async) return classify_async(policy, outcome);
     if (const auto* failure = std::get_if<Failure>(&outcome)) return classify_failure(policy, *failure, attempt);
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt);
+}
+
+bool lacks_evidence(const Policy& policy, const UpstreamResponse& response) {
+    return interpret(policy.record, response) == Meaning::lacks_evidence;
 }
 
 bool may_have_checkpoint(const Policy& policy, const UpstreamOutcome& outcome, Disposition disposition) {

@@ -8,6 +8,7 @@
 #include <variant>
 
 #include "core/policy/policy.hpp"
+#include "core/record/evidence.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
@@ -34,6 +35,7 @@ struct UpstreamResponse {
     std::chrono::seconds retry_after{0};
     /// The name of the status of a gRPC call, or empty for other requests. If it is set, `status` is its equivalent.
     std::string_view grpc_status = {};
+    Evidence evidence = Evidence::none;
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
@@ -54,6 +56,9 @@ enum class Disposition : std::uint8_t {
 /// With Delivery::async the request has already been acknowledged, so its key is never released. Among the statuses
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt);
+
+/// Returns true if the outcome is unknown only because a conditional member of `record.free_statuses` lacks evidence.
+bool lacks_evidence(const Policy& policy, const UpstreamResponse& response);
 
 /// Returns true if the caller must look for a checkpoint in the store before releasing the key. With `expose_token`,
 /// the upstream can save partial progress as a checkpoint and then return a status that normally releases the key. If a

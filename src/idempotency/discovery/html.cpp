@@ -104,6 +104,7 @@ const std::vector<PolicyRow> policy_rows{
     {"Status codes",
      {{"!/record/free_statuses", "No status code releases the key."},
       {"/record/free_statuses", "These codes release the key for another attempt: {/record/free_statuses}."},
+      {"/record/free_statuses", " A code with a question mark does so only if the service refused to start the work."},
       {"/record/unknown_statuses", " These codes make the outcome unknown: {/record/unknown_statuses}."},
       {"", " All other responses are recorded, including errors."},
       {"/record/upstream_decides", " The service can override these rules for an individual response."}},

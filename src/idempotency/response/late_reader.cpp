@@ -55,21 +55,27 @@ class LateReader {
 
     Task<bool> read() {
         auto& source = connection_->request();
-        while (!recording_) {
-            const auto head = co_await source.read_head(request_.response_timeout() + window_);
+        std::optional<http::ResponseHead> received;
+        while (!recording_ && !received) {
+            auto head = co_await source.read_head(request_.response_timeout() + window_);
             if (!head || head->status == 101) co_return false;
-            if (head->status < 200) continue;
-            recording_.emplace(recorder_, http::for_client(*head, proxy::http_date_now()),
-                               ResponseOutcome(request_, *head));
+            if (head->status >= 200) received = std::move(*head);
         }
         for (;;) {
             const auto part = co_await source.read(window_, 1);
             if (!part) co_return false;
+            if (!recording_) start_recording(*received, part->data);
             co_await recording_->body().add(request_, part->data);
             if (!part->last) continue;
             recording_->set_trailers(*request_.route.policy, source.trailers());
             co_return true;
         }
+    }
+
+    void start_recording(const http::ResponseHead& received, std::string_view first_part) {
+        ResponseOutcome outcome(request_, received, std::nullopt);
+        outcome.examine(received, first_part);
+        recording_.emplace(recorder_, http::for_client(received, proxy::http_date_now()), std::move(outcome));
     }
 
     Task<void> cancel_when_due() {

@@ -33,14 +33,22 @@ std::shared_ptr<core::StoredResponse> stored_head(const proxy::RequestContext& r
     return response;
 }
 
-ResponseOutcome::ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received)
+ResponseOutcome::ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received,
+                                 std::optional<std::chrono::nanoseconds> delay)
     : status_(received.status),
       storability_(response_storability(*request.route.policy, received.fields)),
       outcome_field_(received.fields.combined("Idempotency-Outcome").value_or("")),
-      retry_after_(http::retry_after(received.fields)) {
+      retry_after_(http::retry_after(received.fields)),
+      delay_(delay),
+      evidence_(core::find_evidence(received, {}, delay)) {
     // The request alone must not decide this. A client could then turn any response into an unknown outcome.
     const bool expects_grpc = request.route.policy->grpc || http::is_grpc(received.fields);
     if (expects_grpc && http::is_grpc(request.head().fields)) grpc_headers_ = received.fields;
+}
+
+void ResponseOutcome::examine(const http::ResponseHead& received, std::string_view body) {
+    constexpr std::size_t max_examined_bytes = 1024;
+    evidence_ = core::find_evidence(received, body.substr(0, max_examined_bytes), delay_);
 }
 
 http::Fields ResponseOutcome::finish(const core::Policy& policy, const http::Fields& trailers,
@@ -50,7 +58,7 @@ http::Fields ResponseOutcome::finish(const core::Policy& policy, const http::Fie
     const bool trailers_only = body_bytes == 0 && forwarded.empty();
     const auto result = core::grpc_result(policy.record, status_, trailers_only ? *grpc_headers_ : forwarded);
     // A response message shows that the call had an effect, so its status must not release the key.
-    status_ = body_bytes > 0 && policy.record.free_statuses.contains(result.http_status) ? 500 : result.http_status;
+    status_ = body_bytes > 0 && policy.record.free_statuses.mentions(result.http_status) ? 500 : result.http_status;
     if (const auto directive = trailers.combined("Idempotency-Outcome")) outcome_field_ = *directive;
     grpc_status_ = result.name;
     return forwarded;

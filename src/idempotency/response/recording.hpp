@@ -18,13 +18,19 @@ std::shared_ptr<core::StoredResponse> stored_head(const proxy::RequestContext& r
 /// The parts of a response that decide what happens to the record.
 class ResponseOutcome {
  public:
-    ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received);
+    /// `delay` is the time from the end of the request to `received`, or nullopt for a late response.
+    ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received,
+                    std::optional<std::chrono::nanoseconds> delay);
 
+    /// Takes the beginning of the body into account, which can identify the error page of a gateway.
+    void examine(const http::ResponseHead& received, std::string_view body);
     /// Takes the end of the response into account, which holds the status of a gRPC call. Returns the trailers to send
     /// and record. Only a gRPC call keeps its trailers.
     http::Fields finish(const core::Policy& policy, const http::Fields& trailers, std::uint64_t body_bytes);
     /// Returns the input for core::classify(). The result refers to this object.
-    core::UpstreamResponse get() const { return {status_, storability_, outcome_field_, retry_after_, grpc_status_}; }
+    core::UpstreamResponse get() const {
+        return {status_, storability_, outcome_field_, retry_after_, grpc_status_, evidence_};
+    }
 
  private:
     int status_;
@@ -33,6 +39,8 @@ class ResponseOutcome {
     std::chrono::seconds retry_after_;
     std::optional<http::Fields> grpc_headers_;  ///< The response headers, if the request is a gRPC call.
     std::string_view grpc_status_;
+    std::optional<std::chrono::nanoseconds> delay_;
+    core::Evidence evidence_;
 };
 
 /// Stores a response whose body arrives in parts. The object does not refer to the client's request, so a background

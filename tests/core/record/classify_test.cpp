@@ -58,8 +58,8 @@ TEST_CASE("a failure after the first request byte is sent upstream leaves the ou
 TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses",
           "[R91][R144]") {
     const Policy policy;
-    const std::vector<int> free_statuses{307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503};
-    const std::vector<int> unknown_statuses{502, 504};
+    const std::vector<int> free_statuses{307, 308, 401, 403, 407, 409, 421, 423, 425, 429};
+    const std::vector<int> unknown_statuses{408, 502, 503, 504};
     for (int status = 200; status < 600; ++status) {
         auto expected = Disposition::complete;
         if (std::count(free_statuses.begin(), free_statuses.end(), status) > 0) expected = Disposition::release;
@@ -67,6 +67,34 @@ TEST_CASE("by default a response is recorded unless its status is in free_status
         INFO("status " << status);
         CHECK(classify_first(policy, make_response(status)) == expected);
     }
+}
+
+TEST_CASE("a conditional status releases the key only with evidence, and a listed status always does", "[R91]") {
+    const auto classify_503 = [](const Policy& policy, Evidence evidence) {
+        UpstreamResponse response;
+        response.status = 503;
+        response.evidence = evidence;
+        return classify_first(policy, response);
+    };
+    Policy policy;
+    CHECK(classify_503(policy, Evidence::refusal) == Disposition::release);
+    CHECK(classify_503(policy, Evidence::none) == Disposition::unknown);
+    CHECK(classify_503(policy, Evidence::gateway_error) == Disposition::unknown);
+
+    policy.delivery = Delivery::async;
+    CHECK(classify_503(policy, Evidence::refusal) == Disposition::retryable);
+    CHECK(classify_503(policy, Evidence::none) == Disposition::unknown);
+
+    policy = Policy();
+    policy.record.unknown_statuses = {503};
+    CHECK(classify_503(policy, Evidence::refusal) == Disposition::unknown);
+    CHECK(classify_503(policy, Evidence::not_forwarded) == Disposition::release);
+
+    policy = Policy();
+    policy.record.free_statuses = {503};
+    CHECK(classify_503(policy, Evidence::gateway_error) == Disposition::release);
+    policy.record.free_statuses = {429};
+    CHECK(classify_503(policy, Evidence::refusal) == Disposition::complete);
 }
 
 TEST_CASE("unknown_outcome: fail records an upstream 502 or 504", "[R63]") {
@@ -99,7 +127,7 @@ TEST_CASE("a response that cannot be stored completes the record as not replayab
     CHECK(classify_first(Policy(), response) == Disposition::complete_unreplayable);
     response.storability = Storability::no_store;
     CHECK(classify_first(Policy(), response) == Disposition::complete_unreplayable);
-    response.status = 503;
+    response.status = 429;
     CHECK(classify_first(Policy(), response) == Disposition::release);
 }
 

@@ -83,7 +83,7 @@ TEST_CASE("asynchronous delivery completes only on success and never releases th
     CHECK(classify_status(400) == Disposition::permanent_failure);
     CHECK(classify_status(410) == Disposition::permanent_failure);
     CHECK(classify_status(429) == Disposition::retryable);
-    CHECK(classify_status(503) == Disposition::retryable);
+    CHECK(classify_status(503) == Disposition::unknown);  // There is no evidence of a refusal.
     CHECK(classify_status(500) == Disposition::unknown);
     CHECK(classify_status(502) == Disposition::unknown);
     CHECK(classify_status(400, "record") == Disposition::complete);

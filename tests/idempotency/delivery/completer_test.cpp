@@ -136,7 +136,7 @@ TEST_CASE("a retryable status does not release the key if the checkpoint cannot 
     std::atomic<int> second_attempts = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         second_attempts += has_line(proxy.read_message().head, "Idempotency-Attempt: 2") ? 1 : 0;
-        proxy.send("HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+        proxy.send("HTTP/1.1 503 Busy\r\nRetry-After: 0\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {

@@ -244,23 +244,24 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
     Gate arrived;
     Gate resume;
     std::atomic<int> resends = 0;
-    ScriptedPeer upstream({[&](RawSocket& proxy) {
-                               proxy.read_message();
-                               arrived.open();
-                               resume.wait();
-                               proxy.send("HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-                               proxy.wait_end();
-                           },
-                           [&](RawSocket& proxy) {
-                               try {
-                                   proxy.read_message();
-                               } catch (const test::PeerFailure&) {
-                                   return;  // The proxy abandoned the attempt after a store failure.
-                               }
-                               ++resends;
-                               proxy.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-                               proxy.wait_end();
-                           }});
+    ScriptedPeer upstream(
+        {[&](RawSocket& proxy) {
+             proxy.read_message();
+             arrived.open();
+             resume.wait();
+             proxy.send("HTTP/1.1 503 Busy\r\nRetry-After: 0\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+             proxy.wait_end();
+         },
+         [&](RawSocket& proxy) {
+             try {
+                 proxy.read_message();
+             } catch (const test::PeerFailure&) {
+                 return;  // The proxy abandoned the attempt after a store failure.
+             }
+             ++resends;
+             proxy.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+             proxy.wait_end();
+         }});
     ProxyUnderTest proxy(upstream.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     // With `unknown_outcome: hold`, the proxy marks the message as a dead letter before sending it, so that a crash
