@@ -53,7 +53,7 @@ policies:
     policy: api
     ttl: 72h
 
-# A keyed request that would reach a protected endpoint under another host name or path spelling gets 400.
+# A request that would skip the policy of an endpoint by using another host name or path spelling gets 400.
 routes:
   - name: create-payment
     match: { host: api.example.com, methods: [POST], path: /v1/payments }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/text/ascii.hpp"
 #include "config/format.hpp"
 #include "config/load/forwarding.hpp"
 #include "config/policy/settings.hpp"
@@ -11,6 +12,7 @@
 #include "core/key/key.hpp"
 #include "core/key/source.hpp"
 #include "http/authority.hpp"
+#include "http/form/form.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
@@ -22,127 +24,238 @@ bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head) {
     return std::ranges::any_of(rule.from, [&](const auto& parts) { return std::ranges::none_of(parts, is_absent); });
 }
 
-/// Compares one request with the routes that it did not select.
+bool is_same_server(const base::Endpoint& a, const base::Endpoint& b) {
+    if (!a.unix_path.empty() || !b.unix_path.empty()) return a.unix_path == b.unix_path;
+    const auto name = [](std::string_view host) {
+        if (host.ends_with('.')) host.remove_suffix(1);
+        const bool is_loopback = host.starts_with("127.") || host == "::1" || host == "0.0.0.0" || host == "::";
+        return is_loopback ? "localhost" : host;
+    };
+    return a.port == b.port && base::iequals(name(a.host), name(b.host));
+}
+
+const http::PathPattern& path_pattern(const Route& route) {
+    static const http::PathPattern any;
+    return route.match.path ? *route.match.path : any;
+}
+
+bool is_subtree(const Route& route) { return path_pattern(route).text().ends_with("/**"); }
+
+/// Returns the path that a client sends on `route` to reach `upstream_path`, or nullopt if there is none. Like
+/// PathPattern::respell(), it ignores case and accepts a suffix.
+std::optional<std::string> client_path(const Route& route, std::string_view upstream_path) {
+    const auto& [prefix, to] = route.rewrite;
+    if (prefix == to) return std::string(upstream_path);
+    if (!base::iequals(upstream_path.substr(0, to.size()), to)) return std::nullopt;
+    const auto rest = upstream_path.substr(to.size());
+    if (!rest.empty() && rest.find_first_of("/.") != 0) return std::nullopt;
+    return prefix.empty() && rest.empty() ? "/" : std::string(prefix).append(rest);
+}
+
+/// Returns true if a request has the same record, and is treated in the same way, on both routes.
+bool has_same_policy(const Route& a, const Route& b) {
+    if (&a == &b) return true;
+    using Kind = core::ScopePart::Kind;
+    const auto is_equal = [](const PolicyValue& x, const PolicyValue& y) { return x.value == y.value; };
+    return !has_kind(a.policy->scope, Kind::path) && !has_kind(a.policy->scope, Kind::method) && a.jwt == b.jwt &&
+           identity_difference(a, b).empty() && std::ranges::equal(a.policy_values, b.policy_values, is_equal);
+}
+
+/// Compares the readings of one request with the protected routes.
 class BypassCheck {
  public:
     BypassCheck(const Config& config, const http::RouteTable& table, std::size_t selected,
-                const http::RequestHead& head)
-        : config_(config), table_(table), selected_(config.routes[selected]), head_(head) {}
+                const http::RequestHead& head, RequestDetails details)
+        : config_(config), table_(table), selected_(config.routes[selected]), head_(head), details_(details) {}
 
     /// Returns the reason to reject the request if the upstream executes it as `method`.
     std::optional<std::string> find(std::string_view method) {
-        const bool overridden = method != head_.method;
-        for (std::size_t index = 0; index < config_.routes.size(); ++index) {
-            const auto& route = config_.routes[index];
-            const bool same_host = route.match.matches_host(host_);
-            // The selected route takes precedence over later routes, unless a dot segment can lead out of it.
-            if (same_host && !overridden && &route >= &selected_ && is_plain_) continue;
-            if ((!overridden && &route == &selected_) || !route.match.matches_method(method)) continue;
-            if (!same_host && !is_reachable_by_other_host(route)) continue;
-            if (!(same_host && skips_authorization(route)) && !skips_signature(route, same_host) &&
-                !skips_policy(route, method, same_host))
-                continue;
-            if (!route.match.resembles_headers(head_.fields) || !resembles_path(route)) continue;
-            const auto first =
-                table_.find(method, same_host ? host_ : route.match.host, http::normalise_path(path_), head_.fields);
-            if (first && *first < index && is_exception(config_.routes[*first], route)) continue;
-            if (overridden)
-                return fmt::format("A method override is not allowed here. Send the request as {}.", method);
-            if (!same_host) return fmt::format("This request must be sent to the host {}.", route.match.host);
-            if (!route.match.matches_headers(head_.fields)) {
-                const auto name = [](const http::FieldView& field) { return std::string(field.name); };
-                return fmt::format("Send {} exactly once and in the documented form, and do not list it in Connection.",
-                                   comma_separated(route.match.headers, name));
-            }
-            return fmt::format(
-                "The path is a variant of {}. Send it in exactly that form, with the same case and slashes and without "
-                "a suffix.",
-                route.match.path.value_or(http::PathPattern()).text());
+        for (const auto& route : config_.routes) {
+            if (&route == &selected_ && method == head_.method) continue;
+            if (!route.authorize && !route.signature && !route.deduplicates(method)) continue;
+            if (!route.match.matches_method(method) || !route.match.resembles_headers(head_.fields)) continue;
+            if (auto reason = compare(route, method)) return reason;
+        }
+        // Frameworks serve HEAD with the GET handler.
+        return method == "HEAD" ? find("GET") : std::nullopt;
+    }
+
+ private:
+    using Readings = std::optional<std::vector<std::string>>;
+
+    /// Returns the reason to reject the request if one of its paths reaches `route` and skips a protection.
+    std::optional<std::string> compare(const Route& route, std::string_view method) {
+        // On a common server, the rewritten paths decide which handler runs.
+        const bool rewrites = (route.rewrite.changes_paths() || selected_.rewrite.changes_paths()) &&
+                              share_a_server(config_, route, selected_);
+        const bool is_rewritten = rewrites && selected_.rewrite.changes_paths();
+        Readings normalised;
+        if (route.match.exact_path) normalised.emplace(1, http::normalise_path(path(is_rewritten)));
+        const auto& paths = normalised ? normalised : readings(is_rewritten);
+        if (!paths) {
+            if (!bypass_host(route, method, path_pattern(route).text(), false, rewrites)) return std::nullopt;
+            return "The path has too many possible interpretations. Send it in its simplest form.";
+        }
+        for (const auto& reading : *paths) {
+            const auto spelled = spell(route, reading, rewrites);
+            if (!spelled) continue;
+            const auto own = rewrites ? client_path(selected_, reading) : reading;
+            const bool is_own = own && path_pattern(selected_).matches(*own) && selected_.match.matches_method(method);
+            if (const auto host = bypass_host(route, method, *spelled, is_own, rewrites))
+                return explain(route, method, *host);
         }
         return std::nullopt;
     }
 
- private:
-    /// Most applications ignore Host. Two hosts that each have their own policy are separate virtual hosts, however.
-    bool is_reachable_by_other_host(const Route& route) const {
-        const bool is_virtual_host = selected_.policy && !selected_.match.matches_host(route.match.host);
-        return !route.match.exact_host && !is_virtual_host && share_a_server(config_, route, selected_);
+    /// Returns the path under which `route` would match `reading`, or nullopt if it does not resemble the route.
+    static std::optional<std::string> spell(const Route& route, std::string_view reading, bool rewrites) {
+        const auto translated = rewrites ? client_path(route, reading) : std::nullopt;
+        if (rewrites && !translated) return std::nullopt;
+        if (translated) reading = *translated;
+        if (route.match.exact_path && !path_pattern(route).matches(reading)) return std::nullopt;
+        return path_pattern(route).respell(reading);
     }
 
-    bool skips_authorization(const Route& route) const {
-        return route.authorize && route.authorize != selected_.authorize;
+    /// Returns a host under which `path` selects `route`, if the request would skip one of that route's protections.
+    /// `is_own` is true if the selected route also matches this reading.
+    std::optional<std::string_view> bypass_host(const Route& route, std::string_view method, std::string_view path,
+                                                bool is_own, bool rewrites) {
+        if (is_own && spells_out_variant(route, selected_)) return std::nullopt;
+        for (const std::string_view host : {host_, std::string_view(route.match.host)}) {
+            if (!route.match.matches_host(host)) continue;
+            const auto first = table_.find(method, host, path, head_.fields);
+            if (first && &config_.routes[*first] < &route) continue;
+            const bool is_other_host = !route.match.matches_host(host_) || !selected_.match.matches_host(host);
+            const bool is_alias = rewrites && route.rewrite != selected_.rewrite;
+            if ((is_other_host || is_alias) && !reaches_application(route, is_other_host)) continue;
+            const bool is_declared = is_own && (is_alias || (is_other_host && !selected_.match.host.empty()));
+            if (is_declared && is_exception(route, selected_)) continue;
+            if (skips_protection(route, method, is_declared && covers_paths(route, selected_))) return host;
+        }
+        return std::nullopt;
     }
 
-    bool skips_signature(const Route& route, bool same_host) const {
-        if (!route.signature || route.signature == selected_.signature) return false;
-        // A signed route for all paths of one host must not block all paths of the other hosts.
-        return same_host || (!selected_.signature && route.match.path && route.match.path->text() != "/**");
-    }
-
-    bool skips_policy(const Route& route, std::string_view method, bool same_host) const {
-        if (!route.deduplicates(method)) return false;
-        const auto& key = route.policy->key;
-        // The body is not read yet, so it may contain a key, and a signed payload serves as a key itself. That alone
-        // must not block every path of another host.
-        const bool uses_body = core::reads_body(key) || route.signature.has_value();
-        const bool names_path = route.match.path && route.match.path->text() != "/**";
-        const bool applies = (same_host && key.required == core::KeyRule::Required::yes) ||
-                             (uses_body && (same_host || names_path)) || has_key_in_head(key, head_);
-        return applies && !finds_same_record(route);
-    }
-
-    bool finds_same_record(const Route& route) const {
-        if (!selected_.deduplicates(head_.method)) return false;
-        if (&route == &selected_) return true;
-        using Kind = core::ScopePart::Kind;
-        const auto& scope = route.policy->scope;
-        return !has_kind(scope, Kind::path) && !has_kind(scope, Kind::method) &&
-               identity_difference(route, selected_).empty();
-    }
-
-    bool resembles_path(const Route& route) {
-        const auto& pattern = route.match.path;
-        if (!pattern) return true;
-        if (route.match.exact_path) return pattern->matches(http::normalise_path(path_));
-        const auto resembles = [&](const http::PathSegments& segments) { return pattern->resembles(segments); };
-        if (std::ranges::none_of(interpretations(), resembles)) return pattern->matches(path_);
-        const auto& own = selected_.match.path;
-        if (own && own->text().ends_with("/**") && !pattern->text().ends_with("/**")) return true;
-        // A route for `/files.upload` shows that this path is a separate endpoint and not a variant of `/files`.
-        return !own || !own->matches(path_) || pattern->matches(path_) ||
-               !resembles(http::lenient_segments(own->text())) || pattern->matches(own->text());
-    }
-
-    /// Returns true if `earlier` takes the request away from `route` however the upstream interprets the path. That is
-    /// not the case for `/public/..;/admin`.
-    bool is_exception(const Route& earlier, const Route& route) {
-        if (is_plain_ || route.match.exact_path || !earlier.match.path) return true;
-        return std::ranges::all_of(interpretations(), [&](const http::PathSegments& segments) {
-            return earlier.match.path->resembles(segments) ||
-                   (route.match.path && !route.match.path->resembles(segments));
+    /// Returns true if the request can reach the application behind `route`. Most applications ignore the host.
+    bool reaches_application(const Route& route, bool is_other_host) {
+        if (!share_a_server(config_, route, selected_)) return false;
+        if (!route.match.exact_host) return true;
+        const auto sent = sent_host(route);
+        if (!is_other_host) return sent.empty() || sent_host(selected_).empty() || route.host == selected_.host;
+        if (hosts_.empty()) {
+            hosts_ = http::host_readings(head_, details_.is_trusted_peer);
+            hosts_.emplace_back(sent_host(selected_));
+        }
+        return std::ranges::any_of(hosts_, [&](const std::string& host) {
+            if (host.empty()) return false;
+            if (route.host != selected_.host && base::iequals(host, sent)) return true;
+            return !base::iequals(host, host_) && route.match.matches_host(host);
         });
     }
 
-    const std::vector<http::PathSegments>& interpretations() {
-        if (interpretations_.empty()) interpretations_ = http::path_interpretations(path_);
-        return interpretations_;
+    /// Returns the host name that `route` sends to its upstream, or an empty view if it sends the client's.
+    std::string_view sent_host(const Route& route) const {
+        if (route.host.kind != HostRule::Kind::upstream) return http::extract_host(route.host.name);
+        return http::extract_host(config_.upstreams[route.upstream].servers.front().authority);
+    }
+
+    /// `is_counterpart` is true if the selected route serves the same paths under another host or prefix, as two
+    /// tenants do. Its own protection of each kind then replaces that of `route`.
+    bool skips_protection(const Route& route, std::string_view method, bool is_counterpart) const {
+        const auto skips = [&](const auto& wanted, const auto& applied) {
+            return wanted && (is_counterpart ? !applied : wanted != applied);
+        };
+        if (skips(route.authorize, selected_.authorize) || skips(route.signature, selected_.signature)) return true;
+        if (!route.deduplicates(method)) return false;
+        const bool has_policy = selected_.deduplicates(head_.method);
+        if (has_policy && !is_counterpart && has_same_policy(route, selected_)) return false;
+        const auto& key = route.policy->key;
+        const bool has_token = route.jwt && head_.fields.contains(route.jwt->header);
+        if (has_policy && is_counterpart)
+            return (has_token && !selected_.jwt) ||
+                   (requires_key(route) && !requires_key(selected_) && !has_key_in_head(selected_.policy->key, head_));
+        // The body is not read yet, so it may contain a key, and a signed payload serves as a key itself.
+        return requires_key(route) || core::reads_body(key) || route.signature || has_token ||
+               has_key_in_head(key, head_);
+    }
+
+    bool requires_key(const Route& route) const {
+        return core::missing_key_action(route.policy->key, details_.now) == core::MissingKeyAction::rejected;
+    }
+
+    std::string explain(const Route& route, std::string_view method, std::string_view host) const {
+        if (head_.method == "HEAD" && method == "GET") return "HEAD is not allowed here. Send the request as GET.";
+        if (method != head_.method)
+            return fmt::format("A method override is not allowed here. Send the request as {}.", method);
+        if (host != host_) {
+            return host.empty() ? "This request must be sent to another host."
+                                : fmt::format("This request must be sent to the host {}.", host);
+        }
+        if (!route.match.matches_headers(head_.fields)) {
+            const auto name = [](const http::FieldView& field) { return std::string(field.name); };
+            return fmt::format("Send {} exactly once and in the documented form, and do not list it in Connection.",
+                               comma_separated(route.match.headers, name));
+        }
+        return fmt::format(
+            "The path is a variant of {}. Send it in exactly that form, with the same case and slashes and without a "
+            "suffix.",
+            path_pattern(route).text());
+    }
+
+    std::string path(bool rewritten) const {
+        const auto sent = http::split_target(head_.target).path;
+        return (rewritten ? selected_.rewrite.apply(sent) : std::nullopt).value_or(std::string(sent));
+    }
+
+    /// Computes the readings on first use, because many requests are compared with no route.
+    const Readings& readings(bool rewritten) {
+        auto& cached = rewritten ? rewritten_readings_ : readings_;
+        if (!cached) cached.emplace(http::path_readings(path(rewritten), head_.fields));
+        return *cached;
     }
 
     const Config& config_;
     const http::RouteTable& table_;
     const Route& selected_;
     const http::RequestHead& head_;
+    RequestDetails details_;
     std::string_view host_ = http::extract_host(http::effective_host(head_));
-    std::string_view path_ = http::split_target(head_.target).path;
-    bool is_plain_ = std::ranges::none_of(path_, [](char c) { return c == '.' || c == '%' || c == ';'; });
-    std::vector<http::PathSegments> interpretations_;  ///< Computed on first use; most requests do not need them.
+    std::optional<Readings> readings_;
+    std::optional<Readings> rewritten_readings_;
+    std::vector<std::string> hosts_;
 };
+
+/// Rack also parses a POST without a Content-Type as a form.
+bool may_have_form(const http::RequestHead& head) {
+    if (head.method != "POST") return false;
+    const auto type = base::to_lower(head.fields.combined("Content-Type").value_or(""));
+    return type.empty() || type.find(http::urlencoded_type) != std::string::npos ||
+           type.find("multipart/") != std::string::npos;
+}
 
 }  // namespace
 
 bool share_a_server(const Config& config, const Route& a, const Route& b) {
+    if (a.upstream == b.upstream) return true;
     const auto& servers = config.upstreams[a.upstream].servers;
-    return std::ranges::find_first_of(servers, config.upstreams[b.upstream].servers) != servers.end();
+    return std::ranges::find_first_of(servers, config.upstreams[b.upstream].servers, is_same_server) != servers.end();
+}
+
+bool covers_paths(const Route& route, const Route& other) {
+    const auto& text = path_pattern(other).text();
+    const auto path = client_path(route, other.rewrite.apply(text).value_or(text));
+    return path && path_pattern(route).matches(*path) && (is_subtree(route) || !is_subtree(other));
+}
+
+bool is_exception(const Route& route, const Route& other) {
+    return &other < &route && route.match.matches_host(other.match.host) &&
+           path_pattern(route).matches(path_pattern(other).text()) && covers_paths(route, other) &&
+           !covers_paths(other, route);
+}
+
+bool spells_out_variant(const Route& route, const Route& other) {
+    const auto& text = path_pattern(other).text();
+    return (is_subtree(route) || !is_subtree(other)) && route.rewrite == other.rewrite &&
+           !path_pattern(route).matches(text) && path_pattern(route).respell(text);
 }
 
 http::RouteTable make_route_table(const Config& config) {
@@ -152,15 +265,26 @@ http::RouteTable make_route_table(const Config& config) {
 }
 
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
-                                       const http::RequestHead& head) {
+                                       const http::RequestHead& head, RequestDetails details) {
     if (config.routes[selected].rewrite.changes_paths() &&
         !http::PrefixRewrite::is_safe_path(http::split_target(head.target).path))
         return "The path must not contain a '.' or '..' segment, or a segment that starts with a backslash.";
-    BypassCheck check(config, table, selected, head);
-    for (const auto method : http::method_overrides(head, table.methods())) {
+    BypassCheck check(config, table, selected, head, details);
+    auto methods = http::method_overrides(head, table.methods());
+    if (!details.form_method.empty()) methods.emplace_back(details.form_method);
+    for (const auto& method : methods) {
         if (auto reason = check.find(method)) return reason;
     }
     return check.find(head.method);
+}
+
+bool needs_form_method(const Config& config, const http::RouteTable& table, std::size_t selected,
+                       const http::RequestHead& head, RequestDetails details) {
+    if (!may_have_form(head)) return false;
+    BypassCheck check(config, table, selected, head, details);
+    return std::ranges::any_of(table.methods(), [&](const std::string& method) {
+        return method != head.method && check.find(method).has_value();
+    });
 }
 
 bool has_key_header(const http::RequestHead& head) {
@@ -182,7 +306,8 @@ std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route,
         if (kind == core::ScopePart::Kind::path) value = route.match.canonical_path(scope[i].value.value_or(""));
         if (kind == core::ScopePart::Kind::method) {
             const auto methods = http::method_overrides(head, route.enforced_methods);
-            if (!methods.empty()) value = methods.front();
+            const auto enforced = std::ranges::find_first_of(methods, route.enforced_methods);
+            if (enforced != methods.end()) value = *enforced;
         }
         if (value.empty() || value == scope[i].value) continue;
         if (!canonical) canonical = scope;

@@ -1,6 +1,7 @@
 #pragma once
 // Detects requests that could reach a protected handler in the upstream without passing through its policy.
 
+#include <chrono>
 #include <optional>
 #include <string>
 #include <vector>
@@ -13,16 +14,40 @@ namespace oncegate::config {
 /// Builds the table that maps a request to an index into Config::routes.
 http::RouteTable make_route_table(const Config& config);
 
-/// Returns true if the upstreams of both routes have a server in common.
+/// Returns true if the upstreams of both routes have a server in common. All loopback addresses count as one host.
 bool share_a_server(const Config& config, const Route& a, const Route& b);
 
-/// Returns an explanation for the client if the request must be rejected, because it is a variant that would bypass a
-/// route's policy or authorization (see http/routing/variants). `selected` is the route that `table` found for `head`.
-/// A path that could leave the selected route's `rewrite.to` is also rejected.
+/// Returns true if every path of `other` reaches the upstream as a path that `route` also forwards.
+bool covers_paths(const Route& route, const Route& other);
+
+/// Returns true if the operator has placed `other` before `route` to exempt a part of it, such as `/public/**` before
+/// `/**`. Both routes must belong to the same configuration.
+bool is_exception(const Route& route, const Route& other);
+
+/// Returns true if the pattern of `other` is a variant of the pattern of `route`, such as `/files.upload` of `/files`.
+/// The operator has then declared that the paths have separate handlers.
+bool spells_out_variant(const Route& route, const Route& other);
+
+/// The facts about a request that are not in its head.
+struct RequestDetails {
+    bool is_trusted_peer = false;       ///< The upstream receives the peer's X-Forwarded-Host.
+    std::string_view form_method = {};  ///< The method that a `_method` form field names, in upper case, or empty.
+    std::chrono::sys_seconds now = {};  ///< The current time, because `key.required` can be a date.
+};
+
+/// Returns an explanation for the client if the request must be rejected. That is the case if some reading of its
+/// path, host, method or headers (see http/routing/variants) reaches a route whose policy, `authorize` or `signature`
+/// the selected route does not apply, or if its path could leave the selected route's `rewrite.to`. `selected` is the
+/// route that `table` found for `head`.
 ///
-/// A variant is never moved to the route that it resembles, because that would skip the selected route's authorization.
+/// A request is never moved to the other route, because that would skip the selected route's protection.
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
-                                       const http::RequestHead& head);
+                                       const http::RequestHead& head, RequestDetails details = {});
+
+/// Returns true if the request is a POST whose body may be a form, and find_bypass() rejects it for some value of
+/// RequestDetails::form_method. The caller must then read that field. Rails, Laravel and Spring honor it.
+bool needs_form_method(const Config& config, const http::RouteTable& table, std::size_t selected,
+                       const http::RequestHead& head, RequestDetails details);
 
 /// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
 /// from which any route reads its key.

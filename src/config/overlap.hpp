@@ -1,6 +1,7 @@
 #pragma once
-// Finds routes that protect the same operation differently because of `match.headers` or `rewrite`. Only the operator
-// knows whether that is intended, so `oncegate check` reports them and the proxy does not reject their requests.
+// Finds routes that protect the same operation differently because of their headers, host, rewritten prefix, spelling,
+// order or methods. `oncegate check` reports them, because the proxy either rejects requests that the operator may
+// expect to work or cannot know whether the difference is intended.
 
 #include <string>
 #include <vector>

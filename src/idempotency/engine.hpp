@@ -46,7 +46,8 @@ struct Engine {
     LeaseRenewer leases;
     Finalizer finalizer;
     DeliveryQueue* deliveries = nullptr;
-    /// Decodes and hashes compressed and large multipart bodies. It starts with the first such request.
+    /// Hashes compressed bodies and large forms, and searches large bodies for a key. It starts with the first such
+    /// request.
     std::optional<async::BlockingThread> digest_thread{};
 };
 

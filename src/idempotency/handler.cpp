@@ -48,7 +48,7 @@ class Handler {
         : engine_(engine), request_(request), body_(body) {}
 
     Task<Next> run() {
-        auto identity = co_await identify(request_, body_);
+        auto identity = co_await identify(engine_, request_, body_);
         if (!identity) co_return reject(std::move(identity).error());
         if (!*identity) co_return Bypass();
         identity_ = std::move(**identity);
@@ -60,8 +60,7 @@ class Handler {
             co_return reject(proxy::rejection(ProblemKind::body_too_large, detail));
         }
         if (body_.is_slow_to_fingerprint(policy_.fingerprint)) {
-            if (!engine_.digest_thread) engine_.digest_thread.emplace("oncegate-digest");
-            auto digested = co_await body_.digest_content(*engine_.digest_thread);
+            auto digested = co_await body_.digest_content(engine_.digest_thread);
             if (!digested) co_return reject(std::move(digested).error());
         }
         auto fingerprint = body_.fingerprint(policy_.fingerprint);

@@ -76,21 +76,20 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
 
 }  // namespace
 
-Task<IdentityResult> identify(proxy::RequestContext& request, proxy::BufferedBody& body) {
+Task<IdentityResult> identify(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody& body) {
     proxy::JwtResult claims;
     if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
     if (!claims) co_return claims.error();
 
     const auto& rule = request.route.policy->key;
-    net::MappedBytes mapping;
-    Result<std::string_view, proxy::Rejection> body_bytes;
+    proxy::BufferedBody::KeyResult key;
     if (core::reads_body(rule)) {
-        const auto read = co_await body.read();
+        auto read = co_await body.read_key(rule, engine.digest_thread);
         if (!read) co_return read.error();
-        body_bytes = body.bytes(mapping);
-        if (!body_bytes) co_return body_bytes.error();
+        key = std::move(*read);
+    } else {
+        key = core::read_key(rule, request.head());
     }
-    auto key = core::read_key(rule, request.head(), *body_bytes);
     if (!key) {
         auto keyless = handle_key_error(request, key.error());
         if (!keyless || !request.signed_payload) co_return keyless;

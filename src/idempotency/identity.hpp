@@ -3,6 +3,7 @@
 
 #include "core/record/record.hpp"
 #include "core/record/scope.hpp"
+#include "idempotency/engine.hpp"
 #include "proxy/buffered_body.hpp"
 
 namespace oncegate::idempotency {
@@ -17,7 +18,7 @@ struct RequestIdentity {
 
 /// Returns the request's idempotency key, scope and record ID, and sets `key_hash` for the logs. Returns nullopt if the
 /// key is optional and missing. Reads `body` only if the `key.from` setting refers to the request body.
-Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(proxy::RequestContext& request,
+Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(Engine& engine, proxy::RequestContext& request,
                                                                         proxy::BufferedBody& body);
 
 /// Returns the summary to store with the request's claim (see core/record/summary). `body` must have been read.

@@ -2,18 +2,18 @@
 
 #include <memory>
 
-#include "async/blocking_thread.hpp"
-
 namespace oncegate::proxy {
 
 namespace {
 
-/// The input of a content digest. It owns its data, because the computation continues if the request is cancelled.
-struct ContentDigestInput {
-    http::Fields fields;
+constexpr std::uint64_t inline_key_search_max = 1U << 20;
+
+/// A copy of a request that another thread can read after the request has ended.
+struct DetachedRequest {
+    http::RequestHead head;
     net::MappedBytes mapping;
     std::string copy;
-    core::BodyView body;  ///< refers to `mapping` or `copy`
+    std::string_view body;  ///< refers to `mapping` or `copy`
 };
 
 }  // namespace
@@ -52,15 +52,44 @@ bool BufferedBody::is_slow_to_fingerprint(const core::FingerprintRule& rule) con
     return core::is_slow_to_digest(request_.head().fields, size()) && core::compares_content(rule);
 }
 
-Task<Result<void, Rejection>> BufferedBody::digest_content(async::BlockingThread& thread) {
-    const auto input = std::make_shared<ContentDigestInput>();
+template <class Value, class Inspect>
+Task<Result<Value, Rejection>> BufferedBody::inspect_on(std::optional<async::BlockingThread>& thread,
+                                                        Inspect inspect) const {
+    const auto input = std::make_shared<DetachedRequest>();
     const auto whole = bytes(input->mapping);
     if (!whole) co_return whole.error();
-    input->fields = request_.head().fields;
+    input->head = request_.head();
     input->copy = spool_.memory();
-    input->body = {*digest_, spool_.in_memory() ? std::string_view(input->copy) : *whole};
-    auto task = thread.run([input] { return core::content_digest(input->fields, input->body); });
-    content_digest_ = co_await std::move(task);
+    input->body = spool_.in_memory() ? std::string_view(input->copy) : *whole;
+    if (!thread) thread.emplace("oncegate-digest");
+    auto task = thread->run([input, inspect] { return inspect(input->head, input->body); });
+    Value value = co_await std::move(task);
+    co_return Result<Value, Rejection>(std::move(value));
+}
+
+Task<Result<BufferedBody::KeyResult, Rejection>> BufferedBody::read_key(const core::KeyRule& rule,
+                                                                        std::optional<async::BlockingThread>& thread) {
+    if (const auto done = co_await read(); !done) co_return done.error();
+    if (size() > inline_key_search_max) {
+        auto task = inspect_on<KeyResult>(thread, [rule](const http::RequestHead& head, std::string_view body) {
+            return core::read_key(rule, head, body);
+        });
+        co_return co_await std::move(task);
+    }
+    net::MappedBytes mapping;
+    const auto whole = bytes(mapping);
+    if (!whole) co_return whole.error();
+    co_return Result<KeyResult, Rejection>(core::read_key(rule, request_.head(), *whole));
+}
+
+Task<Result<void, Rejection>> BufferedBody::digest_content(std::optional<async::BlockingThread>& thread) {
+    auto task =
+        inspect_on<base::Digest>(thread, [raw = *digest_](const http::RequestHead& head, std::string_view body) {
+            return core::content_digest(head.fields, {raw, body});
+        });
+    const auto digest = co_await std::move(task);
+    if (!digest) co_return digest.error();
+    content_digest_ = *digest;
     co_return Result<void, Rejection>();
 }
 
@@ -77,8 +106,8 @@ Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::Finge
 
 RequestBody BufferedBody::to_forward() const {
     RequestBody body{spool_.size(), {spool_.memory(), spool_.in_memory()}, &spool_};
-    if (!request_.route.signature && request_.route.policy->mode == core::Mode::shadow)
-        body.trailers = request_.upstream_trailers();
+    const auto& route = request_.route;
+    if (!route.signature && !route.deduplicates(request_.head().method)) body.trailers = request_.upstream_trailers();
     if (!body.trailers.empty()) body.length = std::nullopt;
     return body;
 }

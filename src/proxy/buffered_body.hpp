@@ -2,13 +2,11 @@
 // Buffers the body of a request that has an idempotency key or a signature. The whole body is read before the key is
 // claimed, so that an incomplete request is never forwarded.
 
+#include "async/blocking_thread.hpp"
 #include "async/reservation.hpp"
 #include "core/key/fingerprint.hpp"
+#include "core/key/key.hpp"
 #include "proxy/upstream_request.hpp"
-
-namespace oncegate::async {
-class BlockingThread;
-}
 
 namespace oncegate::proxy {
 
@@ -28,17 +26,27 @@ class BufferedBody {
     std::uint64_t size() const { return spool_.size(); }
     /// Returns the whole body. A spooled body is mapped into memory for as long as `mapping` exists.
     Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
+    using KeyResult = Result<std::string, core::KeyError>;
+    /// Reads the body and returns the result of core::read_key(). A body above 1 MiB is searched on `thread`, which is
+    /// started if necessary.
+    Task<Result<KeyResult, Rejection>> read_key(const core::KeyRule& rule,
+                                                std::optional<async::BlockingThread>& thread);
     /// Returns true if fingerprint() would stall the event loop unless digest_content() is called first.
     bool is_slow_to_fingerprint(const core::FingerprintRule& rule) const;
-    /// Decodes and hashes the body on `thread`, and keeps the result for fingerprint().
-    Task<Result<void, Rejection>> digest_content(async::BlockingThread& thread);
+    /// Decodes and hashes the body on `thread`, which is started if necessary, and keeps the result for fingerprint().
+    Task<Result<void, Rejection>> digest_content(std::optional<async::BlockingThread>& thread);
     Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
     /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
-    /// retry with the original request does not cover them. Shadow mode keeps them, because it must not alter requests.
+    /// retry with the original request does not cover them. Shadow mode and requests without a policy keep them.
     /// A route with a `signature` block always drops them, because they are not signed.
     RequestBody to_forward() const;
 
  private:
+    /// Returns the result of `inspect(head, body)`, which runs on `thread`. It must own any other data that it uses,
+    /// because it continues if the request is cancelled.
+    template <class Value, class Inspect>
+    Task<Result<Value, Rejection>> inspect_on(std::optional<async::BlockingThread>& thread, Inspect inspect) const;
+
     RequestContext& request_;
     net::Spool spool_;
     async::Reservation spooled_bytes_;

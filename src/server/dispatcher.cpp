@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <utility>
+
 #include "async/reservation.hpp"
 #include "config/coverage.hpp"
 #include "config/load/forwarding.hpp"
@@ -30,6 +32,18 @@ using proxy::rejection;
 bool is_enforced(const config::Route& route, std::string_view method) {
     return route.policy && route.policy->mode != core::Mode::off &&
            std::ranges::count(route.enforced_methods, method) > 0;
+}
+
+/// Describes the form field `_method` as an optional key, so that a value that cannot be read is an error.
+const core::KeyRule& form_method_rule() {
+    static const auto rule = [] {
+        core::KeyRule field;
+        field.from = {{core::KeyLocation{core::KeyLocation::Kind::form, "_method"}}};
+        field.required = core::KeyRule::Required::no;
+        field.syntax = core::KeySyntax::bare;
+        return field;
+    }();
+    return rule;
 }
 
 /// The state of one request. It keeps the configuration with which the request started.
@@ -137,6 +151,16 @@ class ActiveRequest {
         return client_.send(http::response_head(308, {{"Location", *location}}), {});
     }
 
+    config::RequestDetails details(std::string_view form_method = {}) const {
+        return {client_.peer().trust == http::Peer::Trust::trusted, form_method,
+                std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now())};
+    }
+
+    proxy::Rejection variant_rejection(std::string reason) const {
+        process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)", reason);
+        return rejection(ProblemKind::bad_request, std::move(reason));
+    }
+
     Result<std::size_t, proxy::Rejection> find_route() {
         is_key_status_ = idempotency::is_key_status_request(head_);
         if (is_key_status_) {
@@ -145,11 +169,10 @@ class ActiveRequest {
         }
         const auto index = routes().find(head_);
         if (index) {
-            if (auto bypass = config::find_bypass(config_, routes(), *index, head_)) {
-                process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)",
-                                            *bypass);
-                return rejection(ProblemKind::bad_request, std::move(*bypass));
-            }
+            if (auto bypass = config::find_bypass(config_, routes(), *index, head_, details()))
+                return variant_rejection(std::move(*bypass));
+            needs_form_method_ = client_.stream().declared_length() != 0U &&
+                                 config::needs_form_method(config_, routes(), *index, head_, details());
             return *index;
         }
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
@@ -164,9 +187,33 @@ class ActiveRequest {
         co_await handle();
     }
 
+    Task<void> check_form_and_handle() {
+        info_.outcome = telemetry::Outcome::rejected;
+        const auto field = co_await buffered_body().read_key(form_method_rule(), engine_.digest_thread);
+        if (!field) co_return co_await context_->reject(field.error());
+        std::optional<std::string> bypass;
+        if (*field) {
+            const auto miscased = http::find_miscased_method(**field, routes().methods());
+            const auto index = context_->route_index;
+            bypass =
+                config::find_bypass(config_, routes(), index, head_, details(miscased.empty() ? **field : miscased));
+        } else if (field->error().kind != core::KeyError::Kind::missing) {
+            bypass = "The form may contain a method override that cannot be read. Send a valid form without _method.";
+        }
+        if (bypass) co_return co_await context_->reject(variant_rejection(std::move(*bypass)));
+        co_await handle();
+    }
+
+    proxy::BufferedBody& buffered_body() { return body_ ? *body_ : body_.emplace(*context_); }
+
+    Task<void> forward_buffered() {
+        const auto buffered = body_->to_forward();
+        co_await proxy::passthrough(*context_, &buffered);
+    }
+
     Task<void> verify_and_handle() {
         info_.outcome = telemetry::Outcome::rejected;
-        proxy::BufferedBody body(*context_);
+        auto& body = buffered_body();
         auto verified = co_await proxy::authenticate_sender(*context_, body);
         // The method is not signed, so a captured message must not avoid the policy by changing it.
         const auto& policy = context_->route.policy;
@@ -176,18 +223,18 @@ class ActiveRequest {
         if (!verified) co_return co_await context_->reject(std::move(verified).error());
         if (!is_safe && policy && policy->mode != core::Mode::off)
             co_return co_await idempotency::handle(engine_, *context_, &body);
-        if (is_key_status_ || client_.stream().declared_length() == 0U) co_return co_await handle();
-        if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
-        const auto buffered = body.to_forward();
-        co_await proxy::passthrough(*context_, &buffered);
+        if (is_key_status_ || client_.stream().declared_length() == 0U) body_.reset();
+        co_await handle();
     }
 
     Task<void> handle() {
+        if (std::exchange(needs_form_method_, false)) return check_form_and_handle();
         if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
-        if (is_enforced(context_->route, head_.method)) return idempotency::handle(engine_, *context_);
+        if (is_enforced(context_->route, head_.method))
+            return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
         if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
-        return proxy::passthrough(*context_);
+        return body_ ? forward_buffered() : proxy::passthrough(*context_);
     }
 
     std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
@@ -202,7 +249,9 @@ class ActiveRequest {
     async::Reservation admission_{process_.requests};
     async::CounterGuard in_flight_;
     std::optional<proxy::RequestContext> context_;
+    std::optional<proxy::BufferedBody> body_;  ///< Set if the body had to be read before the request was handled.
     bool is_key_status_ = false;
+    bool needs_form_method_ = false;
 };
 
 }  // namespace

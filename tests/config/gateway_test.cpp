@@ -154,6 +154,91 @@ TEST_CASE("a variant of a matched header cannot bypass a policy") {
     CHECK(route_for(settings, "/pay", {"X-Canary: on", "Connection: x-canary"}) == "rejected");
 }
 
+TEST_CASE("a path that starts with an authority cannot skip a protection", "[R126]") {
+    const auto settings = load_routes({pay + (GENERATE(true, false) ? keyed : authorized), "match: {}"});
+    for (const auto* path : {"//x/pay", "/\\x/pay", "///u:p@x:1/a/%2e%2e/PAY/", "//x\\y/pay", "/.//x/pay;a"})
+        CHECK(route_for(settings, path) == "rejected");
+    for (const auto* path : {"/x/pay", "/a//x/pay", "//x/y/pay", "//x"}) CHECK(route_for(settings, path) == "r1");
+}
+
+TEST_CASE("a path with too many readings is rejected only if it could skip a protection") {
+    std::string path = "/";
+    for (int i = 0; i < 200; ++i) path += "/a%2F..;b\\%2e/%20/";
+    CHECK(route_for(load_routes({pay + authorized, "match: {}"}), path) == "rejected");
+    CHECK(route_for(load_routes({"match: { methods: [POST] }" + keyed, "match: {}"}), path) == "r0");
+}
+
+TEST_CASE("a route with the same records does not replace a stricter policy") {
+    const std::string retrying = ", id: r0, idempotency: { scope: [route], unknown_outcome: retry }";
+    CHECK(route_for(load_routes({pay + keyed, "match: {}" + retrying}), "/PAY") == "rejected");
+    CHECK(route_for(load_routes({pay + keyed, "match: {}, id: r0" + keyed}), "/PAY") == "r1");
+}
+
+TEST_CASE("another host cannot skip authorization unless the hosts are separate") {
+    const std::string admin = "match: { host: a, path: /admin/** }" + authorized;
+    const std::string weaker = ", authorize: { url: 'http://127.0.0.1:9100/weaker' }";
+    for (const auto& other : {std::string("match: {}"), "match: { host: b }" + keyed, "match: { host: b }" + weaker}) {
+        const auto settings = load_routes({admin, other});
+        CHECK(route_for(settings, "http://b/admin/x") == "rejected");
+        CHECK(route_for(settings, "http://b/x") == "r1");
+        CHECK(config::warnings(settings).at(0).find("skips authorize, so such requests receive") != std::string::npos);
+    }
+    const auto tenants = load_routes({admin, "match: { host: b, path: /admin/x }" + weaker});
+    CHECK(route_for(tenants, "http://b/admin/x") == "r1");
+    CHECK(config::warnings(tenants).at(0).find("replaces authorize with its own") != std::string::npos);
+
+    const auto exception = load_routes({"match: { host: b, path: /health }", "match: {}" + authorized});
+    CHECK(route_for(exception, "http://b/health") == "r0");
+    CHECK(config::warnings(exception).empty());
+    CHECK(route_for(load_routes({"match: { host: b }", pay + authorized}), "http://b/pay") == "rejected");
+}
+
+TEST_CASE("an upstream that distinguishes hosts must not receive the protected host through another route") {
+    const std::string exact = "match: { host: a, path: /pay, exact: host }" + authorized;
+    const auto settings = load_routes({exact, "match: {}"});
+    CHECK(config::warnings(settings).empty());
+    CHECK(route_for(settings, "http://b/pay") == "r1");
+    CHECK(route_for(settings, "http://%61/pay") == "rejected");
+    CHECK(route_for(settings, "http://b//u@A:1/pay") == "rejected");
+    CHECK(route_for(settings, "http://b/pay", {"Forwarded: for=x;host=\"a:80\""}) == "rejected");
+    CHECK(route_for(load_routes({exact, "match: {}, host: a"}), "http://b/pay") == "rejected");
+    CHECK(route_for(load_routes({exact + ", host: c", "match: {}"}), "http://c/pay") == "rejected");
+}
+
+TEST_CASE("hosts are separate if their upstreams have no server in common") {
+    const auto route = [](const std::string& server) {
+        const auto upstreams = " }, other: { servers: ['" + server + "'] }, first: { servers: ['http://127.0.0.1:81']";
+        auto settings = load_routes({"match: { host: a }" + authorized, "match: {}"}, upstreams);
+        settings.routes[0].upstream = 2;
+        settings.routes[1].upstream = 1;
+        return route_for(settings, "http://b/pay");
+    };
+    CHECK(route("http://127.0.0.1:82") == "r1");
+    CHECK(route("http://10.0.0.1:81") == "r1");
+    CHECK(route("http://LOCALHOST:81") == "rejected");
+}
+
+TEST_CASE("a rewritten prefix cannot skip a protection") {
+    const auto settings = load_routes({"match: { path: /b/pay }, rewrite: { prefix: /b, to: /v1 }" + authorized,
+                                       "match: { path: /old/** }, rewrite: { prefix: /old }", "match: {}"});
+    for (const auto* path : {"/v1/pay", "/V1/pay/", "//x/v1/pay", "/old/v1/pay", "/old/v1/%70ay.json"})
+        CHECK(route_for(settings, path) == "rejected");
+    CHECK(route_for(settings, "/old/b/pay") == "r1");
+    CHECK(route_for(settings, "/v1/other") == "r2");
+}
+
+TEST_CASE("check warns if a more general route hides a part of a protected route") {
+    CHECK(warns_once(load_routes({"match: { methods: [POST] }" + keyed, pay + authorized}), "earlier route 'r0'"));
+    CHECK(config::warnings(load_routes({"match: { methods: [POST], path: /pay }", pay + authorized})).empty());
+}
+
+TEST_CASE("check warns about a spelling or HEAD request that skips authorization") {
+    CHECK(warns_once(load_routes({pay + authorized, "match: { path: /Pay/ }"}), "treat /Pay/ like /pay"));
+    CHECK(warns_once(load_routes({"match: { path: /pay, methods: [GET] }" + authorized, "match: {}"}), "add HEAD"));
+    CHECK(config::warnings(load_routes({"match: { path: /pay, methods: [GET, HEAD] }" + authorized, "match: {}"}))
+              .empty());
+}
+
 TEST_CASE("a reload detects that a header condition moves requests to other records") {
     const auto before = load_routes({pay + keyed + ", id: pay"});
     const auto changes = [&](const std::vector<std::string>& routes) {

@@ -67,7 +67,7 @@ void fuzz::run(std::string_view input) {
     const auto type = take_until(input, '\n');
     const auto digest = form_digest(type, input);
     const auto values = form_values(type, input, "id");
-    expect(values.size() <= form_values_max && (digest || values.empty()), "only a valid form returns values");
+    expect(values ? values->size() <= form_values_max : !digest, "the fields of a valid form can be read");
     const auto parsed = parse_parameters(type);
     if (!digest || !parsed) return;
     if (parsed->value == "application/x-www-form-urlencoded") return check_reencoding(type, input);

@@ -154,6 +154,31 @@ class Forms(KeySourceCase):
         self.assert_rejected(proxy, upstream, "key-invalid", [([FORM], b"ClientToken="),
                                                               ([FORM], b"ClientToken=a&ClientToken=b")])
 
+    def test_optional_key_is_found_in_a_form_of_any_size(self):
+        """[R8] The limits of the fingerprint's parser do not hide the key."""
+        upstream, proxy = self.setup_source("form:token", required=False)
+        for number, padding in enumerate((b"a=" + b"x" * (2 << 20), b"a=1&" * 20_000)):
+            self.assert_one_record(proxy, upstream, [([FORM], b"token=%d&%s" % (number, padding)),
+                                                     ([FORM], b"%s&%%74oken=%d" % (padding, number))])
+            self.assert_separate_records(proxy, upstream, [([FORM], padding)] * 2)
+
+    def test_optional_key_that_cannot_be_read_is_rejected(self):
+        """[R8] The application may accept a form that the proxy cannot parse."""
+        upstream, proxy = self.setup_source("form:token", required=False)
+        form, many = multipart(("token", "k")), [("a", "1")] * 1000
+        self.assert_rejected(proxy, upstream, "key-invalid", [
+            ([], b"token=k"), ([JSON], b"a=1&token=k"), ([FORM, FORM], b"token=k"),
+            ([(FORM[0], FORM[1] + ";;charset")], b"token=k"),
+            ([(FORM[0], FORM[1] + "; charset=utf-16")], "token=k".encode("utf-16")),
+            ([(FORM[0], FORM[1] + "; charset=cp037")], "token=k".encode("cp037")),
+            ([FORM, ("Content-Encoding", "compress")], b"\x1f\x9d"),
+            ([MULTIPART], form.replace(b"\r\n", b"\n")), ([MULTIPART], form[:-12]),
+            ([MULTIPART], form.replace(b'name="token"', b"name*=utf-8''%74oken")),
+            ([MULTIPART], multipart(*many, ("token", "k")))])
+        self.assert_separate_records(proxy, upstream, [
+            ([JSON], b'{"url":"/?a=1&token=k"}'), ([], b"\x89PNG&token=k"), ([], b"a=1"),
+            ([MULTIPART], multipart(*many, ("tokens", "token")))])
+
     def test_aws_client_token(self):
         """[R7] The preset reads a key of up to 64 characters from the query string or the form."""
         upstream, proxy = self.setup_pair(
@@ -181,6 +206,17 @@ class MultipleSources(KeySourceCase):
                                                  ([header, JSON], b'{"id":"two"}'),
                                                  ([JSON], b'{"id":"two"}', "/pay?key=one"),
                                                  ([header, JSON], b'{"id":"two"}', "/pay?key=three")])
+
+    def test_later_source_does_not_replace_a_key_that_cannot_be_read(self):
+        """[R8] The later source can differ between retries."""
+        upstream, proxy = self.setup_source({"any": ["json:/id", "header:X-Key"]}, required=False)
+        fields, padding = [JSON, ("X-Key", "attempt-1")], b"x" * (2 << 20)
+        for request in ((fields, b'{"id":"k","a":"%s"}' % padding), (fields, b'{"\\u0069d":"k","a":"%s"}' % padding),
+                        (fields, b"{'id':'k'}"), (fields, b'{ id: "k" }'),
+                        ([*fields, ("Content-Encoding", "compress")], b"\x1f\x9d"),
+                        ([(JSON[0], JSON[1] + "; charset=utf-7"), fields[1]], b'{"+AGk-d":"k"}')):
+            self.assertEqual(self.send(proxy, *request).summary(), (400, "key-invalid"), request[1][:40])
+        self.assert_one_record(proxy, upstream, [(fields, b'{"paid":"\\u00e9 id: %s"}' % padding), (fields, b"{}")])
 
     def test_compound(self):
         """[R54] A compound key requires all parts and preserves their order and boundaries."""

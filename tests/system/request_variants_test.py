@@ -98,8 +98,41 @@ class Variants(RoutesCase):
                            protected(host="b.example", path="/pay/**"), protected(path="/pay.check"))
         for response in (send(proxy, "/pay/search"), send(proxy, "/pay/search", host="other"), send(proxy, "/pay"),
                          send(proxy, "/pay", host="b.example"), send(proxy, "/pay.check"), send(proxy, "/payroll"),
-                         send(proxy, "/PAY", method="GET"), send(proxy, "/pay", key=None, host="other")):
+                         send(proxy, "/PAY", method="GET"), send(proxy, "//pay.example/x")):
             self.assertEqual((response.status, response.replayed), (201, False))
+
+    def authorization(self, status=200):
+        return {"url": f"http://127.0.0.1:{self.upstream(response_bytes(status)).port}/"}
+
+    def test_other_host_cannot_skip_authorization_or_a_required_key(self):
+        for route in ({"match": {"host": HOST, "path": "/pay"}, "authorize": self.authorization(403)},
+                      {"match": {"host": HOST}, "authorize": self.authorization(403)},
+                      protected(host=HOST, path="/pay")):
+            proxy = self.start(route)
+            self.assert_rejected(send(proxy, "/pay", key=None, host="other"), HOST)
+            self.assertEqual(self.app.hits(), 0)
+            if "authorize" in route:
+                result = run_command("check", "-c", proxy.config_path)
+                self.assertIn("skips authorize", result.stdout + result.stderr)
+
+    def test_forwarded_host_counts_only_from_a_trusted_proxy(self):
+        proxy = self.start(protected(host=HOST, path="/pay", exact="host"))
+        fields = [("X-Forwarded-Host", f"{HOST}:443")]
+        self.assertEqual(send(proxy, "/pay", host="other", fields=fields).status, 201)
+        self.assertEqual(self.app.requests[0].get("X-Forwarded-Host"), "other")
+        self.settings["server"]["trusted_proxies"] = ["127.0.0.1/32"]
+        proxy.reload(self.settings)
+        self.assert_rejected(send(proxy, "/pay", host="other", fields=fields), HOST)
+
+    def test_form_field_cannot_select_a_protected_handler(self):
+        proxy = self.start({"match": {"path": "/order", "methods": ["DELETE"]}, "authorize": self.authorization(403)})
+        form, padding = [("Content-Type", "application/x-www-form-urlencoded")], b"a=%s&" % (b"x" * (2 << 20))
+        for body in (b"_method=delete", b"_method=PUT&_method=DELETE", padding + b"%5Fmethod=DELETE"):
+            self.assertEqual(proxy.request("POST", "/order", form, body).summary(), (400, "bad-request"), body[:40])
+        self.assertEqual(self.app.hits(), 0)
+        for body in (b"a=1", b"_method=PUT", padding):
+            self.assertEqual(proxy.request("POST", "/order", form, body).status, 201)
+            self.assertTrue(self.app.requests[-1].body == body)
 
     def test_prefix_route_does_not_take_variants_of_a_placeholder_with_a_trailing_slash(self):
         proxy = self.start(protected(path="/orders/{id}/"), {"match": {"path": "/orders/**"}},

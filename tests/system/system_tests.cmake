@@ -4,7 +4,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         delivery_recovery
         late_response recording handoff handoff_transports upstream_restart
-        request_variants route_identity
+        request_variants routers route_identity
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
         credentials signature summary
@@ -55,6 +55,7 @@ if(NOT ONCEGATE_SANITIZE)
   endforeach()
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
   oncegate_python_test("system: application_servers" system system/application_servers_test.py FULL)
+  oncegate_python_test("system: all routers" system system/routers_test.py --long FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
       FULL)

@@ -59,7 +59,7 @@ bool is_in_body(const std::string& source) { return source.starts_with("json:") 
 bool obstructs(const Pattern& route, bool required, const Pattern& operation) {
     const auto& path = operation.path.text();
     if (required && operation.order <= route.order && !route.path.common_examples(operation.path).empty()) return true;
-    return route.path.resembles(http::lenient_segments(path)) && !route.path.matches(path);
+    return route.path.respell(path) && !route.path.matches(path);
 }
 
 class Planner {

@@ -66,10 +66,14 @@ std::string explain_absence(const KeyParts& parts, const std::vector<ExtractedKe
         const auto kind = values[i].kind;
         if (kind == Kind::wrong_type) notes += fmt::format("The value of {} is not a string or a number. ", name);
         if (kind == Kind::not_json) notes = "The request body could not be parsed as JSON. ";
-        if (kind == Kind::unreadable)
+        if (kind == Kind::unreadable && parts[i].kind == KeyLocation::Kind::json)
             notes =
                 "The request body could not be parsed as JSON. It must be valid UTF-8 JSON of at most 1 MiB without "
                 "duplicate member names. ";
+        if (kind == Kind::unreadable && parts[i].kind == KeyLocation::Kind::form)
+            notes =
+                "The request body could not be parsed as a form. It must be a valid UTF-8 form with one matching "
+                "Content-Type header and at most 1,000 parts. ";
     }
     if (present.empty()) return notes;
     return fmt::format("The request contains {} but not {}. {}", present, missing, notes);
@@ -132,6 +136,8 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
     std::optional<KeyResult> numeric;
     for (const auto& parts : rule.from) {
         if (parts.empty() || (head_only && is_in_body(parts))) continue;
+        // A key in the undecodable body would take precedence, and a later source may differ between retries.
+        if (content && !*content && !is_in_body(parts)) break;
         // The usual case, a single header field, is parsed without intermediate copies.
         const auto& first = parts.front();
         if (parts.size() == 1 && first.kind == KeyLocation::Kind::header && head.fields.count(first.name) == 1) {
@@ -151,7 +157,11 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
             continue;
         }
         notes += explain_absence(parts, values);
-        unusable = unusable || std::ranges::any_of(values, &ExtractedKey::is_unusable);
+        const auto may_be_present = [](const ExtractedKey& value) { return value.is_unusable() || !value.is_absent(); };
+        if (!std::ranges::all_of(values, may_be_present)) continue;
+        unusable = true;
+        // The hidden value would take precedence over the later sources.
+        if (std::ranges::count(values, ExtractedKey::Kind::unreadable, &ExtractedKey::kind) > 0) break;
     }
     if (numeric) return std::move(*numeric);
     if (content && !*content) return undecodable_body_error(content->error());

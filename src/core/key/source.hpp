@@ -14,7 +14,7 @@ struct ExtractedKey {
     enum class Kind : std::uint8_t {
         absent,
         not_json,    ///< the body could not be parsed and does not appear to contain the key
-        unreadable,  ///< the body looks like JSON but was rejected, and the upstream may still find a key in it
+        unreadable,  ///< the body could not be parsed, but the upstream may still find a key in it
         wrong_type,  ///< the JSON value is a Boolean, an array or an object
         repeated,    ///< the header or parameter occurs more than once; an error even if the values are equal
         found,
@@ -29,7 +29,8 @@ struct ExtractedKey {
 };
 
 /// Reads the value at `location`. `body` must be complete. Forms are recognized by Content-Type, but JSON is parsed
-/// regardless of it, because webhook senders often set the wrong type. Trailers are not searched.
+/// regardless of it, because webhook senders often set the wrong type. Trailers are not searched. The time is linear
+/// in the size of the body.
 ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view body);
 
 /// Returns true if the body of a CloudEvents request is the event data (binary mode) rather than the whole event

@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "base/text/ascii.hpp"
 #include "http/field_parameters.hpp"
 #include "http/form/multipart.hpp"
 #include "http/form/urlencoded.hpp"
@@ -59,23 +60,23 @@ std::optional<base::Digest> multipart_digest(std::string_view boundary, std::str
 
 std::vector<std::string> urlencoded_values(std::string_view text, std::string_view name) {
     std::vector<std::string> values;
-    if (text.size() > urlencoded_bytes_max) return values;
-    UrlencodedReader reader(text);
-    for (UrlencodedPair pair; values.size() < form_values_max && reader.next(pair);) {
-        if (urlencoded_equals(pair.name, name)) values.push_back(decode_urlencoded(pair.value, form_value_bytes_max));
+    while (!text.empty() && values.size() < form_values_max) {
+        auto value = base::take_until(text, '&');
+        if (urlencoded_equals(base::take_until(value, '='), name))
+            values.push_back(decode_urlencoded(value, form_value_bytes_max));
     }
-    if (reader.too_many()) values.clear();
     return values;
 }
 
 /// Returns the values of the form field `name` in a multipart body. Parsing continues after a match, because the result
-/// must be empty if any part of the body is malformed.
-std::vector<std::string> multipart_values(std::string_view boundary, std::string_view body, std::string_view name) {
+/// must be nullopt if any part of the body is malformed.
+std::optional<std::vector<std::string>> multipart_values(std::string_view boundary, std::string_view body,
+                                                         std::string_view name) {
     std::vector<std::string> values;
     MultipartReader reader(boundary, body);
     MultipartPart part;
     for (auto status = reader.next(part); status != MultipartReader::PartStatus::end; status = reader.next(part)) {
-        if (status == MultipartReader::PartStatus::malformed) return {};
+        if (status == MultipartReader::PartStatus::malformed) return std::nullopt;
         if (part.name() != name || values.size() == form_values_max) continue;
         values.emplace_back(part.content.substr(0, form_value_bytes_max));
     }
@@ -92,12 +93,13 @@ std::optional<base::Digest> form_digest(std::string_view content_type, std::stri
     return boundary == nullptr ? std::nullopt : multipart_digest(boundary->value, body);
 }
 
-std::vector<std::string> form_values(std::string_view content_type, std::string_view body, std::string_view name) {
+std::optional<std::vector<std::string>> form_values(std::string_view content_type, std::string_view body,
+                                                    std::string_view name) {
     const auto type = parse_parameters(content_type);
-    if (!type) return {};
+    if (!type) return std::nullopt;
     if (type->value == urlencoded_type) return urlencoded_values(body, name);
     const auto* boundary = type->value == multipart_type ? type->find("boundary") : nullptr;
-    return boundary == nullptr ? std::vector<std::string>() : multipart_values(boundary->value, body, name);
+    return boundary == nullptr ? std::nullopt : multipart_values(boundary->value, body, name);
 }
 
 std::vector<std::string> query_values(std::string_view query, std::string_view name) {

@@ -1,7 +1,6 @@
 #include "http/routing/route_table.hpp"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 
@@ -123,11 +122,27 @@ Result<void, Error> validate_literal(std::string_view segment) {
     return {};
 }
 
-/// A pattern must encode a leading `$` or `:`, as in `%24export` for FHIR's `$export`, and matches both spellings.
+/// Removes the literal segment `pattern` from the start of `text`, and returns false if it is not there. An escape also
+/// matches the character itself, because a pattern must encode some characters, as in `%24export` for FHIR's `$export`.
+bool consume_literal(std::string_view& text, std::string_view pattern, bool ignore_case) {
+    for (std::size_t i = 0; i < pattern.size(); ++i) {
+        if (text.empty()) return false;
+        const int escaped = encoded_byte(pattern, i);
+        const char c = escaped < 0 ? pattern[i] : static_cast<char>(escaped);
+        const bool is_escape = escaped >= 0 && encoded_byte(text, 0) == escaped;
+        if (!is_escape && (ignore_case ? base::lower(text.front()) != base::lower(c) : text.front() != c)) return false;
+        text.remove_prefix(is_escape ? 3 : 1);
+        if (escaped >= 0) i += 2;
+    }
+    return true;
+}
+
 bool literal_matches(std::string_view pattern, std::string_view segment) {
-    return segment == pattern ||
-           (pattern.starts_with('%') && segment.find_first_of("$:") == 0 &&
-            encoded_byte(pattern, 0) == segment.front() && pattern.substr(3) == segment.substr(1));
+    return segment == pattern || (consume_literal(segment, pattern, false) && segment.empty());
+}
+
+bool literal_resembles(std::string_view pattern, std::string_view segment, bool allows_suffix) {
+    return consume_literal(segment, pattern, true) && (segment.empty() || (allows_suffix && segment.front() == '.'));
 }
 
 /// Returns the parameter name if `segment` uses another router's placeholder syntax, such as `:id`, `<int:id>`, `[id]`,
@@ -184,7 +199,14 @@ Result<PathPattern, Error> PathPattern::parse(std::string_view text) {
             pattern.segments_.push_back(decode_unreserved(segment));
         }
     }
-    pattern.lenient_ = lenient_segments(fmt::format("{}", fmt::join(pattern.segments_, "/")));
+    for (const auto& segment : pattern.segments_) {
+        if (!segment.empty()) pattern.stems_.push_back(segment.substr(0, segment.find(';')));
+    }
+    if (!pattern.stems_.empty()) {
+        auto& last = pattern.stems_.back();
+        if (const auto dot = last.rfind('.'); dot != std::string::npos && dot > 0 && is_format_suffix(last.substr(dot)))
+            last.resize(dot);
+    }
     return pattern;
 }
 
@@ -201,16 +223,31 @@ bool PathPattern::matches(std::string_view path) const {
     return subtree_ || !more;
 }
 
-bool PathPattern::resembles(const PathSegments& segments) const {
-    if (subtree_ ? segments.size() < lenient_.size() : segments.size() != lenient_.size()) return false;
-    for (std::size_t i = 0; i < lenient_.size(); ++i) {
-        std::string_view segment = segments[i];
-        // `lenient_` lacks the format suffix of a prefix such as `/api.json/**`, but a longer path keeps it.
-        if (i < segments_.size() && base::iequals(segments_[i], segment)) continue;
-        if (i + 1 == segments.size()) segment = segment.substr(0, segment.find('.', lenient_[i].size()));
-        if (lenient_[i] != any_segment && !base::iequals(lenient_[i], segment)) return false;
+std::optional<std::string> PathPattern::respell(std::string_view path) const {
+    if (path == "/" || !path.starts_with('/')) return matches(path) ? std::optional<std::string>(path) : std::nullopt;
+    std::string out;
+    auto rest = path.substr(1);
+    bool more = true;
+    bool has_empty_placeholder = false;
+    for (std::size_t i = 0; i < stems_.size(); ++i) {
+        if (!more) return std::nullopt;
+        auto segment = take_segment(rest, more);
+        if (segments_[i] != any_segment) {
+            const bool is_last = rest.empty();
+            if (!literal_resembles(segments_[i], segment, is_last) && !literal_resembles(stems_[i], segment, is_last))
+                return std::nullopt;
+            segment = segments_[i];
+        } else if (segment.empty()) {
+            has_empty_placeholder = true;
+            segment = any_segment;
+        }
+        out.append("/").append(segment);
     }
-    return true;
+    if (subtree_) return more ? out.append("/").append(rest) : out;
+    // Fastify accepts an empty segment for a placeholder, but not together with a missing trailing slash.
+    const bool has_trailing_slash = stems_.size() < segments_.size();
+    if (!rest.empty() || (has_empty_placeholder && more != has_trailing_slash)) return std::nullopt;
+    return has_trailing_slash ? out + '/' : out;
 }
 
 std::string PathPattern::canonical(std::string_view path) const {
@@ -218,8 +255,7 @@ std::string PathPattern::canonical(std::string_view path) const {
     const auto segments = lenient_segments(path);
     for (std::size_t i = 0; i < segments.size(); ++i) {
         out += '/';
-        out +=
-            boost::urls::encode(i < lenient_.size() ? segments[i] : base::to_lower(segments[i]), boost::urls::pchars);
+        out += boost::urls::encode(i < stems_.size() ? segments[i] : base::to_lower(segments[i]), boost::urls::pchars);
     }
     return out.empty() ? "/" : out;
 }

@@ -22,9 +22,10 @@ class PathPattern {
     static Result<PathPattern, Error> parse(std::string_view text);
 
     bool matches(std::string_view normalised_path) const;
-    /// Returns true if a framework could route a path like this pattern. `segments` is a result of lenient_segments().
-    /// Ignores case and any suffix that starts with a dot in the last segment.
-    bool resembles(const PathSegments& segments) const;
+    /// Returns `path` in this pattern's spelling if a framework could route it like the pattern, and otherwise nullopt.
+    /// Ignores case, a trailing slash and a suffix that starts with a dot in the last segment. The result keeps the
+    /// segments that placeholders and `/**` match. `path` is not normalised; see path_readings().
+    std::optional<std::string> respell(std::string_view path) const;
     /// Returns the spelling that the variants of a matching path share. Placeholders keep their case, because they hold
     /// identifiers. Record IDs depend on the result.
     std::string canonical(std::string_view normalised_path) const;
@@ -36,7 +37,7 @@ class PathPattern {
  private:
     std::string text_ = "/**";
     std::vector<std::string> segments_;  ///< The pattern's segments. "{}" is a placeholder for any non-empty segment.
-    PathSegments lenient_;               ///< The result of lenient_segments() for `segments_`.
+    PathSegments stems_;                 ///< The non-empty `segments_`, without parameters and a format suffix.
     bool subtree_ = true;
 };
 

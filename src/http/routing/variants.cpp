@@ -1,47 +1,212 @@
 #include "http/routing/variants.hpp"
 
 #include <algorithm>
+#include <array>
+#include <deque>
+#include <unordered_set>
+#include <utility>
 
 #include "base/text/ascii.hpp"
 #include "base/text/hex.hpp"
-#include "http/form/form.hpp"
+#include "http/authority.hpp"
+#include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {
 namespace {
 
+constexpr std::size_t max_path_readings = 256;
+constexpr std::size_t max_path_reading_bytes = 256U << 10;
+
 /// Removes the next segment and its separator from `rest`, and returns the decoded segment.
-std::string take_decoded_segment(std::string_view& rest, bool other_separators) {
+std::string take_decoded_segment(std::string_view& rest) {
     std::string segment;
-    while (!rest.empty() && !base::consume(rest, '/')) {
+    while (!rest.empty()) {
         const int byte = rest.front() == '%' ? base::hex_byte(rest.substr(1)) : -1;
         const char c = byte < 0 ? rest.front() : static_cast<char>(byte);
         rest.remove_prefix(byte < 0 ? 1 : 3);
-        if (other_separators && (c == '/' || c == '\\')) break;
+        if (c == '/' || c == '\\') break;
         segment += c;
     }
     return segment;
 }
 
-/// Record IDs depend on this list (see PathPattern::canonical).
-void remove_format_suffix(PathSegments& segments) {
-    const auto dot = segments.empty() ? std::string::npos : segments.back().rfind('.');
-    if (dot == std::string::npos) return;
-    for (const std::string_view format : {"json", "xml", "html", "js", "csv", "txt", "yaml"}) {
-        if (!base::iequals(std::string_view(segments.back()).substr(dot + 1), format)) continue;
-        segments.back().resize(dot);
-        if (dot == 0) segments.pop_back();
-        return;
+/// Decodes the percent escapes whose byte satisfies `is_selected`.
+template <class Predicate>
+std::string decode_escapes(std::string_view text, Predicate is_selected) {
+    std::string out;
+    for (auto at = text.find('%'); at != std::string_view::npos; at = text.find('%')) {
+        const int byte = base::hex_byte(text.substr(at + 1));
+        const bool decodes = byte >= 0 && is_selected(byte);
+        out.append(text.substr(0, at)).push_back(decodes ? static_cast<char>(byte) : '%');
+        text.remove_prefix(at + (decodes ? 3 : 1));
     }
+    return out.append(text);
 }
 
-/// Splits a path only at slashes. Express and Fastify accept a segment such as `;a` or `%20` for a placeholder.
-PathSegments untrimmed_segments(std::string_view path) {
-    PathSegments segments;
-    while (!path.empty()) {
-        if (auto segment = take_decoded_segment(path, false); !segment.empty()) segments.push_back(std::move(segment));
+/// Calls `append(out, segment, is_last)` for each segment of `path`, and returns `out`.
+template <class Append>
+std::string rebuild_path(std::string_view path, Append append) {
+    std::string out;
+    for (bool is_last = false; !is_last;) {
+        path.remove_prefix(1);
+        const auto segment = path.substr(0, path.find('/'));
+        path.remove_prefix(segment.size());
+        is_last = path.empty();
+        append(out, segment, is_last);
     }
-    return segments;
+    return out;
+}
+
+bool is_any_slash(char c) { return c == '/' || c == '\\'; }
+
+/// Removes and returns what a WHATWG URL parser reads as the authority of `path`, such as `x` in `/\/x/a`.
+std::string_view take_path_authority(std::string_view& path) {
+    if (path.size() < 2 || !is_any_slash(path[1])) return {};
+    base::take_while(path, is_any_slash);
+    return base::take_while(path, [](char c) { return !is_any_slash(c); });
+}
+
+// Each of the following steps is something that one kind of server does to a path that starts with a slash.
+
+/// Fastify and Go. `%25` stays encoded, so that repeating the step does not decode the path twice.
+std::string decode_except_slashes(std::string_view path) {
+    return decode_escapes(path, [](int byte) { return byte != '/' && byte != '%'; });
+}
+
+/// WSGI servers.
+std::string decode_slashes(std::string_view path) {
+    return decode_escapes(path, [](int byte) { return byte == '/'; });
+}
+
+/// WHATWG URL parsers treat `%2e%2e` as a dot segment, but decode nothing else.
+std::string decode_dots(std::string_view path) {
+    return decode_escapes(path, [](int byte) { return byte == '.'; });
+}
+
+/// WHATWG URL parsers and IIS.
+std::string replace_backslashes(std::string_view path) {
+    std::string out(path);
+    std::ranges::replace(out, '\\', '/');
+    return out;
+}
+
+/// WHATWG URL parsers, as in `new URL(request.url, base)`.
+std::string remove_whatwg_authority(std::string_view path) {
+    take_path_authority(path);
+    return std::string("/").append(path.substr(path.empty() ? 0 : 1));
+}
+
+/// RFC 3986 parsers such as Python's urlsplit(), for which only a slash ends the authority.
+std::string remove_rfc3986_authority(std::string_view path) {
+    if (!path.starts_with("//")) return std::string(path);
+    return std::string(path.substr(std::min(path.find('/', 2), path.size())));
+}
+
+/// RFC 3986, section 5.2.4. `..` also removes an empty segment.
+std::string resolve_dot_segments(std::string_view path) {
+    return rebuild_path(path, [](std::string& out, std::string_view segment, bool is_last) {
+        const bool is_dots = segment == "." || segment == "..";
+        if (segment == ".." && !out.empty()) out.erase(out.rfind('/'));
+        if (!is_dots || is_last) out.append("/").append(is_dots ? std::string_view() : segment);
+    });
+}
+
+/// nginx, Rails and Fastify with `ignoreDuplicateSlashes`.
+std::string merge_slashes(std::string_view path) {
+    return rebuild_path(path, [](std::string& out, std::string_view segment, bool is_last) {
+        if (!segment.empty() || is_last) out.append("/").append(segment);
+    });
+}
+
+/// Java servlet containers.
+std::string remove_parameters(std::string_view path) {
+    return rebuild_path(path, [](std::string& out, std::string_view segment, bool) {
+        out.append("/").append(segment.substr(0, std::min(segment.find(';'), segment.find('\0'))));
+    });
+}
+
+/// Fastify 4 treats everything after a semicolon as the query.
+std::string cut_at_semicolon(std::string_view path) { return std::string(path.substr(0, path.find(';'))); }
+
+/// Servers that keep the path in a C string.
+std::string cut_at_nul(std::string_view path) { return std::string(path.substr(0, path.find('\0'))); }
+
+/// Spring trims segments, and `$` in a Python regular expression matches before a final line feed.
+std::string trim_segments(std::string_view path) {
+    return rebuild_path(path, [](std::string& out, std::string_view segment, bool) {
+        const auto is_blank = [](char c) { return static_cast<unsigned char>(c) <= ' '; };
+        base::take_while(segment, is_blank);
+        while (!segment.empty() && is_blank(segment.back())) segment.remove_suffix(1);
+        out.append("/").append(segment);
+    });
+}
+
+/// Routers that ignore case map four other letters to ASCII: U+0130, U+0131, U+017F and the Kelvin sign U+212A.
+std::string fold_to_ascii(std::string_view path) {
+    using Letter = std::pair<std::string_view, char>;
+    constexpr std::array<Letter, 4> letters{
+        {{"\xC4\xB0", 'i'}, {"\xC4\xB1", 'i'}, {"\xC5\xBF", 's'}, {"\xE2\x84\xAA", 'k'}}};
+    const auto is_other_byte = [](char c) { return c != '\xC4' && c != '\xC5' && c != '\xE2'; };
+    std::string out;
+    for (out += base::take_while(path, is_other_byte); !path.empty(); out += base::take_while(path, is_other_byte)) {
+        const auto found =
+            std::ranges::find_if(letters, [&](const Letter& each) { return path.starts_with(each.first); });
+        out += found == letters.end() ? path.front() : found->second;
+        path.remove_prefix(found == letters.end() ? 1 : found->first.size());
+    }
+    return out;
+}
+
+/// Rails reads `/a/.json` as `/a` with a format.
+std::string remove_format_segment(std::string_view path) {
+    const auto slash = path.rfind('/');
+    return std::string(is_format_suffix(path.substr(slash + 1)) ? path.substr(0, slash) : path);
+}
+
+constexpr std::array path_steps{
+    decode_except_slashes,   decode_slashes,           decode_dots,          replace_backslashes,
+    remove_whatwg_authority, remove_rfc3986_authority, resolve_dot_segments, merge_slashes,
+    remove_parameters,       cut_at_semicolon,         cut_at_nul,           trim_segments,
+    fold_to_ascii,           remove_format_segment};
+
+/// Returns true if no step changes `path`.
+bool has_one_reading(std::string_view path) {
+    return path.find_first_of("%\\;") == std::string_view::npos && path.find("//") == std::string_view::npos &&
+           path.find("/.") == std::string_view::npos;
+}
+
+/// A set of paths within the limits of path_readings(), in the order of insertion.
+class ReadingSet {
+ public:
+    void add(std::string path) {
+        if (!path.starts_with('/')) path.insert(0, 1, '/');
+        if (is_too_large() || index_.contains(path)) return;
+        bytes_ += path.size();
+        index_.insert(paths_.emplace_back(std::move(path)));
+    }
+    bool is_too_large() const { return paths_.size() > max_path_readings || bytes_ > max_path_reading_bytes; }
+    const std::deque<std::string>& paths() const { return paths_; }
+
+ private:
+    std::deque<std::string> paths_;
+    std::unordered_set<std::string_view> index_;  ///< Refers to `paths_`, whose elements never move.
+    std::size_t bytes_ = 0;
+};
+
+/// Adds the host of each authority in a list that is separated by commas or semicolons. Only elements that start with
+/// `prefix` count.
+void add_hosts(std::vector<std::string>& hosts, std::string_view list, std::string_view prefix = {}) {
+    while (!list.empty()) {
+        auto element = base::trim_ows(base::take_while(list, [](char c) { return c != ',' && c != ';'; }));
+        list.remove_prefix(list.empty() ? 0 : 1);
+        if (!base::iequals(element.substr(0, prefix.size()), prefix)) continue;
+        element.remove_prefix(prefix.size());
+        auto authority = decode_escapes(element.substr(element.rfind('@') + 1), [](int) { return true; });
+        std::erase(authority, '"');
+        const auto host = extract_host(authority);
+        hosts.emplace_back(host.substr(0, host.find_last_not_of('.') + 1));
+    }
 }
 
 bool is_method_override(std::string_view name) {
@@ -51,51 +216,83 @@ bool is_method_override(std::string_view name) {
 
 }  // namespace
 
-PathSegments lenient_segments(std::string_view path, PathOptions options) {
+bool is_format_suffix(std::string_view suffix) {
+    constexpr std::array<std::string_view, 7> formats{".json", ".xml", ".html", ".js", ".csv", ".txt", ".yaml"};
+    return std::ranges::any_of(formats, [&](std::string_view format) { return base::iequals(suffix, format); });
+}
+
+PathSegments lenient_segments(std::string_view path, DotSegments dots) {
     PathSegments segments;
     while (!path.empty()) {
-        const auto decoded = take_decoded_segment(path, options.other_separators);
+        const auto decoded = take_decoded_segment(path);
         const auto end = std::min(decoded.find(';'), decoded.find('\0'));
         const auto segment = base::trim_ows(std::string_view(decoded).substr(0, end));
-        if (options.resolve_dots && (segment == "." || segment == "..")) {
+        if (dots == DotSegments::resolve && (segment == "." || segment == "..")) {
             if (segment == ".." && !segments.empty()) segments.pop_back();
         } else if (!segment.empty()) {
             segments.emplace_back(segment);
         }
     }
-    remove_format_suffix(segments);
+    const auto dot = segments.empty() ? std::string::npos : segments.back().rfind('.');
+    if (dot != std::string::npos && is_format_suffix(std::string_view(segments.back()).substr(dot))) {
+        segments.back().resize(dot);
+        if (dot == 0) segments.pop_back();
+    }
     return segments;
 }
 
-std::vector<PathSegments> path_interpretations(std::string_view path) {
-    std::vector<PathSegments> all;
-    all.push_back(lenient_segments(path));
-    if (path.find_first_of("%\\.") != std::string_view::npos) {
-        for (const auto options : {PathOptions{true, false}, PathOptions{false, true}, PathOptions{false, false}})
-            all.push_back(lenient_segments(path, options));
+std::optional<std::vector<std::string>> path_readings(std::string_view path, const Fields& fields) {
+    constexpr std::string_view script_name = "SCRIPT_NAME";
+    if (!path.starts_with('/') || (has_one_reading(path) && !fields.contains(script_name)))
+        return std::vector{std::string(path)};
+    ReadingSet readings;
+    readings.add(std::string(path));
+    // Gunicorn removes the value of the last such header from the path, with any text before it.
+    std::string_view script;
+    for (const auto field : fields) {
+        if (base::iequals(field.name, script_name)) script = field.value;
     }
-    if (path.find_first_of("%;.") != std::string_view::npos) all.push_back(untrimmed_segments(path));
-    // Fastify 4 treats everything after a semicolon as the query.
-    if (const auto end = path.find(';'); end != std::string_view::npos)
-        all.push_back(lenient_segments(path.substr(0, end), {false, false}));
-    return all;
+    if (const auto at = path.find(script); at != std::string_view::npos)
+        readings.add(std::string(path.substr(at + script.size())));
+    for (std::size_t i = 0; i < readings.paths().size(); ++i) {
+        for (const auto step : path_steps) readings.add(step(readings.paths()[i]));
+        if (readings.is_too_large()) return std::nullopt;
+    }
+    return std::vector<std::string>(readings.paths().begin(), readings.paths().end());
 }
 
-std::vector<std::string_view> method_overrides(const RequestHead& head, std::span<const std::string> known) {
-    std::vector<std::string_view> methods;
+std::vector<std::string> host_readings(const RequestHead& head, bool is_trusted_peer) {
+    std::vector<std::string> hosts;
+    add_hosts(hosts, effective_host(head));
+    auto path = split_target(head.target).path;
+    add_hosts(hosts, take_path_authority(path));
+    for (const auto field : head.fields) {
+        if (is_trusted_peer && base::iequals(field.name, "X-Forwarded-Host")) add_hosts(hosts, field.value);
+        if (base::iequals(field.name, "Forwarded")) add_hosts(hosts, field.value, "host=");
+    }
+    return hosts;
+}
+
+std::vector<std::string> method_overrides(const RequestHead& head, std::span<const std::string> known) {
+    std::vector<std::string> methods;
+    bool has_unknown = false;
     const auto add = [&](std::string_view list) {
         while (!list.empty()) {
-            const auto name = base::trim_ows(base::take_until(list, ','));
-            for (const std::string_view method : known) {
-                if (base::iequals(method, name) && std::ranges::count(methods, method) == 0) methods.push_back(method);
-            }
+            std::string name(base::trim_ows(base::take_until(list, ',')));
+            for (char& c : name) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
+            if (!base::is_token(name) || std::ranges::count(methods, name) > 0) continue;
+            if (std::ranges::count(known, name) > 0 || !std::exchange(has_unknown, true))
+                methods.push_back(std::move(name));
         }
     };
     for (const auto field : head.fields) {
         if (is_method_override(field.name)) add(field.value);
     }
-    if (const auto query = split_target(head.target).query; !query.empty()) {
-        for (const auto& value : query_values(query.substr(1), "_method")) add(value);
+    auto query = split_target(head.target).query;
+    base::consume(query, '?');
+    while (!query.empty()) {
+        auto value = base::take_until(query, '&');
+        if (urlencoded_equals(base::take_until(value, '='), "_method")) add(decode_urlencoded(value, value.size()));
     }
     return methods;
 }

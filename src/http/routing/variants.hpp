@@ -1,7 +1,8 @@
 #pragma once
-// Describes how application frameworks interpret paths and methods. They accept many spellings, called variants, that
-// RFC 3986 and RFC 9110 treat as different requests.
+// Describes how servers and frameworks read the path, host and method of a request. They accept many spellings, called
+// variants, that RFC 3986 and RFC 9110 treat as different requests.
 
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -13,21 +14,29 @@ namespace oncegate::http {
 
 using PathSegments = std::vector<std::string>;
 
-/// The steps of lenient_segments() on which frameworks disagree.
-struct PathOptions {
-    bool resolve_dots = true;      ///< Express treats `..` as an ordinary segment.
-    bool other_separators = true;  ///< WSGI servers split at `%2F`, and WHATWG URL parsers at a backslash.
-};
+/// Returns true for a common format suffix such as `.json`, in any case. Record IDs depend on the result.
+bool is_format_suffix(std::string_view suffix);
 
-/// Splits a path into percent-decoded segments, preserving their case. Removes empty segments, `;` parameters (Java
-/// servlets), surrounding spaces, text after a NUL and a common format suffix such as `.json` (Rails).
-PathSegments lenient_segments(std::string_view path, PathOptions options = {});
+enum class DotSegments : bool { keep, resolve };
 
-/// Returns the segments that different frameworks can derive from `path`: at least one list and at most five.
-std::vector<PathSegments> path_interpretations(std::string_view path);
+/// Splits a path at slashes and backslashes into percent-decoded segments, preserving their case. Removes empty
+/// segments, `;` parameters (Java servlets), surrounding spaces, text after a NUL and a common format suffix such as
+/// `.json` (Rails). Record IDs depend on the result.
+PathSegments lenient_segments(std::string_view path, DotSegments dots = DotSegments::resolve);
 
-/// Returns the methods in `known` that the request names in a method override header or in the `_method` query
-/// parameter, without duplicates. The views refer to `known`.
-std::vector<std::string_view> method_overrides(const RequestHead& head, std::span<const std::string> known);
+/// Returns `path` and every path that servers can derive from it, for example by decoding it, resolving dot segments or
+/// reading `//x` as a host name, in any combination and order. Differences in case, a trailing slash and a suffix are
+/// left to PathPattern::respell(). `fields` are the request's headers.
+///
+/// Returns nullopt if there are more than 256 readings or they exceed 256 KiB in total, which bounds the work.
+std::optional<std::vector<std::string>> path_readings(std::string_view path, const Fields& fields);
+
+/// Returns the host names, decoded and without ports, that an application can read from the target and from the Host
+/// and Forwarded headers. X-Forwarded-Host counts only if `is_trusted_peer`, because the proxy otherwise replaces it.
+std::vector<std::string> host_readings(const RequestHead& head, bool is_trusted_peer);
+
+/// Returns the methods that the request names in a method override header or in the `_method` query parameter, in upper
+/// case and without duplicates. Of the methods that are not in `known`, only the first is included.
+std::vector<std::string> method_overrides(const RequestHead& head, std::span<const std::string> known);
 
 }  // namespace oncegate::http

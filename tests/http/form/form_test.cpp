@@ -145,7 +145,7 @@ TEST_CASE("a multipart form part may contain any bytes except the boundary delim
         "--b\r\nContent-Disposition: form-data; name=\"f\"\r\n\r\n"
         "\r\n--a\r\n--\r\n-b\r--b\n--b" +
         std::string(1, '\0') + "\r\n\r\n--b--\r\n";
-    const auto values = form_values(multipart("b"), body, "f");
+    const auto values = form_values(multipart("b"), body, "f").value();
     REQUIRE(values.size() == 1);
     CHECK(values.front() == std::string("\r\n--a\r\n--\r\n-b\r--b\n--b") + std::string(1, '\0') + "\r\n");
     CHECK(form_values(multipart("b"), "--b\r\nContent-Disposition: form-data; name=\"f\"\r\n\r\n\r\n--b--", "f") ==
@@ -181,7 +181,7 @@ TEST_CASE("a malformed multipart body has no digest and no fields", "[R46]") {
     }));
     INFO(body);
     CHECK_FALSE(hash_parts(body));
-    CHECK(form_values(multipart("b"), crlf(body), "a").empty());
+    CHECK_FALSE(form_values(multipart("b"), crlf(body), "a"));
 }
 
 TEST_CASE("a part that exceeds the header or parameter limits is rejected", "[R46]") {
@@ -217,11 +217,11 @@ TEST_CASE("a boundary that violates RFC 2046 is rejected", "[R46]") {
 
 TEST_CASE("form fields and query parameters are looked up by their decoded name", "[R8]") {
     CHECK(form_values(urlencoded, "x=1&Client%54oken=a+b%2B&y", "ClientToken") == Values{"a b+"});
-    CHECK(form_values(urlencoded, "x=1", "ClientToken").empty());
-    CHECK(form_values(urlencoded, "clienttoken=1", "ClientToken").empty());
+    CHECK(form_values(urlencoded, "x=1", "ClientToken")->empty());
+    CHECK(form_values(urlencoded, "clienttoken=1", "ClientToken")->empty());
     CHECK(form_values(urlencoded, "ClientToken", "ClientToken") == Values{""});
     CHECK(form_values(multipart("b"), crlf(two_fields), "currency") == Values{"EUR"});
-    CHECK(form_values("application/json", "ClientToken=1", "ClientToken").empty());
+    CHECK_FALSE(form_values("application/json", "ClientToken=1", "ClientToken"));
     CHECK(query_values("a=1&ClientToken=x%2Fy", "ClientToken") == Values{"x/y"});
     CHECK(query_values("", "ClientToken").empty());
 }
@@ -229,11 +229,11 @@ TEST_CASE("form fields and query parameters are looked up by their decoded name"
 TEST_CASE("form lookup limits the number and size of returned values", "[R13]") {
     std::string body;
     for (int i = 0; i < 1000; ++i) body += "k=v&";
-    CHECK(form_values(urlencoded, body, "k").size() == form_values_max);
+    CHECK(form_values(urlencoded, body, "k")->size() == form_values_max);
     CHECK(
-        form_values(multipart("b"), crlf(field("k", "1") + field("k", "1") + field("k", "2") + "--b--"), "k").size() ==
+        form_values(multipart("b"), crlf(field("k", "1") + field("k", "1") + field("k", "2") + "--b--"), "k")->size() ==
         form_values_max);
-    CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k").front().size() == form_value_bytes_max);
+    CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k")->front().size() == form_value_bytes_max);
 }
 
 TEST_CASE("without_boundary removes only the boundary parameter of multipart/form-data", "[R46]") {
@@ -271,7 +271,7 @@ TEST_CASE("a form that exceeds the pair, part or size limit is rejected", "[R46]
     CHECK_FALSE(hash_pairs(repeat("&", 10'001)));
     CHECK(hash_pairs("a=" + std::string((1U << 20) - 2, 'x')));
     CHECK_FALSE(hash_pairs("a=" + std::string(1U << 20, 'x')));
-    CHECK(form_values("application/x-www-form-urlencoded", "k=1&" + repeat("&", 10'001), "k").empty());
+    CHECK(form_values("application/x-www-form-urlencoded", "k=1&" + repeat("&", 10'001), "k") == Values{"1"});
 
     const auto part = crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\nx\n");
     CHECK(form_digest(multipart("b"), repeat(part, 1'000) + "--b--"));
@@ -348,7 +348,7 @@ TEST_CASE("the digest of a random URL-encoded form depends on its values but not
         const auto digest = hash_pairs(body);
         REQUIRE(digest);
         REQUIRE(hash_pairs(encode_urlencoded(form, random)) == digest);
-        REQUIRE(form_values(urlencoded, body, form.back().first).back() == form.back().second);
+        REQUIRE(form_values(urlencoded, body, form.back().first)->back() == form.back().second);
         form[random() % form.size()].second += 'x';
         REQUIRE(hash_pairs(encode_urlencoded(form, random)) != digest);
     }
@@ -374,7 +374,7 @@ TEST_CASE("the digest of a random multipart form depends on its values but not i
         const auto reencoded = encode_multipart(form, other_boundary, random);
         INFO(reencoded);
         REQUIRE(form_digest(multipart(other_boundary), reencoded) == digest);
-        REQUIRE(form_values(multipart(other_boundary), reencoded, form.back().first).back() == form.back().second);
+        REQUIRE(form_values(multipart(other_boundary), reencoded, form.back().first)->back() == form.back().second);
         form[random() % form.size()].second += 'x';
         REQUIRE(form_digest(multipart(boundary), encode_multipart(form, boundary, random)) != digest);
     }

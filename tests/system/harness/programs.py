@@ -5,6 +5,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 
 from .ports import free_port
@@ -131,6 +132,15 @@ class Nginx(ConfiguredServer):
         super().__init__()
         path = self._write(f"{directory}/nginx.conf", NGINX_CONFIG.format(directory=directory, content=content))
         self._start(NGINX, "-p", directory, "-c", path)
+
+
+class Gunicorn(ConfiguredServer):
+    """Runs a WSGI application from the folder `apps`. `application` has the form MODULE:NAME."""
+
+    def __init__(self, application):
+        super().__init__()
+        self._start(sys.executable, "-B", "-m", "gunicorn", "--chdir", APPS, "-b", f"127.0.0.1:{self.port}",
+                    application)
 
 
 class Haproxy(ConfiguredServer):
