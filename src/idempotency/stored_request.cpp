@@ -20,10 +20,9 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     const auto bytes = body.bytes(mapping);
     if (!bytes) return bytes.error();
     if (head.fields.contains("Content-Length")) head.fields.set("Content-Length", std::to_string(body.size()));
-    proxy::mark_if_verified(request, head);
 
     auto stored = std::make_shared<store::StoredRequest>();
-    stored->head = store::encode_request_head(head);
+    stored->head = store::encode_request_head(head, proxy::verified_scheme(request));
     stored->body = *bytes;
     stored->after = core::first_due_delay(policy);
     stored->acknowledged = policy.delivery == core::Delivery::async;

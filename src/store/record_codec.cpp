@@ -9,13 +9,16 @@
 namespace oncegate::store {
 namespace {
 
-constexpr char head_version = 1;
-constexpr char encrypted_head_version = 2;
-constexpr char request_head_version = 1;
-/// The format of a response head with trace context: a trace ID and a span ID, followed by the fields of format 1.
-constexpr char traced_head_version = 3;
-/// The format of a response with trailers: at least one trailer field, followed by a whole head of format 1 or 3.
-constexpr char trailers_version = 4;
+/// A response head is this version, a flags byte, the span context if it is flagged, the status, the reason phrase, the
+/// headers, and the trailers if they are flagged. The SQL function response_head() also writes this format.
+constexpr char head_version = 5;
+constexpr std::uint8_t encrypted_flag = 1;  ///< the rest is the ciphertext of a whole head; excludes the other flags
+constexpr std::uint8_t span_flag = 2;
+constexpr std::uint8_t trailers_flag = 4;
+
+/// A request head is this version, the verified signature scheme, the method, the target and the headers.
+constexpr char request_head_version = 2;
+
 constexpr char fingerprint_version = 1;
 /// The format of a fingerprint with a credential digest, which follows the fields of format 1.
 constexpr char bound_fingerprint_version = 2;
@@ -101,39 +104,32 @@ void read_fields(Reader& reader, http::Fields& fields) {
 }  // namespace
 
 std::string encode_head(const core::StoredResponse& response) {
-    if (!response.sealed_head.empty()) return std::string(1, encrypted_head_version).append(response.sealed_head);
+    if (!response.sealed_head.empty()) return std::string{head_version, encrypted_flag}.append(response.sealed_head);
+    const bool has_span = !response.span.span().empty();
+    const bool has_trailers = !response.trailers.empty();
     std::string out;
-    out.reserve(1 + 2 + 4 + response.reason.size() + encoded_size(response.fields));
-    if (!response.trailers.empty()) {
-        out.push_back(trailers_version);
-        append_fields(out, response.trailers);
-    }
+    out.reserve(2 + 2 + 4 + response.reason.size() + encoded_size(response.fields));
     out.push_back(head_version);
-    if (!response.span.span().empty()) {
-        out.back() = traced_head_version;
-        out.append(response.span.trace()).append(response.span.span());
-    }
+    out.push_back(static_cast<char>((has_span ? span_flag : 0) | (has_trailers ? trailers_flag : 0)));
+    if (has_span) out.append(response.span.trace()).append(response.span.span());
     append_big_endian(out, static_cast<std::uint16_t>(response.status));
     append_text(out, response.reason);
     append_fields(out, response.fields);
+    if (has_trailers) append_fields(out, response.trailers);
     return out;
 }
 
 std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
+    if (!bytes.starts_with(head_version)) return std::nullopt;
+    Reader reader(bytes.substr(1));
     core::StoredResponse response;
-    if (bytes.size() > 1 && bytes.front() == encrypted_head_version) {
-        response.sealed_head = bytes.substr(1);
+    const auto flags = reader.read<std::uint8_t>();
+    if (flags == encrypted_flag && reader.remaining() > 0) {
+        response.sealed_head = reader.read_bytes(reader.remaining());
         return response;
     }
-    Reader reader(bytes);
-    auto version = reader.read<std::uint8_t>();
-    if (version == trailers_version) {
-        read_fields(reader, response.trailers);
-        if (response.trailers.empty()) return std::nullopt;
-        version = reader.read<std::uint8_t>();
-    }
-    if (version != head_version && version != traced_head_version) return std::nullopt;
-    if (version == traced_head_version) {
+    if ((flags & ~(span_flag | trailers_flag)) != 0) return std::nullopt;
+    if ((flags & span_flag) != 0) {
         const auto trace = reader.read_bytes(http::SpanContext::trace_digits);
         const auto span = reader.read_bytes(http::SpanContext::span_digits);
         if (!http::is_lower_hex(trace) || !http::is_lower_hex(span)) return std::nullopt;
@@ -142,29 +138,35 @@ std::optional<core::StoredResponse> decode_head(std::string_view bytes) {
     response.status = reader.read<std::uint16_t>();
     response.reason = reader.read_text();
     read_fields(reader, response.fields);
+    if ((flags & trailers_flag) != 0) {
+        read_fields(reader, response.trailers);
+        if (response.trailers.empty()) return std::nullopt;
+    }
     if (!reader.is_complete() || response.status < 100 || response.status > 999) return std::nullopt;
     return response;
 }
 
-std::string encode_request_head(const http::RequestHead& head) {
+std::string encode_request_head(const http::RequestHead& head, std::string_view verified_scheme) {
     std::string out;
-    out.reserve(1 + 8 + head.method.size() + head.target.size() + encoded_size(head.fields));
+    out.reserve(1 + 12 + verified_scheme.size() + head.method.size() + head.target.size() + encoded_size(head.fields));
     out.push_back(request_head_version);
+    append_text(out, verified_scheme);
     append_text(out, head.method);
     append_text(out, head.target);
     append_fields(out, head.fields);
     return out;
 }
 
-std::optional<http::RequestHead> decode_request_head(std::string_view bytes) {
-    if (bytes.empty() || bytes.front() != request_head_version) return std::nullopt;
+std::optional<StoredRequestHead> decode_request_head(std::string_view bytes) {
+    if (!bytes.starts_with(request_head_version)) return std::nullopt;
     Reader reader(bytes.substr(1));
-    http::RequestHead head;
-    head.method = reader.read_text();
-    head.target = reader.read_text();
-    read_fields(reader, head.fields);
-    if (!reader.is_complete() || head.method.empty() || head.target.empty()) return std::nullopt;
-    return head;
+    StoredRequestHead stored;
+    stored.verified_scheme = reader.read_text();
+    stored.head.method = reader.read_text();
+    stored.head.target = reader.read_text();
+    read_fields(reader, stored.head.fields);
+    if (!reader.is_complete() || stored.head.method.empty() || stored.head.target.empty()) return std::nullopt;
+    return stored;
 }
 
 std::string encode_fingerprint(const core::Fingerprint& fingerprint) {

@@ -17,9 +17,18 @@ std::string encode_head(const core::StoredResponse& response);
 /// Decodes a response without its body. Returns nullopt if the input is truncated, corrupt or of an unknown version.
 std::optional<core::StoredResponse> decode_head(std::string_view bytes);
 
-/// Encodes the method, target and headers for a StoredRequest.
-std::string encode_request_head(const http::RequestHead& head);
-std::optional<http::RequestHead> decode_request_head(std::string_view bytes);
+/// The decoded form of StoredRequest::head.
+struct StoredRequestHead {
+    http::RequestHead head;
+    /// Identifies the scheme with which the request's signature was verified. Empty if it was not verified.
+    std::string verified_scheme;
+};
+
+/// Encodes the method, target and headers for a StoredRequest, together with StoredRequestHead::verified_scheme.
+std::string encode_request_head(const http::RequestHead& head, std::string_view verified_scheme = {});
+
+/// Decodes a request head. Returns nullopt if the input is truncated, corrupt or of an unknown version.
+std::optional<StoredRequestHead> decode_request_head(std::string_view bytes);
 
 /// Encodes a fingerprint. Equal fingerprints produce equal bytes, so a database can compare them without decoding.
 std::string encode_fingerprint(const core::Fingerprint& fingerprint);

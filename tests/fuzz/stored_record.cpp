@@ -25,8 +25,10 @@ void check_response_head(std::string_view bytes) {
 }
 
 void check_request_head(std::string_view bytes) {
-    const auto head = store::decode_request_head(bytes);
-    if (head) fuzz::expect(store::encode_request_head(*head) == bytes, "the stored request head round-trips");
+    const auto stored = store::decode_request_head(bytes);
+    if (!stored) return;
+    fuzz::expect(store::encode_request_head(stored->head, stored->verified_scheme) == bytes,
+                 "the stored request head round-trips");
 }
 
 void check_fingerprint(std::string_view bytes) {

@@ -24,7 +24,7 @@ core::RecordId make_id(std::uint8_t number) {
 
 core::Fingerprint test_fingerprint() {
     core::Fingerprint fingerprint;
-    fingerprint.spec = "1 bytes body";
+    fingerprint.spec = "2 bytes body";
     return fingerprint;
 }
 

@@ -22,7 +22,7 @@ std::string all_byte_values() {
 
 core::Fingerprint sample_fingerprint() {
     core::Fingerprint fingerprint;
-    fingerprint.spec = "1 bytes method path";
+    fingerprint.spec = "2 bytes method path";
     for (std::size_t index = 0; index < fingerprint.digest.size(); ++index)
         fingerprint.digest[index] = static_cast<std::uint8_t>(255 - index);
     fingerprint.parts = {0, 1, ~std::uint64_t{0}};
@@ -50,7 +50,7 @@ TEST_CASE("an encrypted response head round-trips without a plaintext status or 
     CHECK(decoded->sealed_head == all_byte_values());
     CHECK(decoded->status == 0);
     CHECK(decoded->fields.empty());
-    CHECK_FALSE(decode_head(std::string(1, 2)));
+    CHECK_FALSE(decode_head("\x05\x01"));
 }
 
 TEST_CASE("a response head without a reason phrase or headers round-trips", "[R74]") {
@@ -69,13 +69,13 @@ TEST_CASE("the storage format of a response's status and headers does not change
     response.reason = "No";
     response.fields.add("A", "bc");
     const char expected[] =
-        "\x01\x00\xCC\x00\x00\x00\x02No\x00\x00\x00\x01\x00\x00\x00\x01"
+        "\x05\x00\x00\xCC\x00\x00\x00\x02No\x00\x00\x00\x01\x00\x00\x00\x01"
         "A\x00\x00\x00\x02"
         "bc";
     CHECK(encode_head(response) == std::string(expected, sizeof expected - 1));
 }
 
-TEST_CASE("the span context is stored as a prefix of the encoded response head", "[R74]") {
+TEST_CASE("the span context is flagged and precedes the status", "[R74]") {
     auto response = response_with({{"A", "b"}});
     const auto untraced = encode_head(response);
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", {});  // not stored without a span ID
@@ -83,9 +83,9 @@ TEST_CASE("the span context is stored as a prefix of the encoded response head",
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
     const auto bytes = encode_head(response);
     CHECK(bytes ==
-          "\x03"
+          "\x05\x02"
           "4bf92f3577b34da6a3ce929d0e0e473600f067aa0ba902b7" +
-              untraced.substr(1));
+              untraced.substr(2));
     const auto decoded = decode_head(bytes);
     REQUIRE(decoded);
     CHECK(decoded->span == response.span);
@@ -93,32 +93,32 @@ TEST_CASE("the span context is stored as a prefix of the encoded response head",
     for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
 }
 
-TEST_CASE("trailers are stored as a prefix of the encoded response head") {
+TEST_CASE("trailers are flagged and follow the headers") {
     auto response = response_with({{"A", "b"}});
     if (GENERATE(false, true))
         response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
-    const auto without_trailers = encode_head(response);
+    auto flagged = encode_head(response);
+    flagged[1] = static_cast<char>(flagged[1] | 4);
     response.trailers = {{"t", "0"}, {"T", ""}};
-    const char prefix[] =
-        "\x04\0\0\0\x02\0\0\0\x01t\0\0\0\x01"
+    const char trailers[] =
+        "\0\0\0\x02\0\0\0\x01t\0\0\0\x01"
         "0\0\0\0\x01T\0\0\0\0";
     const auto bytes = encode_head(response);
-    CHECK(bytes == std::string(prefix, sizeof prefix - 1) + without_trailers);
+    CHECK(bytes == flagged + std::string(trailers, sizeof trailers - 1));
     const auto decoded = decode_head(bytes);
     REQUIRE(decoded);
     CHECK(decoded->trailers == response.trailers);
     CHECK(decoded->fields == response.fields);
     CHECK(decoded->span == response.span);
     for (std::size_t length = 0; length < bytes.size(); ++length) CHECK_FALSE(decode_head(bytes.substr(0, length)));
-    CHECK_FALSE(decode_head(std::string("\x04\0\0\0\0", 5) + without_trailers));
-    CHECK_FALSE(decode_head(std::string(prefix, sizeof prefix - 1) + bytes));
+    CHECK_FALSE(decode_head(flagged + std::string(4, '\0')));
 }
 
 TEST_CASE("a response head whose span context is not lower-case hex is rejected") {
     auto response = response_with({{"A", "b"}});
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
     const auto bytes = encode_head(response);
-    for (const std::size_t offset : {1U, 32U, 33U, 48U}) {
+    for (const std::size_t offset : {2U, 33U, 34U, 49U}) {
         for (const char other : {'\0', 'F', 'g', '"'}) {
             auto corrupt = bytes;
             corrupt[offset] = other;
@@ -139,25 +139,43 @@ TEST_CASE("a response head with trailing bytes is rejected") {
     CHECK_FALSE(decode_head(encode_head(response_with({{"A", "b"}})) + '\0'));
 }
 
-TEST_CASE("a response head with the wrong version or an invalid status is rejected") {
+TEST_CASE("a response head with the wrong version, an unknown flag or an invalid status is rejected") {
     auto bytes = encode_head(response_with({}));
     auto other = bytes;
     other[0] = 3;
     CHECK_FALSE(decode_head(other));
     other = bytes;
-    other[1] = 0;
-    other[2] = 99;
+    other[1] = 8;
+    CHECK_FALSE(decode_head(other));
+    other = bytes;
+    other[2] = 0;
+    other[3] = 99;
     CHECK_FALSE(decode_head(other));
 }
 
 TEST_CASE("the record decoder rejects an element count larger than its input before allocating memory") {
-    const std::string lines("\x01\x00\xC8\x00\x00\x00\x00\xFF\xFF\xFF\xFF", 11);
+    const std::string lines("\x05\x00\x00\xC8\x00\x00\x00\x00\xFF\xFF\xFF\xFF", 12);
     CHECK_FALSE(decode_head(lines));
-    const std::string reason("\x01\x00\xC8\xFF\xFF\xFF\xFF", 7);
+    const std::string reason("\x05\x00\x00\xC8\xFF\xFF\xFF\xFF", 8);
     CHECK_FALSE(decode_head(reason));
     const auto good = encode_fingerprint(sample_fingerprint());
     auto parts = good.substr(0, good.size() - 3 * 8 - 4) + std::string("\xFF\xFF\xFF\xFF", 4);
     CHECK_FALSE(decode_fingerprint(parts));
+}
+
+TEST_CASE("a stored request head keeps its verified signature scheme apart from its headers") {
+    http::RequestHead head;
+    head.method = "POST";
+    head.target = "/hooks";
+    head.fields.add("A", "b");
+    const std::string scheme = GENERATE("", "x-signature {body}");
+    const auto bytes = encode_request_head(head, scheme);
+    const auto decoded = decode_request_head(bytes);
+    REQUIRE(decoded);
+    CHECK(decoded->verified_scheme == scheme);
+    CHECK(decoded->head.target == head.target);
+    CHECK(decoded->head.fields == head.fields);
+    for (std::size_t size = 0; size < bytes.size(); ++size) CHECK_FALSE(decode_request_head(bytes.substr(0, size)));
 }
 
 TEST_CASE("a fingerprint round-trips", "[R51]") {

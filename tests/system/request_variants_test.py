@@ -240,7 +240,7 @@ class Scopes(RoutesCase):
         self.assertEqual((other_sender.status, other_sender.replayed), (201, False))
 
     def test_record_under_the_exact_spelling_still_replays(self):
-        """`exact: true` writes the record IDs that earlier versions wrote."""
+        """`exact: true` derives the record ID from the path as the client spelled it."""
         proxy = self.start(protected(["path"], path="/in/**", exact=True))
         first = send(proxy, "/in/Acme/")
         proxy.stop()

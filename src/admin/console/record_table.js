@@ -12,7 +12,7 @@ export const record_url = (record) => `#/records/${record.id}`;
 export const make_state = (state) =>
   make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
 
-/** Returns the method and path. Tombstones and the records of earlier versions have only a reference. */
+/** Returns the method and path. A record without a summary, such as a tombstone, has only a reference. */
 export const request_line = ({ request, key_hash }) => (request ? `${request.method} ${request.path}` : key_hash);
 
 export const make_labels = ({ labels }) => Object.entries(labels).map(([name, value]) =>

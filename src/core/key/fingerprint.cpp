@@ -8,7 +8,6 @@
 #include "base/text/ascii.hpp"
 #include "core/key/canonical.hpp"
 #include "http/content_coding.hpp"
-#include "http/form/form.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
@@ -26,8 +25,8 @@ base::Digest hash_optional(const std::optional<std::string_view>& value) {
 /// Hashes a value that is empty in many requests, at no cost in that case.
 base::Digest hash_unless_empty(std::string_view value) { return value.empty() ? base::Digest{} : hash_optional(value); }
 
-/// Hashes `digest` together with a label for how the body was interpreted, such as "json" or "bytes". A body hashed as
-/// raw bytes therefore never matches a body that was parsed.
+/// Hashes `digest` together with a label for how the body was interpreted, such as "json". A body hashed as raw bytes
+/// therefore never matches a body that was parsed.
 base::Digest tagged(std::string_view tag, const base::Digest& digest) {
     base::Sha256 hash;
     hash.update_prefixed(tag);
@@ -52,11 +51,8 @@ class PartHasher {
         : rule_(rule), head_(head), body_(body), target_(http::split_target(head.target)) {
         if (!reads_json(rule)) return;
         std::string buffer;
-        auto text = body.bytes;
-        if (rule.canonical) {
-            if (const auto content = http::readable_content(head.fields, text, buffer)) text = *content;
-        }
-        document_ = base::JsonDocument::read(text);
+        const auto content = http::readable_content(head.fields, body.bytes, buffer);
+        document_ = base::JsonDocument::read(content ? *content : body.bytes);
         if (document_) values_.emplace(*document_, rule.ignore);
     }
     PartHasher(const PartHasher&) = delete;
@@ -65,10 +61,8 @@ class PartHasher {
     base::Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
             case FingerprintPart::Kind::method: return hash_optional(head_.method);
-            case FingerprintPart::Kind::path:
-                return rule_.canonical ? hash_optional(canonical_path(target_.path)) : hash_optional(target_.path);
-            case FingerprintPart::Kind::query:
-                return rule_.canonical ? hash_optional(canonical_query(target_.query)) : hash_optional(target_.query);
+            case FingerprintPart::Kind::path: return hash_optional(canonical_path(target_.path));
+            case FingerprintPart::Kind::query: return hash_optional(canonical_query(target_.query));
             case FingerprintPart::Kind::host: return hash_unless_empty(canonical_host(head_));
             case FingerprintPart::Kind::operation: return hash_unless_empty(operation_headers(head_.fields));
             case FingerprintPart::Kind::header: return hash_header(part.name);
@@ -83,27 +77,22 @@ class PartHasher {
         if (!head_.fields.contains(name)) return hash_optional(std::nullopt);
         const auto value = head_.fields.combined(name).value_or("");
         if (!base::iequals(name, "Content-Type")) return hash_optional(value);
-        if (rule_.canonical) return hash_optional(canonical_content_type(value));
-        return hash_optional(rule_.body == BodyComparison::form ? http::without_boundary(value) : value);
+        return hash_optional(canonical_content_type(value));
     }
 
     base::Digest hash_body() const {
         switch (rule_.body) {
-            case BodyComparison::automatic: return content_digest(head_.fields, body_);
-            case BodyComparison::bytes: return rule_.canonical ? exact_digest(head_.fields, body_) : body_.digest;
+            case BodyComparison::automatic:
+            case BodyComparison::form: return content_digest(head_.fields, body_);
+            case BodyComparison::bytes: return exact_digest(head_.fields, body_);
             case BodyComparison::json: return hash_json("");
-            case BodyComparison::form: {
-                if (rule_.canonical) return content_digest(head_.fields, body_);
-                const auto fields = http::form_digest(head_.fields.combined("Content-Type").value_or(""), body_.bytes);
-                return fields ? tagged("form", *fields) : tagged("bytes", body_.digest);
-            }
         }
         std::abort();
     }
 
     /// Hashes the JSON value at `pointer`, or its absence. A body that is not valid JSON is compared as a whole.
     base::Digest hash_json(std::string_view pointer) const {
-        if (!values_) return rule_.canonical ? content_digest(head_.fields, body_) : tagged("bytes", body_.digest);
+        if (!values_) return content_digest(head_.fields, body_);
         const auto value = values_->at(pointer);
         return value ? tagged("json", *value) : tagged("absent", {});
     }

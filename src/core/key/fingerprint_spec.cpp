@@ -16,7 +16,6 @@ namespace oncegate::core {
 namespace {
 
 constexpr std::string_view spec_version = "2";
-constexpr std::string_view literal_spec_version = "1";  ///< see FingerprintRule::canonical
 constexpr std::string_view spec_off = "off";
 
 constexpr std::string_view ignore_prefix = "ignore:";
@@ -88,7 +87,7 @@ std::vector<std::string_view> split_words(std::string_view text) {
 
 std::string fingerprint_spec(const FingerprintRule& rule) {
     if (rule.off) return std::string(spec_off);
-    std::string out(rule.canonical ? spec_version : literal_spec_version);
+    std::string out(spec_version);
     out.reserve(79);  // enough for the default rule
     out.append(" ").append(comparison_name(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
@@ -103,8 +102,7 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
         return rule;
     }
     const auto words = split_words(spec);
-    if (words.size() < 2 || (words[0] != spec_version && words[0] != literal_spec_version)) return std::nullopt;
-    rule.canonical = words[0] == spec_version;
+    if (words.size() < 2 || words[0] != spec_version) return std::nullopt;
     const auto body = parse_comparison(words[1]);
     if (!body) return std::nullopt;
     rule.body = *body;

@@ -132,8 +132,6 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
     std::optional<Result<std::string_view, http::DecodeError>> content;
     std::string notes;
     bool unusable = false;
-    // Earlier versions skipped an alternative with a JSON number. It ranks last, so that their records are still found.
-    std::optional<KeyResult> numeric;
     for (const auto& parts : rule.from) {
         if (parts.empty() || (head_only && is_in_body(parts))) continue;
         // A key in the undecodable body would take precedence, and a later source may differ between retries.
@@ -151,11 +149,7 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         }
         std::vector<ExtractedKey> values;
         for (const auto& part : parts) values.push_back(extract(part, head, body));
-        if (std::ranges::none_of(values, &ExtractedKey::is_absent)) {
-            if (std::ranges::none_of(values, &ExtractedKey::is_number)) return parse_parts(rule, parts, values);
-            if (!numeric) numeric.emplace(parse_parts(rule, parts, values));
-            continue;
-        }
+        if (std::ranges::none_of(values, &ExtractedKey::is_absent)) return parse_parts(rule, parts, values);
         notes += explain_absence(parts, values);
         const auto may_be_present = [](const ExtractedKey& value) { return value.is_unusable() || !value.is_absent(); };
         if (!std::ranges::all_of(values, may_be_present)) continue;
@@ -163,7 +157,6 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         // The hidden value would take precedence over the later sources.
         if (std::ranges::count(values, ExtractedKey::Kind::unreadable, &ExtractedKey::kind) > 0) break;
     }
-    if (numeric) return std::move(*numeric);
     if (content && !*content) return undecodable_body_error(content->error());
     // If the key is optional, reporting it as missing would forward the request without protection.
     if (unusable && rule.required != KeyRule::Required::yes)

@@ -119,7 +119,7 @@ ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
         case base::JsonText::Kind::null:
         case base::JsonText::Kind::absent: return {ExtractedKey::Kind::absent, {}};
         case base::JsonText::Kind::other: return {ExtractedKey::Kind::wrong_type, {}};
-        case base::JsonText::Kind::number: return {ExtractedKey::Kind::found, std::move(found.value), true};
+        case base::JsonText::Kind::number:
         case base::JsonText::Kind::string: return {ExtractedKey::Kind::found, std::move(found.value)};
     }
     std::abort();

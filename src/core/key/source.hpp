@@ -21,7 +21,6 @@ struct ExtractedKey {
     };
     Kind kind = Kind::absent;
     std::string text;  ///< the raw value of a header field, or the decoded value from any other location
-    bool is_number = false;
 
     bool is_absent() const { return kind != Kind::repeated && kind != Kind::found; }
     /// Returns true if no key was read although the client may have sent one.

@@ -134,7 +134,7 @@ struct FingerprintPart {
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
 
-/// `form` differs from `automatic` only in version 1 fingerprints.
+/// `form` compares bodies in the same way as `automatic`.
 enum class BodyComparison : std::uint8_t { automatic, bytes, json, form };
 
 struct FingerprintRule {
@@ -149,8 +149,6 @@ struct FingerprintRule {
     BodyComparison body = BodyComparison::automatic;
     std::vector<std::string> ignore;  ///< JSON pointers to body members that are left out of the fingerprint
     int mismatch_status = 422;
-    /// False only for records with a version 1 fingerprint, which hashes each part as the client spelled it.
-    bool canonical = true;
 };
 
 struct InFlightRule {

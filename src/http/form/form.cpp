@@ -106,12 +106,4 @@ std::vector<std::string> query_values(std::string_view query, std::string_view n
     return urlencoded_values(query, name);
 }
 
-std::string without_boundary(std::string_view content_type) {
-    const auto type = parse_parameters(content_type);
-    const auto* boundary = type && type->value == multipart_type ? type->find("boundary") : nullptr;
-    std::string text(content_type);
-    if (boundary != nullptr) text.erase(boundary->begin, boundary->end - boundary->begin);
-    return text;
-}
-
 }  // namespace oncegate::http

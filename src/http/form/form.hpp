@@ -36,7 +36,4 @@ std::optional<std::vector<std::string>> form_values(std::string_view content_typ
 /// Returns the decoded values of the query parameter `name`. `query` must not include the leading '?'.
 std::vector<std::string> query_values(std::string_view query, std::string_view name);
 
-/// Returns `content_type` without its multipart boundary, which a client may change when it retries a request.
-std::string without_boundary(std::string_view content_type);
-
 }  // namespace oncegate::http

@@ -7,7 +7,6 @@
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/request_log.hpp"
-#include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
 
@@ -40,7 +39,8 @@ DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const p
                          std::size_t route, QueuedRequest message)
     : engine_(engine),
       message_(std::move(message)),
-      stream_(store::decode_request_head(message_.request->head).value_or(http::RequestHead())),
+      stored_(store::decode_request_head(message_.request->head).value_or(store::StoredRequestHead())),
+      stream_(stored_.head),
       client_(stream_, config.config().server),
       request_{process, config, client_, info_, route} {
     info_.route = request_.route.name;
@@ -113,7 +113,7 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
     Execution execution(engine_.store, request_, recorder);
     const proxy::RequestBody body{message_.request->body.size(), {message_.request->body, true}};
-    auto head = proxy::head_for_delivery(request_, message_.request->body);
+    auto head = proxy::head_for_delivery(request_, stored_.verified_scheme, message_.request->body);
     auto reply = co_await execution.forward(std::move(head), body);
     // There is no client to receive the reply, but send_reply() also sets the status and outcome for the access log.
     co_await send_reply(request_, engine_.store, reply);

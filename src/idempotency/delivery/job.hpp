@@ -4,6 +4,7 @@
 #include "async/keyed_semaphore.hpp"
 #include "idempotency/delivery/null_stream.hpp"
 #include "idempotency/recorder.hpp"
+#include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
 
@@ -34,6 +35,7 @@ class DeliveryJob {
     Engine& engine_;
     QueuedRequest message_;
     store::FencingToken token_ = message_.claim.token;
+    store::StoredRequestHead stored_;
     NullServerStream stream_;
     proxy::Downstream client_;
     telemetry::RequestInfo info_;

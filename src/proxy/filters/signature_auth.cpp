@@ -3,22 +3,16 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
 #include "core/signature/signature.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
 
-/// The field that marks a stored request as verified. A new field name would be unsafe, because earlier versions stored
-/// unknown fields from clients. Every version removes this field from client requests and replaces it on a retry.
-constexpr std::string_view verified_field = "Idempotency-Attempt";
-
-/// Returns the value of the mark. It names what was signed, so that unverified headers are not signed after a change of
-/// the scheme. The value is stored and must not change.
-std::string verified_mark(const core::SignatureRule& rule) {
-    return fmt::format("verified {} {}", base::to_lower(rule.header),
-                       base::encode_base64(core::payload_template(rule.payload)));
+/// Describes what the rule signs, so that unverified headers are not signed after a change of the scheme. The value is
+/// stored and must not change.
+std::string scheme_of(const core::SignatureRule& rule) {
+    return fmt::format("{} {}", base::to_lower(rule.header), core::payload_template(rule.payload));
 }
 
 std::chrono::sys_seconds signature_time() {
@@ -51,19 +45,18 @@ Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, Buffe
     co_return Result<void, Rejection>();
 }
 
-void mark_if_verified(const RequestContext& request, http::RequestHead& head) {
-    if (request.signed_payload) head.fields.set(verified_field, verified_mark(*request.route.signature));
+std::string verified_scheme(const RequestContext& request) {
+    return request.signed_payload ? scheme_of(*request.route.signature) : std::string();
 }
 
-http::RequestHead head_for_delivery(const RequestContext& request, std::string_view body) {
+http::RequestHead head_for_delivery(const RequestContext& request, std::string_view scheme, std::string_view body) {
     auto head = request.head();
     const auto& rule = request.route.signature;
     // The signature header is absent if the route's `headers.request.remove` lists it.
-    if (rule && head.fields.find(verified_field) == verified_mark(*rule) && head.fields.contains(rule->header)) {
+    if (rule && scheme == scheme_of(*rule) && head.fields.contains(rule->header)) {
         core::renew_signature(*rule, request.snapshot().signature_secrets(request.route_index), head.fields, body,
                               signature_time());
     }
-    head.fields.remove(verified_field);
     return head;
 }
 

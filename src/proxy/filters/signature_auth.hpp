@@ -1,6 +1,7 @@
 #pragma once
 // Applies a route's `signature` block: verifies incoming webhooks, and signs stored ones again when they are delivered.
 
+#include <string>
 #include <string_view>
 
 #include "proxy/buffered_body.hpp"
@@ -11,11 +12,12 @@ namespace oncegate::proxy {
 /// signature with 401. The route must have a `signature` block.
 Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, BufferedBody& body);
 
-/// If the request's signature was verified, records that in `head`, which the caller is about to store.
-void mark_if_verified(const RequestContext& request, http::RequestHead& head);
+/// Returns a value that identifies the scheme with which the request's signature was verified, or an empty string if it
+/// was not verified. The caller stores it with the request.
+std::string verified_scheme(const RequestContext& request);
 
-/// Returns the head with which to deliver a stored request. The signature is renewed only if the stored head is marked
-/// as verified under the route's current scheme. The result does not contain the mark.
-http::RequestHead head_for_delivery(const RequestContext& request, std::string_view body);
+/// Returns the head with which to deliver a stored request. `scheme` is the stored result of verified_scheme(). The
+/// signature is renewed only if that is the route's current scheme.
+http::RequestHead head_for_delivery(const RequestContext& request, std::string_view scheme, std::string_view body);
 
 }  // namespace oncegate::proxy

@@ -16,10 +16,8 @@ namespace {
 
 using core::StoredResponse;
 
-/// A chunk is read without its response head, so the chunk itself must indicate whether it is encrypted. An encrypted
-/// chunk starts with this marker and a type byte. A plaintext chunk is stored unchanged unless it happens to start with
-/// the marker, in which case it is escaped with the marker and plain_chunk.
-constexpr std::string_view chunk_marker("\0oncegate piece ", 16);
+/// The first byte of a stored chunk. A chunk is read without its response head, so the chunk itself must indicate
+/// whether it is encrypted. The SQL function apply_pending() also writes plaintext chunks.
 constexpr char encrypted_chunk = 'S';
 constexpr char plain_chunk = 'P';
 
@@ -199,8 +197,7 @@ StoreResult<void> EncryptedStore::seal(Complete& operation) {
 StoreResult<void> EncryptedStore::seal(PutChunk& operation) {
     auto& cipher = this->cipher();
     if (cipher.keys().empty()) {
-        if (operation.bytes.starts_with(chunk_marker))
-            operation.bytes.insert(0, std::string(chunk_marker).append(1, plain_chunk));
+        operation.bytes.insert(0, 1, plain_chunk);
         return {};
     }
     if (const auto result = check_token(operation.token); !result) return result.error();
@@ -208,7 +205,7 @@ StoreResult<void> EncryptedStore::seal(PutChunk& operation) {
     part.number = operation.index;
     auto encrypted = cipher.seal(part, operation.bytes);
     if (encrypted.has_error()) return encryption_error("a response", encrypted.error().detail);
-    operation.bytes = std::string(chunk_marker).append(1, encrypted_chunk).append(*encrypted);
+    operation.bytes = std::string(1, encrypted_chunk).append(*encrypted);
     return {};
 }
 
@@ -267,13 +264,14 @@ void EncryptedStore::open(ListRecords::Page& page) {
 }
 
 StoreResult<void> EncryptedStore::open(const GetChunk& operation, std::string& chunk) {
-    if (!chunk.starts_with(chunk_marker) || chunk.size() == chunk_marker.size()) return {};
-    const char kind = chunk[chunk_marker.size()];
-    if (kind == plain_chunk) chunk.erase(0, chunk_marker.size() + 1);
-    if (kind != encrypted_chunk) return {};
+    if (chunk.starts_with(plain_chunk)) {
+        chunk.erase(0, 1);
+        return {};
+    }
+    if (!chunk.starts_with(encrypted_chunk)) return decryption_error(operation.id, "a body chunk has an unknown type");
     const AssociatedData part{AssociatedData::Kind::chunk, operation.id,    operation.created_ms,
                               operation.attempt,           operation.index, 0};
-    auto plain = cipher().open(part, std::string_view(chunk).substr(chunk_marker.size() + 1));
+    auto plain = cipher().open(part, std::string_view(chunk).substr(1));
     if (plain.has_error()) return decryption_error(operation.id, plain.error().detail);
     chunk = std::move(*plain);
     return {};

@@ -303,7 +303,7 @@ BEGIN
         lines := lines || counted('Date') || counted(convert_to(
             to_char(clock_timestamp() AT TIME ZONE 'UTC', 'Dy, DD Mon YYYY HH24:MI:SS "GMT"'), 'UTF8'));
     END IF;
-    RETURN '\x01'::bytea || int2send(status::smallint) || counted('') || int4send(number) || lines;
+    RETURN '\x0500'::bytea || int2send(status::smallint) || counted('') || int4send(number) || lines;
 END
 $$;
 
@@ -362,10 +362,9 @@ $$;
 CREATE FUNCTION apply_pending() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE
     chunk_size   CONSTANT integer := 262144;
-    chunk_marker CONSTANT bytea := '\x006f6e63656761746520706965636520'; -- must match store/encryption/encrypted_store
+    plain_chunk  CONSTANT bytea := 'P'; -- the type byte; see store/encryption/encrypted_store
     commit_ms    CONSTANT bigint := now_ms();
     chunk_count  integer := 0;
-    chunk_data   bytea;
     inline_body  bytea := NEW.body;
 BEGIN
     DELETE FROM pending p WHERE p.number = NEW.number;
@@ -390,11 +389,9 @@ BEGIN
         inline_body := '';
         chunk_count := (length(NEW.body) + chunk_size - 1) / chunk_size;
         FOR chunk_index IN 0..chunk_count - 1 LOOP
-            chunk_data := substr(NEW.body, chunk_index * chunk_size + 1, chunk_size);
-            IF substr(chunk_data, 1, length(chunk_marker)) = chunk_marker THEN
-                chunk_data := chunk_marker || 'P' || chunk_data;
-            END IF;
-            INSERT INTO chunks (id, owner, position, bytes) VALUES (NEW.id, NEW.owner, chunk_index, chunk_data)
+            INSERT INTO chunks (id, owner, position, bytes)
+            VALUES (NEW.id, NEW.owner, chunk_index,
+                    plain_chunk || substr(NEW.body, chunk_index * chunk_size + 1, chunk_size))
             ON CONFLICT (id, owner, position) DO UPDATE SET bytes = excluded.bytes;
         END LOOP;
     END IF;

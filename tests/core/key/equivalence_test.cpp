@@ -155,17 +155,4 @@ TEST_CASE("a key in a compressed body is either read or reported as invalid", "[
     CHECK(core::read_key(rule, post({{"Content-Encoding", "UTF-8"}}), plain).value() == "k");
 }
 
-TEST_CASE("a version 1 fingerprint hashes a request as the client spelled it", "[R51]") {
-    const std::string spec = "1 bytes method path query header:content-type body";
-    base::Sha256 expected;
-    expected.update_prefixed(spec);
-    for (const auto* part : {"\1POST", "\1/%61", "\1?a+b", "\1Multipart/Mixed;boundary=b", "--b--"}) {
-        base::Sha256 hash;
-        hash.update(part);
-        expected.update(hash.finish());
-    }
-    const auto head = post({{"Content-Type", "Multipart/Mixed;boundary=b"}, {"Content-Encoding", "br"}}, "/%61?a+b");
-    CHECK(digest(head, "--b--", core::parse_fingerprint_spec(spec).value()) == expected.finish());
-}
-
 }  // namespace key_equivalence_test

@@ -86,19 +86,6 @@ TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed", "[
     CHECK(compute(rule, large).digest != compute(rule, large + " ").digest);
 }
 
-TEST_CASE("version 1 byte, JSON and form hashes of a body do not collide", "[R49][R54]") {
-    std::set<std::vector<std::uint64_t>> seen;
-    for (const auto comparison : {BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
-        auto rule = body_rule(comparison);
-        rule.include = {{Kind::body, {}, false}};
-        rule.canonical = false;
-        for (const auto* text : {"{}", "{", "n", "null", "a=b", "a", ""}) {
-            CAPTURE(text, fingerprint_spec(rule));
-            CHECK(seen.insert(compute(rule, text, post("application/x-www-form-urlencoded")).parts).second);
-        }
-    }
-}
-
 TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]") {
     const auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at"});
     const auto original = compute(rule, R"({"amount":5,"metadata":{"sent_at":"10:00"}})");
@@ -222,12 +209,14 @@ TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
     FingerprintRule rule;
     rule.include = {{Kind::body, {}, false}};
     rule.body = BodyComparison::bytes;
-    rule.canonical = false;
+    Sha256 part;  // a label, the content coding, the multipart boundary and the hash of the bytes
+    for (const auto* text : {"unparsed", "", ""}) part.update_prefixed(text);
+    part.update(hash("body"));
     Sha256 expected;
-    expected.update_prefixed("1 bytes body");
-    expected.update(hash("body"));
+    expected.update_prefixed("2 bytes body");
+    expected.update(part.finish());
     const auto actual = compute(rule, "body");
-    CHECK(actual.spec == "1 bytes body");
+    CHECK(actual.spec == "2 bytes body");
     CHECK(actual.digest == expected.finish());
 }
 

@@ -90,22 +90,22 @@ TEST_CASE("a fingerprint spec round-trips", "[R51]") {
 }
 
 TEST_CASE("a fingerprint spec with an unknown version or request part is rejected", "[R51]") {
-    CHECK_FALSE(parse_fingerprint_spec("3 bytes method"));
+    CHECK_FALSE(parse_fingerprint_spec("1 bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("3 json body"));
-    CHECK_FALSE(parse_fingerprint_spec("1 xml body"));
-    CHECK_FALSE(parse_fingerprint_spec("1 bytes cookie"));
-    CHECK_FALSE(parse_fingerprint_spec("1 json body ignored:/a"));
-    CHECK_FALSE(parse_fingerprint_spec("1"));
+    CHECK_FALSE(parse_fingerprint_spec("2 xml body"));
+    CHECK_FALSE(parse_fingerprint_spec("2 bytes cookie"));
+    CHECK_FALSE(parse_fingerprint_spec("2 json body ignored:/a"));
+    CHECK_FALSE(parse_fingerprint_spec("2"));
     CHECK_FALSE(parse_fingerprint_spec(""));
 }
 
 TEST_CASE("a fingerprint spec that is not in canonical form is rejected", "[R51]") {
-    CHECK_FALSE(parse_fingerprint_spec("1  bytes method"));
-    CHECK_FALSE(parse_fingerprint_spec("1 bytes header:Content-Type"));
-    CHECK_FALSE(parse_fingerprint_spec("1 bytes header:x%41"));
-    CHECK_FALSE(parse_fingerprint_spec("1 json ignore:/a body"));
-    CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2d"));
-    CHECK_FALSE(parse_fingerprint_spec("1 json json:/a%2"));
+    CHECK_FALSE(parse_fingerprint_spec("2  bytes method"));
+    CHECK_FALSE(parse_fingerprint_spec("2 bytes header:Content-Type"));
+    CHECK_FALSE(parse_fingerprint_spec("2 bytes header:x%41"));
+    CHECK_FALSE(parse_fingerprint_spec("2 json ignore:/a body"));
+    CHECK_FALSE(parse_fingerprint_spec("2 json json:/a%2d"));
+    CHECK_FALSE(parse_fingerprint_spec("2 json json:/a%2"));
 }
 
 TEST_CASE("a retry is compared using the fingerprint settings stored with the original record", "[R51]") {

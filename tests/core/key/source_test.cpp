@@ -99,9 +99,9 @@ TEST_CASE("a JSON number is read as its exact decimal value", "[R8]") {
     CHECK(key("-0.0") == "[0]");
 }
 
-TEST_CASE("a JSON number is used only if no other alternative has a key", "[R8]") {
+TEST_CASE("the first alternative with a key is used, also if it is a JSON number", "[R8]") {
     const auto rule = rule_from({{KeyLocation{Kind::json, "/a"}}, {KeyLocation{Kind::json, "/b"}}});
-    CHECK(outcome(read_from_json(rule, R"({"a":1,"b":"x"})")) == "[x]");
+    CHECK(outcome(read_from_json(rule, R"({"a":1,"b":"x"})")) == "[1]");
     CHECK(outcome(read_from_json(rule, R"({"a":1,"b":2})")) == "[1]");
     CHECK(outcome(read_from_json(rule, R"({"a":[],"b":2})")) == "[2]");
 }

@@ -236,17 +236,6 @@ TEST_CASE("form lookup limits the number and size of returned values", "[R13]") 
     CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k")->front().size() == form_value_bytes_max);
 }
 
-TEST_CASE("without_boundary removes only the boundary parameter of multipart/form-data", "[R46]") {
-    CHECK(without_boundary("multipart/form-data; boundary=x") == "multipart/form-data");
-    CHECK(without_boundary("multipart/form-data; boundary=\"x y\"; charset=utf-8") ==
-          "multipart/form-data; charset=utf-8");
-    CHECK(without_boundary("Multipart/Form-Data;charset=utf-8;Boundary=x") == "Multipart/Form-Data;charset=utf-8");
-    CHECK(without_boundary("multipart/mixed; boundary=x") == "multipart/mixed; boundary=x");
-    CHECK(without_boundary("application/json; charset=utf-8") == "application/json; charset=utf-8");
-    CHECK(without_boundary("multipart/form-data; boundary=\"x") == "multipart/form-data; boundary=\"x");
-    CHECK(without_boundary("") == "");
-}
-
 TEST_CASE("adversarial multipart bodies are parsed in linear time", "[R46]") {
     // A quadratic reader would need minutes for these eight megabytes.
     constexpr std::size_t bytes = 8U << 20;

@@ -153,8 +153,7 @@ TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchang
     fixture.set_keys(key_1);
     fixture.record_chunks(1, {secret});
     const auto ciphertext = *chunk_data(fixture.raw.get_chunk(require_record(fixture.raw.lookup(make_id(1))), 0));
-    const std::vector<std::string> chunks{ciphertext, ciphertext.substr(0, 17), ciphertext.substr(0, 16),
-                                          ciphertext.substr(0, 16) + "P" + secret, ciphertext.substr(0, 16) + "?"};
+    const std::vector<std::string> chunks{ciphertext, ciphertext.substr(0, 1), "P" + secret, "P", "?"};
     const bool with_keys = GENERATE(true, false);
     if (!with_keys) fixture.clear_keys();
     fixture.record_chunks(2, chunks);
@@ -287,6 +286,12 @@ TEST_CASE("encrypted body chunks that were copied to another record are unreadab
     }
     for (const auto& decrypted : decrypt_raw_chunks(fixture, fixture.claim_key(claim), ciphertexts))
         CHECK_FALSE(decrypted);
+}
+
+TEST_CASE("the type byte of a stored chunk selects how it is read", "[R94]") {
+    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    CHECK(decrypt_raw_chunks(fixture, fixture.claim_key(make_claim(make_id(1))), {"Pbody", "Sbody", "body", ""}) ==
+          std::vector<std::optional<std::string>>{"body", std::nullopt, std::nullopt, std::nullopt});
 }
 
 // All in-memory stores start with the same clock, so the record has the same creation time in both fixtures.

@@ -3,6 +3,7 @@
 #include <string>
 
 #include "core/record/attempt_token.hpp"
+#include "store/encryption/encrypted_store.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
 #include "support/store/postgres_store.hpp"
@@ -264,7 +265,10 @@ TEST_CASE("a large body committed by the upstream is stored in chunks") {
     CHECK(record.response->body_bytes == 600'000);
     REQUIRE(record.response->chunks == 3);
     std::string body;
-    for (std::uint32_t index = 0; index < 3; ++index) body += *chunk_data(fixture.client.get_chunk(record, index));
+    const base::CurrentKeys no_keys;
+    Client reader(fixture.sut->database());
+    reader.store = store::make_encrypted_store(std::move(reader.store), no_keys, reader.observer);
+    for (std::uint32_t index = 0; index < 3; ++index) body += *chunk_data(reader.get_chunk(record, index));
     REQUIRE(body.size() == 600'000);
     CHECK(body.substr(chunk_bytes - 4, 10) == "0123456789");
 }

@@ -112,7 +112,7 @@ core::Fingerprint make_fingerprint(std::string_view request) {
     base::Sha256 hash;
     hash.update(request);
     core::Fingerprint fingerprint;
-    fingerprint.spec = "1 bytes method path query header:content-type body";
+    fingerprint.spec = "2 bytes method path query header:content-type body";
     fingerprint.digest = hash.finish();
     fingerprint.parts = {1, 2, request.size()};
     return fingerprint;
