@@ -118,7 +118,7 @@ class Handler {
 
  private:
     /// Switches to the record that all variants of the request share. A record under the request's own spelling takes
-    /// precedence, because earlier versions and routes with `match.exact` write such records.
+    /// precedence, because routes with `match.exact` write such records.
     Task<Result<void, Next>> use_canonical_scope(const std::vector<core::ScopeValue>& scope) {
         const auto found = co_await lookup(request_, engine_.store, identity_.id);
         if (!found) co_return store_failed(found.error());
@@ -254,7 +254,8 @@ class Handler {
 
     Next store_failed(const store::StoreError& error) {
         const bool record_exists = existing_ || error.kind == store::StoreError::Kind::unreadable;
-        if (policy_.store_down != core::StoreDown::pass || record_exists || shadow_)
+        const bool is_outage = error.kind != store::StoreError::Kind::incompatible;
+        if (policy_.store_down != core::StoreDown::pass || !is_outage || record_exists || shadow_)
             return reject(ProblemKind::store_unavailable);
         ++request_.metrics().unrecorded;
         request_.response_fields.add("Idempotency-Recorded", "false");

@@ -54,8 +54,11 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
 }
 
 Result<void, Error> StoreSupervisor::prepare_schema() {
-    if (auto schema = config_.migrate ? database_->migrate() : database_->check(); !schema) return schema;
-    if (const auto name = database_->created_path(); !name.empty())
+    // A schema that disappears while the instance runs is not created again, because its keys would be forgotten.
+    const bool migrates = config_.migrate && !has_used_schema_;
+    if (auto schema = migrates ? database_->migrate() : database_->check(); !schema) return schema;
+    has_used_schema_ = true;
+    if (const auto name = database_->created_path(); migrates && !name.empty())
         log_.info(fmt::format(
             "created new database {}; idempotency keys recorded in any previous database will be treated as new",
             name));
@@ -115,7 +118,7 @@ Task<void> StoreSupervisor::monitor(store::Store& store, async::BlockingThread& 
     auto schema = startup_status_;
     Timer timer(co_await asio::this_coro::executor);
     for (;;) {
-        if (!schema) schema = co_await blocking.run(prepare);
+        if (!schema || database_->refusal()) schema = co_await blocking.run(prepare);
         auto current = schema;
         if (schema) {
             auto probe = store.execute(store::Probe{});

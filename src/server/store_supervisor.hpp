@@ -53,6 +53,7 @@ class StoreSupervisor {
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
     std::atomic<std::chrono::milliseconds> reap_grace_;
     std::chrono::steady_clock::time_point counted_at_, next_count_at_;  ///< used only by monitor()
+    bool has_used_schema_ = false;                                      ///< used only by prepare_schema()
     Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

@@ -2,10 +2,13 @@
 // The interfaces that a database driver implements. The batcher provides group commit, queueing, limits, timeouts and
 // metrics for all drivers.
 
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -62,14 +65,21 @@ class Database {
     virtual std::size_t connections_per_thread() const = 0;
 
     /// Applies any missing migrations. Blocks, so it is used only at startup and by the migrate command. Several
-    /// processes may call it concurrently.
-    virtual Result<void, Error> migrate() = 0;
+    /// processes may call it concurrently. A database in another format is left unchanged and refused.
+    Result<void, Error> migrate() { return update_refusal(migrate_schema()); }
 
     /// Returns the SQL that migrate() would run on an empty database.
     virtual std::string migration_sql() const = 0;
 
-    /// Checks at startup that the database is reachable and its schema version is supported. Blocks.
-    virtual Result<void, Error> check() = 0;
+    /// Checks that the database is reachable and its schema version is supported. Blocks.
+    Result<void, Error> check() { return update_refusal(check_schema()); }
+
+    /// Refuses the database if `error` has the kind `incompatible`. The refusal lasts until migrate() or check()
+    /// succeeds, even if the database becomes unreachable.
+    void refuse_if_incompatible(const StoreError& error);
+
+    /// Returns the reason if the database is refused. The batcher then passes no new call to a backend.
+    std::optional<StoreError> refusal() const;
 
     /// Returns the absolute path of the database file if migrate() created the schema, or an empty string otherwise.
     /// Callers report this because a new database cannot detect retries of requests that were recorded in another one.
@@ -78,6 +88,17 @@ class Database {
     /// Returns the secret from which record IDs in logs are derived (core/record/log_id), or an empty string on error.
     /// The secret is created with the schema, so log IDs are stable across instances and restarts. Blocks.
     virtual std::string log_secret() = 0;
+
+ private:
+    /// Implement migrate() and check(). An error has the kind `incompatible` if the database must be refused.
+    virtual StoreResult<void> migrate_schema() = 0;
+    virtual StoreResult<void> check_schema() = 0;
+
+    Result<void, Error> update_refusal(const StoreResult<void>& result);
+
+    std::atomic<bool> is_refused_ = false;
+    mutable std::mutex refusal_mutex_;
+    std::string refusal_reason_;
 };
 
 struct DatabaseOptions {

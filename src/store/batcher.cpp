@@ -86,13 +86,15 @@ struct Core {
 
 /// Returns whether the error means that the whole store is unavailable.
 bool is_connection_error(const StoreError& error) {
-    return error.kind == StoreError::Kind::unreachable || error.kind == StoreError::Kind::timeout;
+    return error.kind == StoreError::Kind::unreachable || error.kind == StoreError::Kind::timeout ||
+           error.kind == StoreError::Kind::incompatible;
 }
 
 /// Delivers the result of a call, unless the call has already timed out.
 void finish(Core& core, Pending& item, CallResult&& result) {
-    if (item.result) return;
     const auto* error = std::get_if<StoreError>(&result);
+    if (error != nullptr) core.database.refuse_if_incompatible(*error);
+    if (item.result) return;
     // Other commands do not count, because a slow cleanup or listing can fail while requests are still served.
     if (error != nullptr && get_nested<Command, Probe>(item.call) != nullptr) core.reachable = false;
     if (error != nullptr && core.observer) core.observer->on_error(*error);
@@ -279,6 +281,11 @@ class BatchedStore final : public Store {
     /// Queues a call and awaits its result. The batcher may be destroyed before the result arrives, so this function
     /// must not access members after suspending.
     Task<CallResult> enqueue(std::shared_ptr<Pending> item) {
+        if (auto refusal = core_->database.refusal()) {
+            core_->reachable = false;
+            core_->observer->on_error(*refusal);
+            co_return std::move(*refusal);
+        }
         if (core_->operations.size() + core_->commands.size() >= core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
             auto full = not_applied(StoreError::Kind::overloaded, "the store queue is full");

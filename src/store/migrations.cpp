@@ -4,19 +4,30 @@
 
 namespace oncegate::store {
 
-bool needs_migration(int found, std::span<const Migration> migrations) {
-    return found == 0 || (found >= migrations.front().version && found < migrations.back().version);
+bool needs_migration(FoundSchema found, std::span<const Migration> migrations) {
+    return !found.has_tables ||
+           (found.version >= migrations.front().version && found.version < migrations.back().version);
 }
 
-Result<void, Error> check_schema_version(int found, std::span<const Migration> migrations) {
+StoreResult<void> check_schema_version(FoundSchema found, std::span<const Migration> migrations,
+                                       std::string_view new_store) {
+    const auto refuse = [](std::string reason) {
+        return not_applied(StoreError::Kind::incompatible, std::move(reason));
+    };
     const int known = migrations.back().version;
-    if (found == known || found == known + 1) return {};
-    if (found == 0) return Error{"the store has no schema yet: run `oncegate migrate`"};
-    if (found < migrations.front().version)
-        return Error{fmt::format("the store has schema version {} from a development build: use a new store", found)};
-    const auto* advice = found < known ? "run `oncegate migrate`" : "upgrade to a newer oncegate release";
-    return Error{
-        fmt::format("the store has schema version {}, but this release requires version {}: {}", found, known, advice)};
+    if (found.version == known || found.version == known + 1) return {};
+    if (!found.has_tables) return refuse("the store has no schema yet: run `oncegate migrate`");
+    if (found.version == 0)
+        return refuse(fmt::format("the store has another application's data or an unknown format: {}", new_store));
+    if (found.version < migrations.front().version) {
+        return refuse(
+            fmt::format("the store has schema version {} from a development build and cannot be upgraded: {}; retries "
+                        "of earlier requests then execute again",
+                        found.version, new_store));
+    }
+    const auto* advice = found.version < known ? "run `oncegate migrate`" : "upgrade to a newer oncegate release";
+    return refuse(fmt::format("the store has schema version {}, but this release requires version {}: {}",
+                              found.version, known, advice));
 }
 
 }  // namespace oncegate::store

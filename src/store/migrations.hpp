@@ -9,7 +9,7 @@
 #include <span>
 #include <string_view>
 
-#include "base/result.hpp"
+#include "store/operation.hpp"
 
 namespace oncegate::store {
 
@@ -22,11 +22,20 @@ struct Migration {
 std::span<const Migration> postgres_migrations();
 std::span<const Migration> sqlite_migrations();
 
-/// Returns whether `migrations` can bring a database from version `found` (0 if there is no schema) to the latest one.
-bool needs_migration(int found, std::span<const Migration> migrations);
+/// What a PostgreSQL schema or an SQLite file contains. The tables `schema_migrations` and `log_secret` together
+/// identify an Oncegate store, because other applications also use the first name.
+struct FoundSchema {
+    bool has_tables = false;
+    int version = 0;  ///< the highest number in `schema_migrations`, or 0 if this is not an Oncegate store
+};
 
-/// Succeeds if a program with `migrations` can use version `found` (0 if there is no schema). A program accepts its own
-/// version and the next one.
-Result<void, Error> check_schema_version(int found, std::span<const Migration> migrations);
+/// Returns whether the database is empty or has an earlier version that `migrations` can upgrade.
+bool needs_migration(FoundSchema found, std::span<const Migration> migrations);
+
+/// Succeeds if a program with `migrations` can use the schema. A program accepts its own version and the next one. The
+/// error has the kind `incompatible` and tells the operator what to do. `new_store` is the instruction for switching
+/// to an empty store.
+StoreResult<void> check_schema_version(FoundSchema found, std::span<const Migration> migrations,
+                                       std::string_view new_store);
 
 }  // namespace oncegate::store

@@ -68,6 +68,9 @@ struct StoreError {
         /// The record exists but is corrupt or cannot be decrypted. The store is available, and the request must not be
         /// forwarded again.
         unreadable,
+        /// The database responds, but this release cannot use it, for example because it has another format. This is
+        /// not an outage, and the request must not be forwarded.
+        incompatible,
     };
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;

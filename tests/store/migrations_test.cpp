@@ -2,7 +2,6 @@
 #include "store/migrations.hpp"
 
 #include "support/catch.hpp"
-#include "support/store/stores.hpp"
 
 namespace oncegate::store::migrations_test {
 namespace {
@@ -21,12 +20,28 @@ TEST_CASE("the migrations of each backend are numbered from 8") {
 
 TEST_CASE("an incompatible schema version produces an actionable error") {
     constexpr Migration known[] = {{8, "baseline", ""}, {9, "next", ""}};
-    CHECK(check_schema_version(9, known).has_value());
-    // The next release's schema is accepted, because both releases share the database during a rolling upgrade.
-    CHECK(check_schema_version(10, known).has_value());
-    CHECK(test::error_message(check_schema_version(0, known)) == "the store has no schema yet: run `oncegate migrate`");
-    CHECK(test::error_message(check_schema_version(8, known)).find("run `oncegate migrate`") != std::string::npos);
-    CHECK(test::error_message(check_schema_version(11, known)).find("newer oncegate") != std::string::npos);
+    const struct {
+        FoundSchema found;
+        bool is_migrated;
+        std::string_view advice;  ///< empty if the schema is usable
+    } cases[] = {
+        {{false, 0}, true, "run `oncegate migrate`"},
+        {{true, 0}, false, "use a new store"},
+        {{true, 7}, false, "use a new store"},
+        {{true, 8}, true, "run `oncegate migrate`"},
+        {{true, 9}, false, ""},
+        {{true, 10}, false, ""},  // Two releases share the database during a rolling upgrade.
+        {{true, 11}, false, "upgrade to a newer oncegate release"},
+    };
+    for (const auto& [found, is_migrated, advice] : cases) {
+        const auto result = check_schema_version(found, known, "use a new store");
+        INFO("version " << found.version);
+        CHECK(needs_migration(found, known) == is_migrated);
+        REQUIRE(result.has_value() == advice.empty());
+        if (result) continue;
+        CHECK(result.error().kind == StoreError::Kind::incompatible);
+        CHECK(result.error().detail.find(advice) != std::string::npos);
+    }
 }
 
 }  // namespace

@@ -139,8 +139,6 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
     Task<StoreResult<void>> ensure_connected(PgDeadline deadline) {
-        if (setup_->has_unsafe_workers)
-            co_return not_applied(StoreError::Kind::unreachable, "a Citus worker does not commit synchronously");
         const bool server_changed = connection_ && connection_->server() != setup_->server;
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();
@@ -160,11 +158,27 @@ class PgBackend final : public Backend, private QueryRunner {
             record_failure(connected.error());
             co_return last_error_;
         }
-        failures_ = 0;
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
         if (connection_->is_distributed()) setup_->is_distributed = true;
-        co_return StoreResult<void>();
+        co_return co_await check_schema(deadline);
+    }
+
+    /// Closes the new connection unless its database has a supported schema. The URL can lead to another database than
+    /// the one that was checked at startup.
+    Task<StoreResult<void>> check_schema(PgDeadline deadline) {
+        std::vector<PgTransaction> transactions;
+        transactions.push_back(make_transaction(make_query(Sql::check_schema)));
+        const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
+        const auto error = first_error(replies);
+        if (!error) {
+            failures_ = 0;
+            co_return StoreResult<void>();
+        }
+        connection_.reset();
+        if (error->kind == StoreError::Kind::incompatible) co_return *error;
+        record_failure(*error);
+        co_return last_error_;
     }
 
     void record_failure(const StoreError& error) {

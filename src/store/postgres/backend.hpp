@@ -23,8 +23,7 @@ struct PgSetup {
     const std::string schema;
     const milliseconds timeout;
     Maintenance maintenance;
-    std::atomic<bool> has_unsafe_workers = false;  ///< a Citus worker could lose commits, so no backend may connect
-    std::atomic<bool> is_distributed = false;      ///< set by the first connection to a Citus cluster
+    std::atomic<bool> is_distributed = false;  ///< set by the first connection to a Citus cluster
     /// The index in address.servers() that all backends try first. It is shared so that a backend that was idle during
     /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;

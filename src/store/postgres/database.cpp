@@ -68,9 +68,9 @@ class BlockingPg {
     }
 
     /// Returns the first error, including a failure to connect. After an error, all statements are skipped.
-    Result<void, Error> status() const {
+    StoreResult<void> status() const {
         if (first_error_.empty()) return {};
-        return Error{first_error_};
+        return not_applied(StoreError::Kind::unreachable, first_error_);
     }
 
     void run(const std::string& sql) { run(sql, timeout_); }
@@ -160,28 +160,33 @@ class BlockingPg {
     std::string first_state_;
 };
 
-/// Returns the schema version, or 0 if there is no schema.
-int read_version(BlockingPg& database, const std::string& schema) {
-    const int tables = database.query_int(
-        "SELECT count(*) FROM pg_catalog.pg_tables WHERE schemaname = $1 AND tablename = 'schema_migrations'", schema);
-    if (tables < 1) return 0;
+/// Describes the contents of `schema`. The result is meaningless if the connection has an error afterwards.
+FoundSchema read_schema(BlockingPg& database, const std::string& schema) {
+    const int tables = database.query_int(sql_text(Sql::find_tables), schema);
+    if (tables < 2) return {tables > 0, 0};
     const auto sql =
         "SELECT coalesce(max(version), 0) FROM " + pg_identifier(schema) + ".schema_migrations WHERE version > $1::int";
-    return std::max(0, database.query_int(sql, "0"));
+    return {true, std::max(0, database.query_int(sql, "0"))};
 }
 
-/// Rejects a Citus cluster with a worker that acknowledges commits before they are durable.
-Result<void, Error> check_workers(BlockingPg& database, PgSetup& setup) {
+StoreResult<void> check_version(FoundSchema found) {
+    return check_schema_version(found, postgres_migrations(),
+                                "set store.url to a new database, or store.schema to an unused name");
+}
+
+/// Refuses a Citus cluster with a worker that acknowledges commits before they are durable.
+StoreResult<void> check_workers(BlockingPg& database) {
     if (database.query_int("SELECT count(*) FROM pg_catalog.pg_extension WHERE extname = $1", "citus") < 1)
         return database.status();
     const auto workers = database.query_text(sql_text(Sql::find_unsafe_workers));
-    if (database.status()) setup.has_unsafe_workers = !workers.empty();
     if (workers.empty()) return database.status();
-    return Error{fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers)};
+    return not_applied(
+        StoreError::Kind::incompatible,
+        fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers));
 }
 
 /// Applies the missing migrations in one transaction, under the migration lock.
-Result<void, Error> run_migrations(BlockingPg& database, const std::string& schema) {
+StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
@@ -190,17 +195,18 @@ Result<void, Error> run_migrations(BlockingPg& database, const std::string& sche
     if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
         database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));
-    const int found = read_version(database, schema);
+    const auto found = read_schema(database, schema);
     if (!database.status()) return database.status();
     if (needs_migration(found, postgres_migrations())) {
         database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
-    } else if (auto usable = check_schema_version(found, postgres_migrations()); !usable) {
+    } else if (auto usable = check_version(found); !usable) {
         return usable;
     }
     for (const auto& migration : postgres_migrations()) {
-        if (migration.version <= found) continue;
+        if (migration.version <= found.version) continue;
         database.run(migration_script(migration), migration_timeout);
-        if (!database.status()) return Error{fmt::format("{}: {}", migration.name, database.status().error().message)};
+        if (const auto status = database.status(); !status)
+            return not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail));
     }
     database.run(sql_text(Sql::distribute), migration_timeout);
     database.run("COMMIT", migration_timeout);
@@ -222,15 +228,17 @@ class PgDatabase final : public Database {
     /// throughput.
     std::size_t connections_per_thread() const override { return 1; }
 
-    Result<void, Error> migrate() override {
+    StoreResult<void> migrate_schema() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, options_.schema);
-            if (result) return check_workers(database, *setup_);
+            if (result) return check_workers(database);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
-                return Error{result.error().message +
-                             " (another session, such as a migration or backup, holds a lock; try again later)"};
+                return not_applied(
+                    StoreError::Kind::timeout,
+                    result.error().detail +
+                        " (another session, such as a migration or backup, holds a lock; try again later)");
             database.clear_error();
             database.run("ROLLBACK");
             database.run(pause_sql, options_.timeout + std::chrono::seconds(1));
@@ -244,12 +252,12 @@ class PgDatabase final : public Database {
         return sql + sql_text(Sql::distribute) + "\nCOMMIT;\n";
     }
 
-    Result<void, Error> check() override {
+    StoreResult<void> check_schema() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);
-        const int found = read_version(database, options_.schema);
+        const auto found = read_schema(database, options_.schema);
         if (!database.status()) return database.status();
-        if (auto result = check_schema_version(found, postgres_migrations()); !result) return result;
-        return check_workers(database, *setup_);
+        if (auto result = check_version(found); !result) return result;
+        return check_workers(database);
     }
 
     std::string log_secret() override {

@@ -10,6 +10,17 @@ CREATE TYPE record_state AS ENUM ('in_flight', 'unknown', 'completed', 'not_repl
 CREATE FUNCTION now_ms() RETURNS bigint LANGUAGE sql STABLE
 RETURN floor(date_part('epoch', statement_timestamp()) * 1000);
 
+-- Returns now_ms(), or raises OG002 if a program whose latest migration is `known` cannot use this schema. Every
+-- statement that starts an attempt calls it, so no request is executed after an incompatible change.
+CREATE FUNCTION checked_now_ms(known integer) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF (SELECT max(version) IN (known, known + 1) FROM schema_migrations) IS NOT TRUE THEN
+        RAISE EXCEPTION 'this release does not support the schema version of the store' USING ERRCODE = 'OG002';
+    END IF;
+    RETURN now_ms();
+END
+$$;
+
 -- The indexed part of a 32-byte record or entity ID. store/postgres/client/short_id.hpp explains the choice of bytes.
 CREATE FUNCTION short_id(full_id bytea) RETURNS bytea LANGUAGE sql IMMUTABLE
 RETURN substr(full_id, 1, 3) || substr(full_id, 9, 12);

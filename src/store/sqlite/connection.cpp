@@ -2,7 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <boost/url/encode.hpp>
+#include <boost/url/rfc/pchars.hpp>
 #include <chrono>
+#include <filesystem>
 
 namespace oncegate::store {
 namespace {
@@ -42,6 +45,9 @@ ErrorClass classify_sqlite_error(int code) {
 }
 
 StoreError sqlite_error(int code, std::string detail) {
+    // The statements are fixed, so a generic error means that a table or column is missing.
+    if (code == SQLITE_ERROR || code == SQLITE_NOTADB)
+        return not_applied(StoreError::Kind::incompatible, std::move(detail));
     switch (classify_sqlite_error(code)) {
         case ErrorClass::operation: return not_applied(StoreError::Kind::rejected, std::move(detail));
         case ErrorClass::busy: return not_applied(StoreError::Kind::timeout, std::move(detail));
@@ -75,6 +81,21 @@ StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, mi
     SqliteConnection connection(handle, path);
     if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
     if (const auto result = connection.set_up(busy_timeout); !result) return result.error();
+    return connection;
+}
+
+StoreResult<SqliteConnection> SqliteConnection::open_read_only(const std::string& path, milliseconds busy_timeout) {
+    // A read-only connection would create a missing WAL and leave it behind. Without a WAL, the database file has all
+    // the data, so it can be read as immutable.
+    std::error_code ignored;
+    const auto uri = fmt::format("file:{}?immutable={:d}", boost::urls::encode(path, boost::urls::pchars + '/'),
+                                 !std::filesystem::exists(path + "-wal", ignored));
+    sqlite3* handle = nullptr;
+    const int code =
+        sqlite3_open_v2(uri.c_str(), &handle, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX, nullptr);
+    SqliteConnection connection(handle, path);
+    if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
+    connection.set_busy_timeout(busy_timeout);
     return connection;
 }
 

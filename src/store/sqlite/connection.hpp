@@ -95,6 +95,15 @@ class SqliteConnection {
     /// another process.
     static StoreResult<SqliteConnection> open(const std::string& path, milliseconds busy_timeout);
 
+    /// Opens an existing file for a short inspection. The connection never changes the database, its journal mode or
+    /// its WAL, and creates no WAL.
+    static StoreResult<SqliteConnection> open_read_only(const std::string& path, milliseconds busy_timeout);
+
+    /// Prevents the checkpoint that would otherwise write to the database file when the connection closes.
+    void disable_checkpoint_on_close() {
+        sqlite3_db_config(handle_.get(), SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+    }
+
     StoreResult<SqliteStatement> prepare(std::string_view sql);
     /// Prepares each SQL string into the statement paired with it. Stops at the first error.
     StoreResult<void> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> statements);

@@ -6,8 +6,7 @@
 #include <chrono>
 #include <utility>
 
-#include "store/migrations.hpp"
-#include "store/sqlite/file_lock.hpp"
+#include "store/sqlite/schema.hpp"
 #include "store/sqlite/writer.hpp"
 
 namespace oncegate::store {
@@ -25,31 +24,20 @@ std::string record_migration_sql(const Migration& migration) {
            ", '" + std::string(migration.name) + "', strftime('%s', 'now') * 1000);\n";
 }
 
-/// Returns the schema version, or 0 if there is no schema.
-StoreResult<int> read_version(SqliteConnection& connection) {
-    auto exists = connection.prepare("SELECT 1 FROM sqlite_master WHERE name = 'schema_migrations'");
-    if (!exists) return exists.error();
-    const int found = exists->step();
-    if (found == SQLITE_DONE) return 0;
-    if (found != SQLITE_ROW) return connection.error(found);
-    auto version = connection.prepare("SELECT coalesce(max(version), 0) FROM schema_migrations");
-    if (!version) return version.error();
-    if (const int code = version->step(); code != SQLITE_ROW) return connection.error(code);
-    return static_cast<int>(version->integer(0));
-}
-
-/// Applies the missing migrations. The caller must have started a write transaction.
-Result<void, Error> run_migrations(SqliteConnection& connection) {
-    const auto found = read_version(connection);
-    if (!found) return Error{found.error().detail};
-    if (!needs_migration(*found, sqlite_migrations())) return check_schema_version(*found, sqlite_migrations());
-    if (connection.run(versions_sql) != SQLITE_OK) return Error{connection.message()};
+/// Applies the missing migrations in one transaction. After an error, closing the connection rolls it back.
+StoreResult<void> run_migrations(SqliteConnection& connection, const std::string& path) {
+    if (const int code = connection.run("BEGIN IMMEDIATE"); code != SQLITE_OK) return connection.error(code);
+    const auto found = read_schema(connection);
+    if (!found) return found.error();
+    if (!needs_migration(*found, sqlite_migrations())) return check_sqlite_version(*found, path);
+    if (const int code = connection.run(versions_sql); code != SQLITE_OK) return connection.error(code);
     for (const auto& migration : sqlite_migrations()) {
-        if (migration.version <= *found) continue;
+        if (migration.version <= found->version) continue;
         const auto sql = std::string(migration.sql) + record_migration_sql(migration);
-        if (connection.run(sql.c_str()) != SQLITE_OK)
-            return Error{fmt::format("{}: {}", migration.name, connection.message())};
+        if (const int code = connection.run(sql.c_str()); code != SQLITE_OK)
+            return sqlite_error(code, fmt::format("{}: {}", migration.name, connection.message()));
     }
+    if (const int code = connection.run("COMMIT"); code != SQLITE_OK) return connection.error(code);
     return {};
 }
 
@@ -104,18 +92,15 @@ class SqliteDatabase final : public Database {
     /// Returns 1. The writer thread already groups work, so a second backend would only make batches smaller.
     std::size_t connections_per_thread() const override { return 1; }
 
-    Result<void, Error> migrate() override {
-        if (auto result = file_->acquire(timeout_); !result) return result;
+    StoreResult<void> migrate_schema() override {
+        const auto found = inspect_file(*file_, timeout_);
+        if (!found) return found.error();
         auto connection = SqliteConnection::open(file_->path(), timeout_);
-        if (!connection) return Error{connection.error().detail};
+        if (!connection) return connection.error();
         // Avoid the write lock if the schema is up to date, because a backup might be holding it.
-        const auto found = read_version(*connection);
-        if (found && *found == sqlite_migrations().back().version) return {};
-        if (connection->run("BEGIN IMMEDIATE") != SQLITE_OK) return Error{connection->message()};
-        // After an error, closing the connection rolls the transaction back.
-        if (auto result = run_migrations(*connection); !result) return result;
-        if (connection->run("COMMIT") != SQLITE_OK) return Error{connection->message()};
-        if (found && *found == 0) created_path_ = file_->path();
+        if (!needs_migration(*found, sqlite_migrations())) return {};
+        if (auto result = run_migrations(*connection, file_->path()); !result) return result;
+        if (!found->has_tables) created_path_ = file_->path();
         return {};
     }
 
@@ -128,13 +113,9 @@ class SqliteDatabase final : public Database {
         return sql + "COMMIT;\n";
     }
 
-    Result<void, Error> check() override {
-        if (auto result = file_->acquire(timeout_); !result) return result;
-        auto connection = SqliteConnection::open(file_->path(), timeout_);
-        if (!connection) return Error{connection.error().detail};
-        const auto found = read_version(*connection);
-        if (!found) return Error{found.error().detail};
-        return check_schema_version(*found, sqlite_migrations());
+    StoreResult<void> check_schema() override {
+        const auto connection = open_checked(*file_, timeout_, timeout_);
+        return connection ? StoreResult<void>() : connection.error();
     }
 
     std::string log_secret() override {

@@ -128,6 +128,12 @@ Result<void, Error> SqliteFile::lock_file(std::chrono::milliseconds timeout) {
     return {};
 }
 
+bool SqliteFile::is_replaced() const {
+    const std::lock_guard guard(mutex_);
+    const auto current = file_identity(path_);
+    return identity_ && current && current != identity_;
+}
+
 Result<void, Error> SqliteFile::check_identity() const {
     const std::lock_guard guard(mutex_);
     if (!identity_ || file_identity(path_) == identity_) return {};

@@ -46,6 +46,9 @@ class SqliteFile {
     /// Fails if the path no longer names the locked file. Costs one stat call.
     Result<void, Error> check_identity() const;
 
+    /// Returns whether the path now names a different file. A file that was only removed does not count.
+    bool is_replaced() const;
+
  private:
     Result<void, Error> lock_file(std::chrono::milliseconds timeout);
 

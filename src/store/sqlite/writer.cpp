@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "store/sqlite/schema.hpp"
+
 namespace oncegate::store {
 namespace {
 
@@ -90,7 +92,11 @@ void Writer::serve(Group& group) {
         if (identity) return;
         // A database file was removed or replaced while it was open. The commit succeeded but may be lost after a
         // restart, so its outcome is reported as uncertain.
-        result = maybe_applied(StoreError::Kind::unreachable, identity.error().message);
+        const auto kind = file_->is_replaced() ? StoreError::Kind::incompatible : StoreError::Kind::unreachable;
+        result = maybe_applied(kind, identity.error().message);
+        close();
+    } else if (connection_ && result.error().kind == StoreError::Kind::incompatible) {
+        connection_->disable_checkpoint_on_close();
         close();
     } else if (connection_ && connection_->error_class() == ErrorClass::fatal) {
         close();
@@ -140,20 +146,17 @@ void Writer::fail_timed_out(Group& group) const {
 
 StoreResult<void> Writer::ensure_open() {
     if (connection_) return {};
-    if (const auto locked = file_->acquire(milliseconds(0)); !locked)
-        return sqlite_error(SQLITE_CANTOPEN, locked.error().message);
-    auto opened = SqliteConnection::open(file_->path(), timeout_);
+    auto opened = open_checked(*file_, milliseconds(0), timeout_);
     if (!opened) return opened.error();
     auto connection = std::make_unique<SqliteConnection>(std::move(*opened));
     auto prepared = SqliteRecords::prepare(*connection);
-    if (!prepared) {
-        auto error = prepared.error();
-        error.detail += "; run `oncegate migrate` if the schema is missing or outdated";
-        return error;
-    }
+    if (!prepared) return prepared.error();
     auto commands = SqliteCommands::prepare(*connection);
     if (!commands) return commands.error();
+    auto data_version = connection->prepare("PRAGMA data_version");
+    if (!data_version) return data_version.error();
     connection_ = std::move(connection);
+    data_version_.emplace(std::move(*data_version));
     records_.emplace(std::move(*prepared));
     commands_.emplace(std::move(*commands));
     return {};
@@ -163,6 +166,8 @@ StoreResult<void> Writer::ensure_open() {
 void Writer::close() {
     records_.reset();
     commands_.reset();
+    data_version_.reset();
+    checked_data_version_.reset();
     connection_.reset();
     wal_identity_.reset();
 }
@@ -173,6 +178,19 @@ Result<void, Error> Writer::check_identity() const {
     return Error{file_->path() + "-wal was removed or replaced while in use"};
 }
 
+/// Checks the schema again if another connection has committed since the last check.
+StoreResult<void> Writer::check_schema() {
+    const auto version =
+        connection_->query_one(*data_version_, [](const SqliteStatement& row) { return row.integer(0); });
+    if (!version) return version.error();
+    if (*version == checked_data_version_) return {};
+    const auto found = read_schema(*connection_);
+    if (!found) return found.error();
+    auto usable = check_sqlite_version(*found, file_->path());
+    if (usable) checked_data_version_ = *version;
+    return usable;
+}
+
 StoreResult<void> Writer::run_transaction(Group& group) {
     const bool read_only = std::all_of(group.begin(), group.end(), [](const auto& job) { return is_read_only(*job); });
     if (read_only) {
@@ -180,8 +198,9 @@ StoreResult<void> Writer::run_transaction(Group& group) {
     } else if (auto started = begin_writing(group); !started) {
         return serve_reads(group, started.error()) == Served::none ? started : StoreResult<void>();
     }
+    auto result = check_schema();
     // Read the clock while holding SQLite's write lock, so that timestamps follow the order of transactions.
-    auto result = run_jobs(group, now_());
+    if (result) result = run_jobs(group, now_());
     if (result) {
         result = commit();
     } else {

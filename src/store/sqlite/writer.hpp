@@ -57,6 +57,7 @@ class Writer {
     void serve(Group& group);
     StoreResult<void> ensure_open();
     void close();
+    StoreResult<void> check_schema();
     StoreResult<void> run_transaction(Group& group);
     StoreResult<void> begin_writing(Group& group);
     StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
@@ -77,6 +78,8 @@ class Writer {
     std::unique_ptr<SqliteConnection> connection_;
     std::optional<SqliteRecords> records_;
     std::optional<SqliteCommands> commands_;
+    std::optional<SqliteStatement> data_version_;
+    std::optional<std::int64_t> checked_data_version_;
     std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to
 
     std::mutex mutex_;

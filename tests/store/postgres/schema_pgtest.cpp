@@ -95,6 +95,31 @@ TEST_CASE("a PostgreSQL schema from a much newer release is rejected") {
     CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
+TEST_CASE("no attempt starts on an open connection after an incompatible schema change") {
+    const auto sut = make_store(Kind::postgres);
+    Client client(sut->database());
+    auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
+    store_query("INSERT INTO " + sut->schema() + ".schema_migrations (version, name) VALUES (999, 'future')");
+    SECTION("a new key") { claim.id = make_id(2); }
+    SECTION("a takeover") { claim.take_over_unknown = true; }
+    claim.owner = new_owner();
+    const auto outcome = client.claim(claim);
+    REQUIRE(outcome.has_error());
+    CHECK(outcome.error().kind == StoreError::Kind::incompatible);
+    CHECK(outcome.error().certainty == StoreError::Certainty::not_applied);
+}
+
+TEST_CASE("a new connection writes nothing to a schema that was never checked") {
+    const auto sut = make_store(Kind::postgres);
+    store_query("UPDATE " + sut->schema() + ".schema_migrations SET version = 7");
+    const auto database = sut->open();
+    Client client(*database);
+    CHECK(client.reap(10).has_error());
+    CHECK(store_query("SELECT until_ms FROM " + sut->schema() + ".maintenance_leader") == "0");
+}
+
 TEST_CASE("the next release's schema is usable during a rolling upgrade") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
@@ -126,7 +151,7 @@ TEST_CASE("a missing schema produces an actionable error, and claims succeed aft
     Client client(*database);
     const auto outcome = client.claim(make_claim(make_id(1)));
     REQUIRE(outcome.has_error());
-    CHECK(outcome.error().kind == StoreError::Kind::unreachable);
+    CHECK(outcome.error().kind == StoreError::Kind::incompatible);
     CHECK(outcome.error().certainty == StoreError::Certainty::not_applied);
     CHECK(outcome.error().detail.find("oncegate migrate") != std::string::npos);
     CHECK_FALSE(client.probe().has_value());

@@ -192,12 +192,13 @@ TEST_CASE("claims fail after the database file is removed or replaced", "[R57]")
     for (std::uint32_t number = 2; number < 4; ++number) {
         const auto outcome = client.claim(make_claim(make_id(number)));
         REQUIRE(outcome.has_error());
-        CHECK(outcome.error().kind == StoreError::Kind::unreachable);
+        CHECK(outcome.error().kind == (replaced ? StoreError::Kind::incompatible : StoreError::Kind::unreachable));
         check_contains(outcome.error().detail, "was removed or replaced while in use");
     }
     check_contains(test::error_message(database->migrate()), "was removed or replaced");
     CHECK(fs::exists(file) == replaced);
     fs::rename(directory.path / "moved.db", file);
+    if (replaced) CHECK(database->check().has_value());  // The server repeats this check while it refuses a database.
     CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
 }
 

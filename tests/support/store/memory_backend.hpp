@@ -29,9 +29,9 @@ class MemoryDatabase final : public store::Database {
 
     std::unique_ptr<store::Backend> connect(Executor executor) override;
     std::size_t connections_per_thread() const override { return 1; }
-    Result<void, Error> migrate() override { return {}; }
+    store::StoreResult<void> migrate_schema() override { return {}; }
     std::string migration_sql() const override { return {}; }
-    Result<void, Error> check() override { return {}; }
+    store::StoreResult<void> check_schema() override { return {}; }
     std::string log_secret() override { return {}; }
 
     /// Returns the store's time, which changes only through advance().

@@ -18,6 +18,9 @@ constexpr std::array<std::string_view, 2> conflict_states = {"40001", "40P01"};
 constexpr std::array<std::string_view, 2> prepared_statement_states = {"26000", "42P05"};
 constexpr std::array<std::string_view, 6> unavailable_states = {"57P01", "57P02", "57P03", "57P04", "57P05", "25006"};
 constexpr std::array<std::string_view, 3> timeout_states = {"57014", "55P03", "25P03"};
+/// A schema, table, column, function or type is missing, a column has another type, or checked_now_ms() failed.
+constexpr std::array<std::string_view, 7> format_states = {"3F000", "42P01", "42703", "42883",
+                                                           "42704", "42804", "OG002"};
 
 /// Returns whether the error is caused by the data of one operation: a cardinality violation (21), data exception (22),
 /// constraint violation (23), check option violation (44) or exceeded limit (54).
@@ -30,7 +33,8 @@ bool is_data_error(std::string_view sqlstate) {
 
 bool proves_rollback(std::string_view sqlstate) {
     return is_data_error(sqlstate) || is_one_of(sqlstate, conflict_states) ||
-           is_one_of(sqlstate, prepared_statement_states) || sqlstate.starts_with("42") || sqlstate == "25006";
+           is_one_of(sqlstate, prepared_statement_states) || sqlstate.starts_with("42") || sqlstate == "25006" ||
+           is_one_of(sqlstate, format_states);
 }
 
 RecoveryAction recovery_action(const PgError& error) {
@@ -48,9 +52,10 @@ StoreError to_store_error(const PgError& error) {
     result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
-    if (error.sqlstate == "42P01" || error.sqlstate == "3F000")
-        result.detail += "; run `oncegate migrate` to create the schema";
-    if (is_one_of(error.sqlstate, timeout_states)) {
+    if (is_one_of(error.sqlstate, format_states)) {
+        result.kind = StoreError::Kind::incompatible;
+        result.detail += "; run `oncegate migrate` to create or check the schema";
+    } else if (is_one_of(error.sqlstate, timeout_states)) {
         result.kind = StoreError::Kind::timeout;
     } else if (is_data_error(error.sqlstate)) {
         result.kind = StoreError::Kind::rejected;

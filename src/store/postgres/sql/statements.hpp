@@ -15,6 +15,7 @@ enum class Sql : std::uint8_t {
     identify_server,
     apply_settings,
     set_isolation,
+    check_schema,
 
     // records/
     claim,
@@ -74,6 +75,7 @@ enum class Sql : std::uint8_t {
     list_by_id,
 
     // setup/
+    find_tables,
     distribute,
     find_unsafe_workers,
 };
