@@ -59,6 +59,7 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.max_keyed_streams = upstream.max_keyed_streams;
     options.balance = upstream.balance;
     options.connect = upstream.timeouts.connect;
+    options.response = upstream.timeouts.response;
     options.idle = upstream.timeouts.idle;
     options.open = &open_connections;
     options.warn = [&log, topic = "upstream " + upstream.name](std::string_view message) {

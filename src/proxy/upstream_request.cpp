@@ -179,11 +179,17 @@ Task<codec::HeadResult> UpstreamRequest::read_head_or_cancel() {
 Task<void> UpstreamRequest::pump_body(RequestBody body) {
     std::string buffer;
     std::uint64_t offset = 0;
+    bool has_stalled = false;
     for (auto part = body.first; sending_;) {
+        const auto write_start = std::chrono::steady_clock::now();
         co_await stream().write(part, request_.server().timeouts.write_idle);
+        const auto write_end = std::chrono::steady_clock::now();
+        has_stalled = has_stalled || write_end - write_start > core::max_refusal_delay;
         if (stream().write_failed()) break;
         if (part.last) {
-            sent_at_ = std::chrono::steady_clock::now();
+            // While the server was not reading, its handler may have been running. Express, for example, discards the
+            // rest of the body after a timeout, and then responds at once.
+            if (!has_stalled) sent_at_ = write_end;
             break;
         }
         if (body.spool != nullptr) {

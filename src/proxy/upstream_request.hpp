@@ -77,8 +77,8 @@ class UpstreamRequest {
     bool reads_client() const { return reads_client_; }
     /// Returns true if any response head arrived, even an informational or malformed one.
     bool response_started() const { return response_started_; }
-    /// Returns the time from the end of the request to the final response head, after send() has succeeded. If the
-    /// response arrived before the whole body was sent, the time counts from the start of the request.
+    /// Returns the time from the end of the request to the final response head, after send() has succeeded. The time
+    /// counts from the start of the request if the server paused in reading the body or responded before its end.
     std::chrono::nanoseconds response_delay() const { return response_delay_; }
 
  private:

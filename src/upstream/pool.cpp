@@ -42,9 +42,15 @@ AcquireError exhausted() {
     return {AcquireError::Kind::exhausted, {}, "the connection pool is exhausted; consider raising max_connections"};
 }
 
-/// Closes `stream` after the server has closed its end, or resets it after a short wait. The side that closes first
-/// holds the port in TIME_WAIT for a minute, which would limit the proxy to about 470 connections per second and
-/// server.
+/// Closes `stream` without leaving its port in TIME_WAIT for a minute, which would limit the proxy to about 470
+/// connections per second and server. The FIN before the reset lets the server see a normal end of input.
+void close_first(net::Stream& stream) {
+    stream.shutdown_send();
+    stream.reset();
+}
+
+/// Closes `stream` after the server has closed its end, or after a short wait. Some servers cancel a handler that is
+/// still running after its response if the connection closes.
 Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
     std::array<char, 1> unexpected{};
     stream->deadline(std::chrono::milliseconds(250));
@@ -57,7 +63,7 @@ Task<void> close_after_server(std::unique_ptr<net::Stream> stream) {
     if (read.error == asio::error::eof) {
         stream->transport().close();
     } else {
-        stream->reset();
+        close_first(*stream);
     }
 }
 
@@ -92,6 +98,7 @@ struct Pool::State {
         bool may_use_http2 = true;        ///< False if the last negotiation selected HTTP/1.1.
         /// The stream limit of the latest HTTP/2 connection.
         std::size_t max_streams = codec::http2::max_client_streams;
+        clock::time_point busy_until;  ///< A new connection may take until this time, if that is beyond `connect`.
     };
     State(Executor io_executor, PoolOptions pool_options)
         : executor(std::move(io_executor)),
@@ -210,8 +217,10 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
     auto& server = state.servers[acquired.index_];
     while (state.idle.size() > 0 && in_use() + state.idle.size() > capacity()) state.idle.close_oldest();
     const auto protocol = state.protocol_for(purpose);
-    const auto deadline = clock::now() + state.options.connect;
-    auto stream = co_await state.connector.connect(server.address, state.options.connect, protocol);
+    const auto start = clock::now();
+    const auto timeout = std::max(state.options.connect, std::chrono::ceil<codec::Timeout>(server.busy_until - start));
+    const auto deadline = start + timeout;
+    auto stream = co_await state.connector.connect(server.address, timeout, protocol);
     if (!stream) {
         const auto error = stream.error();
         if (!error.is_local()) acquired.report_failure();
@@ -287,6 +296,8 @@ Task<void> Pool::confirm_stream(PooledConnection& acquired, Purpose purpose) {
                 "{}: no response to an HTTP/2 PING within {} ms; no further requests are sent on this connection",
                 display_name(server.address), codec::http2::ping_timeout.count()));
         }
+        // The server may only be busy. Without another server, a request waits as long as it would for a response.
+        if (state_->servers.size() == 1) server.busy_until = clock::now() + state_->options.response;
         // The other silent connections have probably failed too, and each would delay a request.
         for (auto& group : server.http2)
             group.open.remove_if([](const auto& connection) { return connection.is_silent(); });
@@ -397,12 +408,8 @@ void PooledConnection::finish() && {
         return;
     }
     auto& state = *pool_->state_;
-    const bool server_closes = request_ && request_->server_closes();
     auto stream = std::unique_ptr<net::BufferedStream>(connection_.release())->release_stream();
-    if (!server_closes || *state.closing >= state.options.max_connections) {
-        stream->notify_close();
-        return stream->reset();  // A reset leaves no port in TIME_WAIT.
-    }
+    if (*state.closing >= state.options.max_connections) return close_first(*stream);
     ++*state.closing;
     // The task is not in a TaskSet, because a reload destroys the pool without waiting. It owns everything it uses.
     asio::co_spawn(state.executor, close_after_server(std::move(stream)),

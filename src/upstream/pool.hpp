@@ -34,6 +34,7 @@ struct PoolOptions {
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
     std::chrono::milliseconds connect{2'000};
+    std::chrono::milliseconds response{0};   ///< Limits the wait for a server that did not acknowledge a PING.
     std::chrono::milliseconds idle{60'000};  ///< The idle timeout of a pooled connection.
     std::size_t max_connections = 256;       ///< This thread's share of the limit. It counts HTTP/2 streams too.
     std::atomic<int>* open = nullptr;        ///< An optional gauge of open connections, including idle ones.

@@ -47,7 +47,13 @@ class Application(EvidenceCase):
                         for _ in range(2)]
             self.assertEqual(statuses, [(status, None), (409, "outcome-unknown")])
         self.assertEqual(proxy.request("GET", "/charges").json(), 2)
-        wait_until(lambda: "add Retry-After to it, or list 503" in proxy.stderr_text(), "a warning names the remedy")
+        wait_until(lambda: "add Retry-After to it" in proxy.stderr_text(), "a warning names the remedy")
+
+    def test_express_does_not_look_prompt_when_it_discards_a_large_body_after_its_timeout(self):
+        """[R91] The body does not fit in the socket buffers, so its end is sent just before the response."""
+        proxy = self.proxy_to(NodeServer("express_timeout.mjs"))
+        statuses = [proxy.post("k", b"x" * (8 << 20)).summary() for _ in range(2)]
+        self.assertEqual(statuses, [(503, None), (409, "outcome-unknown")])
 
     def test_a_slow_503_releases_the_key_with_retry_after_or_an_explicit_list(self):
         """[R91]"""
@@ -124,6 +130,7 @@ class ShippedSnippets(EvidenceCase):
         upstream = self.upstream(port=port)
         self.assertEqual(proxy.post("k").status, 201)
         self.assertIsNone(proxy.post("k").get("Proxy-Status"))
+        self.assertEqual((upstream.requests[0].version, upstream.requests[0].all("Connection")), ("HTTP/1.1", []))
 
         failures = {"close": (CLOSE,), "reset": (RESET,), "nonsense": (b"nonsense\r\n\r\n", CLOSE),
                     "own-502": (response_bytes(502),), "relayed-field": (response_bytes(502, b"", [NO_ATTEMPT]),),

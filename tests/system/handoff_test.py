@@ -14,6 +14,7 @@ from harness.ports import free_port, listen
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
+LISTENING = "0A"  # The state of a socket in /proc/net/tcp.
 
 
 class HandoffCase(SystemCase):
@@ -53,6 +54,17 @@ class HandoffCase(SystemCase):
         connection = self.accept()
         self.serve(connection, pending)
         return connection
+
+    def assert_closed_without_time_wait(self, connection):
+        """Waits for the proxy to close `connection`, and checks that the kernel then forgets both of its ends."""
+        self.assertEqual(connection.recv(1), b"")
+        port = ":%04X " % self.listener.getsockname()[1]
+
+        def sockets():
+            with open("/proc/net/tcp", encoding="ascii") as table:
+                return sum(f"0100007F{port}" in line and line.split()[3] != LISTENING for line in table)
+
+        wait_until(lambda: sockets() == 0, "only the listener uses the port")
 
     def assert_unknown(self, pending, key):
         self.assert_problem(pending.result(), "upstream-failed")
@@ -185,11 +197,10 @@ class Fresh(HandoffCase):
             pending = self.post(key)
             self.assertNotIn(b"\r\nConnection:", self.serve(self.accept(), pending))
 
-    def test_the_proxy_never_sends_the_first_fin(self):
-        """The side that sends the first FIN holds the port in TIME_WAIT (RFC 9293, section 3.6.1)."""
+    def test_the_server_sees_a_normal_close_and_no_port_stays_in_time_wait(self):
+        """The side that sends the first FIN normally holds its port in TIME_WAIT (RFC 9293, section 3.6.1)."""
         self.start(handoff="fresh")
-        connection = self.pooled_connection()
-        self.assertRaises(ConnectionResetError, connection.recv, 1)
+        self.assert_closed_without_time_wait(self.pooled_connection())
 
     def test_a_reset_without_a_read_is_an_unknown_outcome(self):
         for mode in ("fresh", "reuse"):

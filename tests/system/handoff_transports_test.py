@@ -1,5 +1,6 @@
 """Tests the handoff over IPv6 and TLS, and its fallback when the server's socket is not visible."""
 
+import contextlib
 import select
 import socket
 import ssl
@@ -86,15 +87,16 @@ class Tls(HandoffCase):
             connection.recv(1)
         self.assert_unknown(pending, "k")
 
-    def test_the_proxy_never_sends_the_first_fin(self):
+    def test_the_server_sees_a_normal_close_and_no_port_stays_in_time_wait(self):
         """The server waits for the proxy's close_notify before it closes its socket, as uvicorn does."""
         self.start(handoff="fresh")
         pending = self.post("k")
         connection = self.accept()
         self.serve(connection, pending)
         # SSLEOFError is how some Python versions report a reset that arrives before unwrap() has finished.
-        with self.assertRaises((ConnectionError, ssl.SSLEOFError)):
-            connection.unwrap().recv(1)
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+            connection.unwrap()
+        self.assert_closed_without_time_wait(connection)
 
 
 class WithoutNetlink(HandoffCase):
@@ -107,7 +109,7 @@ class WithoutNetlink(HandoffCase):
                 connection = self.accept()
                 self.assertTrue(peek(connection).endswith(BODY))
                 self.serve(connection, pending)
-                self.assertRaises(ConnectionResetError, connection.recv, 1)
+                self.assertEqual(connection.recv(1), b"")
                 self.gate.terminate()
                 self.assertEqual(self.gate.wait(), 0)
                 self.assertEqual("cannot confirm" in self.gate.stderr_text(), mode == "confirm")

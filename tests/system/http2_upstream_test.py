@@ -14,7 +14,7 @@ from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, 
                             rst_stream, settings)
 from harness.http import close_quietly, response_bytes
 from harness.ports import listen
-from harness.programs import Haproxy, Nginx
+from harness.programs import Haproxy, Nginx, NodeServer
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 from http2_peers_test import Http2Case
@@ -279,6 +279,16 @@ class SilentConnections(GrpcCase):
         self.assert_paid(self.call("k"))
         self.link.resume()
         self.assert_paid(outcome(in_flight))
+
+    def test_request_waits_for_a_busy_server_beyond_the_connect_timeout(self):
+        server = NodeServer("http2_server.mjs")
+        self.addCleanup(server.stop)
+        upstream = {"protocol": "http2", "timeouts": {"connect": "500ms"}}
+        proxy = self.proxy(self.config(server, upstreams={"app": upstream}, server={"threads": 1}))
+        wait_until(lambda: proxy.request("GET", "/length").status == 200, "a connection is open")
+        self.assertEqual(proxy.request("GET", "/block?3500").status, 204)
+        stay_idle(1.1)
+        self.assertEqual(proxy.request("GET", "/length").status, 200)
 
     def test_idle_connection_is_reused(self):
         self.start_behind_link(paying())

@@ -37,10 +37,17 @@ struct ContainerObserver {
     bool has_container = false;
 };
 
+boost::json::parse_options lenient_options() {
+    boost::json::parse_options options;
+    options.max_depth = 256;
+    options.allow_invalid_utf8 = true;
+    return options;
+}
+
 }  // namespace
 
 struct JsonTruncationDetector::State {
-    boost::json::basic_parser<ContainerObserver> parser{boost::json::parse_options()};
+    boost::json::basic_parser<ContainerObserver> parser{lenient_options()};
     boost::system::error_code error;
 };
 
@@ -49,6 +56,9 @@ JsonTruncationDetector::JsonTruncationDetector() : state_(std::make_unique<State
 JsonTruncationDetector::~JsonTruncationDetector() = default;
 
 void JsonTruncationDetector::add(std::string_view part) {
+    constexpr std::string_view byte_order_mark = "\xEF\xBB\xBF";
+    if (!state_->parser.handler().has_container && part.starts_with(byte_order_mark))
+        part.remove_prefix(byte_order_mark.size());
     if (!part.empty() && !state_->error && !state_->parser.done())
         state_->parser.write_some(true, part.data(), part.size(), state_->error);
 }

@@ -84,7 +84,6 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     http::SendState send_state() const override { return http::send_state_after(bytes_written()); }
 
     bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
-    bool server_closes() const override { return !keep_alive_ || unframed_body_; }
     std::optional<std::chrono::seconds> keep_alive_timeout() const override { return idle_timeout_; }
 
  private:

@@ -18,8 +18,6 @@ class ClientRequest : public ClientStream {
 
     /// Returns true if both messages are complete and the connection can carry another request.
     virtual bool is_reusable() const = 0;
-    /// Returns false if the response head says that the server keeps the connection open.
-    virtual bool server_closes() const = 0;
     /// Returns the idle timeout that the server announced in a Keep-Alive field.
     virtual std::optional<std::chrono::seconds> keep_alive_timeout() const = 0;
 };

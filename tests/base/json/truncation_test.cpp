@@ -26,6 +26,12 @@ TEST_CASE("every proper prefix of a JSON object or array is truncated", "[R87]")
     CHECK_FALSE(is_truncated(document + "\n", part_bytes));
 }
 
+TEST_CASE("truncation is also detected with a byte order mark, Latin-1 text or deep nesting", "[R87]") {
+    CHECK(is_truncated("\xEF\xBB\xBF{\"id\":", 1000));
+    CHECK(is_truncated("{\"name\":\"Ren\xE9 M\",", 1000));
+    CHECK(is_truncated(std::string(100, '['), 1000));
+}
+
 TEST_CASE("other text is not truncated JSON", "[R87]") {
     for (const auto* text : {"", "\n", "ok", "tru", "12", "\"a", "[INFO] {", "{a", "[1]\n[2]\n"}) {
         CAPTURE(text);

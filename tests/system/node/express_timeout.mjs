@@ -7,5 +7,6 @@ let charges = 0;
 const app = express();
 app.post("/pay", timeout("400ms"), (request) => request.once("timeout", () => charges++));
 app.get("/charges", (request, response) => response.json(charges));
-app.use((error, request, response, next) => response.sendStatus(Number(request.query.status ?? error.status)));
+app.use((error, request, response, next) => next(Object.assign(error, { status: Number(request.query.status ?? 503) })));
+app.set("env", "test");  // The default error handler then logs nothing.
 const server = app.listen(0, "127.0.0.1", () => console.log(server.address().port));

@@ -35,6 +35,11 @@ const handlers = {
     waiting.push([response, String(request.socket.remotePort)]);
     if (waiting.length === Number(query)) waiting.splice(0).forEach(([held, port]) => held.end(port));
   },
+  // Responds, and then blocks the event loop for the number of milliseconds in the query.
+  '/block': (request, response, query) => {
+    response.writeHead(204).end();
+    setTimeout(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(query)), 50);
+  },
   '/health': (request, response) => response.writeHead(healthStatus).end(),
   '/set-health': (request, response, query) => { healthStatus = Number(query); response.end(); },
 };
