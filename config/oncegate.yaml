@@ -55,7 +55,7 @@ store:
   cache: { size: 64MiB, max_age: 2s }
   # Enables encryption of stored headers and bodies. Each line of the file is a 32-byte key, written as KEYID:BASE64.
   encryption_key_file:
-  # A reload that would make unexpired records unreachable fails, unless it adds their route IDs to this list.
+  # A route change that makes unexpired records unreachable is refused. To accept it, copy the entry from the message.
   abandon_keys: []
 
 upstreams:                                     # required; at least one

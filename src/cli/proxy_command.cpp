@@ -26,6 +26,7 @@ struct ProxyOptions {
     std::string token_file;
     bool wants_token = false;         ///< The option or its variable is present, even if it is empty.
     std::vector<std::string> labels;  ///< each in the form NAME=SOURCE
+    std::vector<std::string> abandon_keys;
 };
 
 /// An option, its environment variable, and the path of the setting that receives its value.
@@ -43,6 +44,7 @@ constexpr ProxyFlag store_flag{"--store", "ONCEGATE_STORE", "store.url"};
 constexpr ProxyFlag admin_flag{"--admin", admin_variable, "admin.bind"};
 constexpr ProxyFlag token_flag{"--token-file", token_file_variable, "admin.token_file"};
 constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempotency.record.labels"};
+constexpr ProxyFlag abandon_flag{"--abandon-keys", "ONCEGATE_ABANDON_KEYS", "store.abandon_keys"};
 
 /// The route `api` has the name and the policy of config/sidecar.yaml, so that its records remain valid when an
 /// operator changes to that file. The limits are higher, because the operator cannot adjust them here: each WebSocket
@@ -63,6 +65,7 @@ admin:
 store:
   url: ${STORE}
   required: true
+  abandon_keys: [@ABANDON_KEYS@]
 log:
   format: ${LOG_FORMAT}
 upstreams:
@@ -109,7 +112,7 @@ Result<std::string, Error> label_entries(const std::vector<std::string>& labels,
 /// Replaces the paths of settings in a message of the loader with the options that set them.
 std::string with_flag_names(std::string message) {
     boost::replace_all(message, std::string(label_flag.setting) + '.', label_flag.text() + ": ");
-    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag})
+    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag, abandon_flag})
         boost::replace_all(message, flag.setting, flag.text());
     return message;
 }
@@ -142,7 +145,14 @@ std::optional<config::Config> load_proxy_config(const ProxyOptions& options, boo
         {"ADMIN", admin},   {"TOKEN_FILE", options.token_file}, {"LOG_FORMAT", on_terminal ? "text" : "json"}};
     const auto labels = label_entries(options.labels, variables);
     if (!labels) return fail(fmt::format("{}: {}", label_flag.text(), labels.error().message));
-    const auto document = boost::replace_first_copy(std::string(proxy_document), "@LABELS@", *labels);
+    auto document = boost::replace_first_copy(std::string(proxy_document), "@LABELS@", *labels);
+    std::string abandon_keys;
+    for (const auto& entry : options.abandon_keys) {
+        const auto variable = fmt::format("ABANDON_{}", variables.size());
+        variables.emplace(variable, entry);
+        abandon_keys += fmt::format(R"("${{{}:-}}", )", variable);
+    }
+    boost::replace_first(document, "@ABANDON_KEYS@", abandon_keys);
     auto loaded = config::load_text(document, "", [&](const std::string& name) { return variables.at(name); });
     for (const auto& error : loaded.errors) fail(with_flag_names(error.message));
     return std::move(loaded.config);
@@ -192,6 +202,10 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     add(admin_flag, options->admin, "ADDR", "Address of the admin API and the console")->capture_default_str();
     add(token_flag, options->token_file, "FILE",
         "File with the admin token; required unless --admin is a loopback address");
+    add(abandon_flag, options->abandon_keys, "ROUTE@CODE",
+        "Acknowledge a refused change of the routes in the store (repeatable or comma-separated)")
+        ->delimiter(',')
+        ->allow_extra_args(false);
     command->footer(proxy_footer);
     command->callback([command, options, &exit_code] {
         // CLI11 ignores a variable that is set but empty.

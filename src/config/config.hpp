@@ -111,7 +111,7 @@ struct Store {
         friend bool operator==(const Cache&, const Cache&) = default;
     };
     Cache cache;
-    std::set<std::string> abandon_keys;  ///< IDs of the routes whose records a reload may make unreachable.
+    std::set<std::string> abandon_keys;  ///< The acknowledged changes, each in the form ROUTE@CODE.
 
     friend bool operator==(const Store&, const Store&) = default;
 };

@@ -1,102 +1,313 @@
 #include "config/record_identity.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
-#include <optional>
+#include <boost/json/parse.hpp>
+#include <boost/json/serialize.hpp>
+#include <boost/json/value_from.hpp>
+#include <boost/json/value_to.hpp>
 
+#include "base/crypto/sha256.hpp"
 #include "base/text/ascii.hpp"
 #include "config/policy/settings.hpp"
+#include "core/key/syntax.hpp"
+#include "core/record/scope.hpp"
 #include "core/signature/rule.hpp"
 
 namespace oncegate::config {
 namespace {
 
-bool is_same_scope_part(const core::ScopePart& a, const core::ScopePart& b) {
-    const bool is_header = a.kind == core::ScopePart::Kind::header || a.kind == core::ScopePart::Kind::auth;
-    return a.kind == b.kind && (is_header ? base::iequals(a.name, b.name) : a.name == b.name);
+using ScopeKind = core::ScopePart::Kind;
+
+std::string hash_setting(std::string_view name, std::string_view value) {
+    base::Sha256 hash;
+    hash.update_prefixed(name);
+    hash.update_prefixed(value);
+    return base::to_hex(hash.finish());
 }
 
-bool is_same_key_source(const std::vector<core::KeyLocation>& first, const std::vector<core::KeyLocation>& second) {
-    return std::ranges::equal(first, second, [](const core::KeyLocation& a, const core::KeyLocation& b) {
-        return a == b ||
-               (a.kind == b.kind && a.kind == core::KeyLocation::Kind::header && base::iequals(a.name, b.name));
+/// Returns the part's name. Header names are in lower case, and `?` is omitted, because neither affects record IDs.
+std::string scope_part_text(const core::ScopePart& part) {
+    const auto text = core::scope_part_name(part);
+    return part.kind == ScopeKind::header || part.kind == ScopeKind::auth ? base::to_lower(text) : text;
+}
+
+std::string key_location_text(core::KeyLocation location) {
+    if (location.kind == core::KeyLocation::Kind::header) location.name = base::to_lower(location.name);
+    return yaml_text(location);
+}
+
+/// Adds the settings that decide which address is the client's.
+void add_client_address_settings(const Server& server, std::map<std::string, std::string>& settings) {
+    std::set<std::string> proxies;
+    for (const auto& network : server.trusted_proxies) proxies.insert(network.masked().text());
+    if (server.trust_unix_peers) proxies.insert("unix");
+    settings["server.trusted_proxies"] = fmt::format("[{}]", fmt::join(proxies, ", "));
+    settings["server.listeners[].proxy_protocol"] =
+        yaml_text(std::ranges::any_of(server.listeners, &Listener::proxy_protocol));
+}
+
+/// Returns the identity of `route` without `match` and `earlier`.
+RouteIdentity policy_identity(const Route& route, const Server& server) {
+    RouteIdentity identity;
+    identity.id = route.id();
+    if (!route.policy) return identity;
+    const auto& policy = *route.policy;
+    auto& settings = identity.settings;
+    identity.mode = policy.mode;
+    identity.methods = route.enforced_methods;
+    identity.scope_has_route = has_kind(policy.scope, ScopeKind::route);
+    identity.scope_has_path = has_kind(policy.scope, ScopeKind::path);
+    identity.keeps_tombstones = policy.after_ttl == core::AfterTtl::reject;
+    settings["scope"] = fmt::format("[{}]", comma_separated(policy.scope, scope_part_text));
+    settings["key.ignore_uuid_case"] = yaml_text(policy.key.ignore_uuid_case);
+    for (const auto& parts : policy.key.from) {
+        identity.key_sources.push_back(comma_separated(parts, key_location_text));
+        // For other sources, the syntax only decides whether a key is accepted. CloudEvents headers are also decoded.
+        if (std::ranges::any_of(parts, core::is_event_attribute))
+            settings["key.syntax"] = policy.key.syntax == core::KeySyntax::string ? "string" : "bare or any";
+    }
+    if (route.jwt) settings["jwt.header"] = base::to_lower(route.jwt->header);
+    if (has_kind(policy.scope, ScopeKind::client_ip)) add_client_address_settings(server, settings);
+    if (identity.scope_has_route || policy.stores_requests()) settings["id"] = identity.id;
+    if (!route.signature) return identity;
+    identity.signed_payload = hash_setting("payload", core::payload_template(route.signature->payload));
+    identity.payload_is_key = policy.key.required != core::KeyRule::Required::yes;
+    if (identity.payload_is_key) settings["signature"] = identity.signed_payload;
+    // The records that bind signed payloads to keys depend on the route's ID, whatever the scope is.
+    if (!core::signature_covers_identity(*route.signature, policy)) settings["id"] = identity.id;
+    return identity;
+}
+
+struct SettingChange {
+    std::string name;
+    std::string before;
+    std::string after;
+};
+
+/// Lists the settings that prevent `next` from finding the records of `previous`.
+std::vector<SettingChange> changed_settings(const RouteIdentity& previous, const RouteIdentity& next) {
+    auto values = next.settings;
+    values["id"] = next.id;
+    values["signature"] = next.signed_payload;
+    std::vector<SettingChange> changes;
+    for (const auto& [name, value] : previous.settings) {
+        // A setting that `next` does not use disappeared with a change of `scope` or `key.from`, which is listed too.
+        const auto found = values.find(name);
+        if (found != values.end() && found->second != value) changes.push_back({name, value, found->second});
+    }
+    // An alternative at the end of the list applies only to requests that had no key before.
+    const auto [before, after] = std::ranges::mismatch(previous.key_sources, next.key_sources);
+    if (before != previous.key_sources.end() || (previous.payload_is_key && after != next.key_sources.end())) {
+        changes.push_back({"key.from", fmt::format("{}", fmt::join(previous.key_sources, " or ")),
+                           fmt::format("{}", fmt::join(next.key_sources, " or "))});
+    }
+    return changes;
+}
+
+/// A request in which everything is unspecified that the routes under comparison do not require.
+struct ExampleRequest {
+    std::string host;
+    std::string path;
+    http::Fields fields;
+
+    bool matches(const http::RouteMatch& match, std::string_view method) const {
+        return match.matches(method, host, path, fields);
+    }
+};
+
+/// Returns the most general requests that match both conditions, apart from their methods. If another route takes such
+/// a request, it also takes every more specific one, so these examples cover all requests.
+std::vector<ExampleRequest> common_requests(const http::RouteMatch& first, const http::RouteMatch& second) {
+    const auto& host = second.matches_host(first.host) ? first.host : second.host;
+    if (!first.matches_host(host)) return {};
+    const http::PathPattern any;
+    auto fields = second.headers;
+    for (const auto field : first.headers) fields.set(field.name, field.value);
+    std::vector<ExampleRequest> requests;
+    for (const auto& path : first.path.value_or(any).common_examples(second.path.value_or(any)))
+        requests.push_back({host, path, fields});
+    return requests;
+}
+
+bool takes_requests_of(const http::RouteMatch& earlier, const RouteIdentity& route) {
+    return std::ranges::any_of(common_requests(route.match, earlier), [&](const ExampleRequest& request) {
+        return std::ranges::any_of(route.methods, [&](const auto& method) { return request.matches(earlier, method); });
     });
 }
 
-/// Explains why `next`, which may be null, cannot find the record that `previous` wrote for a request.
-std::optional<std::string> describe_move(const Route& previous, const Route* next, const std::string& method,
-                                         const std::string& path) {
-    // `mode: off` must remain available in an emergency, and it leaves the records usable.
-    const bool covered = next != nullptr && next->policy &&
-                         (next->policy->mode == core::Mode::off || std::ranges::count(next->enforced_methods, method));
-    if (!covered) return fmt::format("{} {} would have no policy", method, path);
-    auto setting = identity_difference(previous, *next);
-    if (setting.empty() && has_kind(previous.policy->scope, core::ScopePart::Kind::path) &&
-        (previous.match.canonical_path(path) != next->match.canonical_path(path) ||
-         previous.match.exact_path != next->match.exact_path))
-        setting = "match";
-    if (setting.empty()) return std::nullopt;
-    return fmt::format("{} {} would use route '{}' with a different {}{}", method, path, next->name, setting,
-                       setting == "id" ? fmt::format(" (set id: {} to keep the keys)", previous.id()) : "");
-}
+/// Routes the requests of a stored route through a new configuration.
+class ChangeFinder {
+ public:
+    ChangeFinder(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) : stored_(stored), next_(next) {}
 
-const Route* first_route(const Config& config, std::string_view method, std::string_view host, std::string_view path,
-                         const http::Fields& fields) {
-    const auto found = std::ranges::find_if(
-        config.routes, [&](const Route& route) { return route.match.matches(method, host, path, fields); });
-    return found == config.routes.end() ? nullptr : &*found;
-}
+    std::optional<IdentityChange> find() {
+        try_requests(stored_.match);
+        for (const auto& route : next_) try_requests(route.match);
+        if (change_.reason.empty()) return std::nullopt;
+        // Unless all requests are affected alike, the description must also tell which ones keep their records.
+        change_.description = fmt::format("{}", fmt::join(effects_.size() == 1 ? effects_ : examples_, "\n"));
+        return change_;
+    }
 
-/// Routes the most general requests that match both `route` and `other` through both configurations. If an earlier
-/// route takes such a request, it also takes every more specific one, so these examples cover all requests.
-std::optional<std::string> find_move(const Config& previous, const Config& next, const Route& route,
-                                     const http::RouteMatch& other) {
-    const auto& host = other.matches_host(route.match.host) ? route.match.host : other.host;
-    auto fields = other.headers;
-    for (const auto field : route.match.headers) fields.set(field.name, field.value);
-    const http::PathPattern any;
-    for (const auto& path : route.match.path.value_or(any).common_examples(other.path.value_or(any))) {
-        for (const auto& method : route.enforced_methods) {
-            if (first_route(previous, method, host, path, fields) != &route) continue;
-            const auto* successor = first_route(next, method, host, path, fields);
-            if (auto reason = describe_move(route, successor, method, path)) return reason;
+ private:
+    void try_requests(const http::RouteMatch& other) {
+        for (const auto& request : common_requests(stored_.match, other)) {
+            for (const auto& method : stored_.methods) {
+                const auto matches = [&](const http::RouteMatch& match) { return request.matches(match, method); };
+                if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) continue;
+                const auto found = std::ranges::find_if(next_, matches, &RouteIdentity::match);
+                const auto* next = found == next_.end() ? nullptr : &*found;
+                add(request, method, next, effect_on(request, method, next));
+            }
         }
     }
-    return std::nullopt;
+
+    /// Explains why `next`, which may be null, does not find the request's record. Returns an empty string otherwise.
+    std::string effect_on(const ExampleRequest& request, const std::string& method, const RouteIdentity* next) const {
+        // `mode: off` must remain available in an emergency, and it leaves the records usable.
+        if (next != nullptr && next->mode == core::Mode::off) return {};
+        if (next == nullptr || std::ranges::count(next->methods, method) == 0)
+            return is_configured_ ? "would have no policy because of match or idempotency" : "";
+        if (!next->protects_keys()) return {};
+        auto changes = changed_settings(stored_, *next);
+        // Every route looks for a record under the exact spelling of the path first, so only the others can be lost.
+        if (stored_.scope_has_path && !stored_.match.exact_path &&
+            (next->match.exact_path ||
+             stored_.match.canonical_path(request.path) != next->match.canonical_path(request.path)))
+            changes.push_back({"match", path_text(stored_.match), path_text(next->match)});
+        if (stored_.settings.empty()) changes.push_back({"settings format", "unreadable", next->id});
+        if (changes.empty()) return {};
+        const auto describe = [](const SettingChange& change) {
+            if (change.name == "id")
+                return fmt::format("id ({0}, not {1}; set id: {1} to keep the keys)", change.after, change.before);
+            return fmt::format("{} ({}, not {})", change.name, change.after.empty() ? "none" : change.after,
+                               change.before);
+        };
+        return "would use a different " + comma_separated(changes, describe);
+    }
+
+    static std::string path_text(const http::RouteMatch& match) {
+        return match.path.value_or(http::PathPattern()).text() + (match.exact_path ? " with exact" : "");
+    }
+
+    void add(const ExampleRequest& request, const std::string& method, const RouteIdentity* next,
+             const std::string& effect) {
+        const auto example = fmt::format("{} {}{} {}", method, request.host, request.path, effect);
+        const auto field_text = [](const http::FieldView& field) {
+            return fmt::format("{}: {}", field.name, field.value);
+        };
+        effects_.insert(effect);
+        examples_.insert(example + comma_separated(request.fields, field_text));
+        if (effect.empty()) return;
+        if (change_.reason.empty()) change_.reason = example;
+        if (next != nullptr) change_.routes.insert(static_cast<std::size_t>(next - next_.data()));
+    }
+
+    const RouteIdentity& stored_;
+    const std::vector<RouteIdentity>& next_;
+    const bool is_configured_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
+    IdentityChange change_;
+    std::set<std::string> effects_, examples_;
+};
+
+boost::json::object encode_match(const http::RouteMatch& match) {
+    boost::json::object headers;
+    for (const auto field : match.headers) headers[field.name] = field.value;
+    return {{"host", match.host},
+            {"methods", boost::json::value_from(match.methods)},
+            {"path", match.path.value_or(http::PathPattern()).text()},
+            {"headers", headers},
+            {"exact_path", match.exact_path}};
+}
+
+/// Reads a member of a JSON object. Throws if it is missing or has another type.
+template <class T>
+void read_member(const boost::json::value& object, std::string_view name, T& target) {
+    target = boost::json::value_to<T>(object.at(name));
+}
+
+http::RouteMatch decode_match(const boost::json::value& value) {
+    http::RouteMatch match;
+    read_member(value, "host", match.host);
+    read_member(value, "methods", match.methods);
+    read_member(value, "exact_path", match.exact_path);
+    match.path = http::PathPattern::parse(value.at("path").as_string()).value();
+    for (const auto& header : value.at("headers").as_object())
+        match.headers.add(header.key(), header.value().as_string());
+    return match;
 }
 
 }  // namespace
 
-std::string_view identity_difference(const Route& previous, const Route& next) {
-    const auto& before = *previous.policy;
-    const auto& after = *next.policy;
-    const bool uses_id = has_kind(before.scope, core::ScopePart::Kind::route) || before.stores_requests();
-    // The records that bind signed payloads to keys depend on the route's ID, whatever the scope is.
-    const bool binds_payloads = previous.signature && !core::signature_covers_identity(*previous.signature, before);
-    if ((uses_id || binds_payloads) && previous.id() != next.id()) return "id";
-    if (!std::ranges::equal(before.scope, after.scope, is_same_scope_part)) return "scope";
-    // An alternative at the end of the list applies only to requests that had no key before.
-    if (std::ranges::mismatch(before.key.from, after.key.from, is_same_key_source).in1 != before.key.from.end())
-        return "key.from";
-    if (before.key.ignore_uuid_case != after.key.ignore_uuid_case) return "key.ignore_uuid_case";
-    if (previous.jwt && next.jwt && !base::iequals(previous.jwt->header, next.jwt->header)) return "jwt.header";
-    return {};
+std::vector<RouteIdentity> route_identities(const Config& config) {
+    std::vector<RouteIdentity> identities;
+    for (const auto& route : config.routes) {
+        auto identity = policy_identity(route, config.server);
+        identity.match = route.match;
+        identity.match.headers = {};
+        for (const auto field : route.match.headers) {
+            const auto name = base::to_lower(field.name);
+            identity.match.headers.add(name, hash_setting(name, field.value));
+        }
+        for (const auto& earlier : identities) {
+            if (takes_requests_of(earlier.match, identity)) identity.earlier.push_back(earlier.match);
+        }
+        identities.push_back(std::move(identity));
+    }
+    return identities;
 }
 
-std::vector<IdentityChange> find_identity_changes(const Config& previous, const Config& next) {
-    std::vector<IdentityChange> changes;
-    for (const auto& route : previous.routes) {
-        if (!route.policy || route.policy->mode != core::Mode::enforce) continue;
-        // An entry that the operator forgot to remove must not acknowledge later changes.
-        if (next.store.abandon_keys.contains(route.id()) && !previous.store.abandon_keys.contains(route.id())) continue;
-        auto reason = find_move(previous, next, route, route.match);
-        for (const auto& other : next.routes) {
-            if (!reason) reason = find_move(previous, next, route, other.match);
-        }
-        if (reason) changes.push_back({&route, std::move(*reason)});
+std::string encode_identity(const RouteIdentity& route) {
+    boost::json::array earlier;
+    for (const auto& match : route.earlier) earlier.push_back(encode_match(match));
+    return boost::json::serialize(boost::json::object{{"id", route.id},
+                                                      {"match", encode_match(route.match)},
+                                                      {"earlier", earlier},
+                                                      {"methods", boost::json::value_from(route.methods)},
+                                                      {"key_sources", boost::json::value_from(route.key_sources)},
+                                                      {"settings", boost::json::value_from(route.settings)},
+                                                      {"payload_is_key", route.payload_is_key},
+                                                      {"scope_has_route", route.scope_has_route},
+                                                      {"scope_has_path", route.scope_has_path},
+                                                      {"keeps_tombstones", route.keeps_tombstones}});
+}
+
+RouteIdentity decode_identity(std::string_view id, std::string_view text) {
+    RouteIdentity unreadable;
+    unreadable.id = id;
+    unreadable.mode = core::Mode::enforce;
+    unreadable.methods = {"POST", "PUT", "PATCH", "DELETE"};
+    try {
+        auto route = unreadable;
+        const auto value = boost::json::parse(text);
+        route.match = decode_match(value.at("match"));
+        for (const auto& match : value.at("earlier").as_array()) route.earlier.push_back(decode_match(match));
+        read_member(value, "methods", route.methods);
+        read_member(value, "key_sources", route.key_sources);
+        read_member(value, "settings", route.settings);
+        read_member(value, "payload_is_key", route.payload_is_key);
+        read_member(value, "scope_has_route", route.scope_has_route);
+        read_member(value, "scope_has_path", route.scope_has_path);
+        read_member(value, "keeps_tombstones", route.keeps_tombstones);
+        return route;
+    } catch (const std::exception&) {
+        return unreadable;
     }
-    return changes;
+}
+
+std::string identity_difference(const Route& previous, const Route& next) {
+    // Requests are checked with this function, and most routes differ in their ID.
+    if (has_kind(previous.policy->scope, ScopeKind::route) && previous.id() != next.id()) return "id";
+    const auto changes = changed_settings(policy_identity(previous, {}), policy_identity(next, {}));
+    return changes.empty() ? "" : changes.front().name;
+}
+
+std::optional<IdentityChange> find_identity_change(const RouteIdentity& stored,
+                                                   const std::vector<RouteIdentity>& next) {
+    return ChangeFinder(stored, next).find();
 }
 
 }  // namespace oncegate::config

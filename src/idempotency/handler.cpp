@@ -70,6 +70,8 @@ class Handler {
         request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
+        // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
+        if (!request_.gate().enter()) co_return reject(proxy::closed_route_rejection());
         if (auto scope = config::canonical_scope(request_.route, request_.head(), identity_.scope)) {
             if (auto used = co_await use_canonical_scope(*scope); !used) co_return std::move(used).error();
         }
@@ -210,6 +212,7 @@ class Handler {
             existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
         if (existing_) operation.previous = store::ended_attempt(*existing_);
         auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
+        request_.gate().enter();  // The registry may have cleared the mark before the record was created.
         if (!result) co_return claim_failed(result.error(), pending.owner());
 
         if (const auto* granted = std::get_if<store::Claimed>(&*result)) {

@@ -237,8 +237,10 @@ void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log
 Result<std::shared_ptr<const ConfigSnapshot>, Error> ConfigSnapshot::make(config::Config config,
                                                                           telemetry::Metrics& metrics,
                                                                           telemetry::Logger& log,
-                                                                          const ConfigSnapshot* previous) {
+                                                                          const ConfigSnapshot* previous,
+                                                                          std::shared_ptr<RouteGates> gates) {
     std::shared_ptr<ConfigSnapshot> loaded(new ConfigSnapshot(std::move(config)));
+    loaded->gates_ = gates ? std::move(gates) : std::make_shared<RouteGates>(loaded->config_.routes.size());
     if (const auto result = loaded->read_files(previous); !result) return result.error();
     loaded->prepare(metrics, log, previous);
     return std::shared_ptr<const ConfigSnapshot>(std::move(loaded));

@@ -2,6 +2,7 @@
 // A loaded configuration and the objects built from it, such as the route table and TLS contexts. A reload creates a
 // new snapshot. Each request uses a single snapshot from start to finish.
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <vector>
@@ -25,6 +26,27 @@
 
 namespace oncegate::proxy {
 
+/// Controls whether a route may use records. server/route_registry sets the state. Thread-safe.
+struct RouteGate {
+    enum class State : std::uint8_t {
+        open,
+        unchecked,  ///< The route's settings have not been compared with those in the store.
+        refused,    ///< A retry on this route might not find the record of its original request.
+    };
+    std::atomic<State> state{State::open};
+    std::atomic<bool> used{false};  ///< A record may have been written since the registry last cleared this flag.
+
+    bool is_open() const { return state == State::open; }
+    /// Marks an open route as used. If the registry closes the gate concurrently, either it sees the mark or this
+    /// function returns false.
+    bool enter() {
+        if (is_open() && !used) used = true;
+        return is_open();
+    }
+};
+/// The gates of one configuration, indexed by route.
+using RouteGates = std::vector<RouteGate>;
+
 /// One immutable version of the configuration, shared by all threads. Routes, upstreams and listeners are indexed in
 /// configuration order.
 class ConfigSnapshot {
@@ -39,14 +61,17 @@ class ConfigSnapshot {
 
     /// Builds a snapshot and loads its certificate and key files. Returns an error that names the file if one is
     /// unusable. If `previous` is not null, unchanged upstreams keep their health state and unchanged listeners keep
-    /// their TLS sessions. `metrics` and `log` must outlive the snapshot.
+    /// their TLS sessions. `metrics` and `log` must outlive the snapshot. If `gates` is null, all routes are open.
     static Result<std::shared_ptr<const ConfigSnapshot>, Error> make(config::Config config, telemetry::Metrics& metrics,
                                                                      telemetry::Logger& log,
-                                                                     const ConfigSnapshot* previous);
+                                                                     const ConfigSnapshot* previous,
+                                                                     std::shared_ptr<RouteGates> gates = nullptr);
 
     const config::Config& config() const { return config_; }
     const http::RouteTable& routes() const { return routes_; }
     telemetry::Metrics::Route& route_metrics(std::size_t route) const { return *route_metrics_[route]; }
+    /// Returns the gates, which are the only mutable part of a snapshot. Never null.
+    const std::shared_ptr<RouteGates>& gates() const { return gates_; }
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
     /// Returns the JWT verification rules of a route, which must have a `jwt` block.
     const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
@@ -81,6 +106,7 @@ class ConfigSnapshot {
 
     config::Config config_;
     http::RouteTable routes_;
+    std::shared_ptr<RouteGates> gates_;
     std::vector<telemetry::Metrics::Route*> route_metrics_;
     std::vector<Upstream> upstreams_;
     std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();

@@ -32,6 +32,7 @@ struct RequestContext {
     codec::Timeout response_timeout() const { return route.response_timeout.value_or(upstream().timeouts.response); }
     codec::Timeout body_idle() const { return route.body_idle.value_or(server().timeouts.body_idle); }
     telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
+    RouteGate& gate() const { return (*snapshot().gates())[route_index]; }
 
     /// Sends the error response for `rejection` and sets the request's outcome for logs and metrics.
     Task<void> reject(Rejection rejection) const;

@@ -7,7 +7,6 @@
 
 #include <fmt/ranges.h>
 #include <set>
-#include "server/orphaned_keys.hpp"
 #include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
@@ -100,7 +99,8 @@ ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Con
       metrics_(metrics),
       log_(log),
       tasks_(executor_, LogTaskFailure{log, "file or key refresh"}) {
-    if (const auto result = replace_snapshot(std::move(config)); !result) throw UnusableFile(result.error().message);
+    if (const auto result = replace_snapshot(std::move(config), nullptr); !result)
+        throw UnusableFile(result.error().message);
 }
 
 void ConfigReloader::start(std::function<void()> on_change) {
@@ -110,7 +110,7 @@ void ConfigReloader::start(std::function<void()> on_change) {
     update_health_checks();
 }
 
-Task<void> ConfigReloader::reload(store::Store& store) {
+Task<void> ConfigReloader::reload(RouteRegistry& registry) {
     std::vector<std::string> errors;
     std::optional<config::Config> next;
     try {
@@ -120,16 +120,17 @@ Task<void> ConfigReloader::reload(store::Store& store) {
     }
     for (const auto& error : errors) log_.error(error);
     if (!next) co_return reject("");
-    const auto previous = snapshot_;  // watch_files() can replace the snapshot during the search.
-    const auto safe = co_await check_orphaned_keys(store, previous->config(), *next);
-    if (!safe) co_return reject(safe.error().message);
-    apply(std::move(*next), "configuration reloaded");
+    if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
+        co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
+    const RouteRegistry::Apply activate = [&](auto gates) { return apply(*next, std::move(gates)); };
+    const auto result = co_await registry.replace(*next, activate);
+    report(result, "configuration reloaded");
 }
 
-Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
+Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::shared_ptr<proxy::RouteGates> gates) {
     auto stamps = read_stamps(next);  // Do this before loading the files, so that no concurrent change is missed.
     try {
-        auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get());
+        auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get(), std::move(gates));
         if (result.has_error()) return result.error();
         snapshot_ = std::move(*result);
     } catch (const std::exception& error) {  // An exception would also end watch_files().
@@ -139,17 +140,20 @@ Result<void, Error> ConfigReloader::replace_snapshot(config::Config next) {
     return {};
 }
 
-void ConfigReloader::apply(config::Config next, std::string_view success_message) {
+Result<void, Error> ConfigReloader::apply(config::Config next, std::shared_ptr<proxy::RouteGates> gates) {
     const auto previous = snapshot_;
-    if (const auto names = needs_restart(previous->config(), next); !names.empty())
-        return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
-    if (const auto result = replace_snapshot(std::move(next)); !result) return reject(result.error().message);
+    if (auto result = replace_snapshot(std::move(next), std::move(gates)); !result) return result;
     on_change_();
     update_health_checks();
     const auto servers = server_labels(snapshot_->config());
     for (const auto& [upstream, server] : server_labels(previous->config())) {
         if (!servers.contains({upstream, server})) metrics_.remove_server(upstream, server);
     }
+    return {};
+}
+
+void ConfigReloader::report(const Result<void, Error>& result, std::string_view success_message) {
+    if (!result) return reject(result.error().message);
     log_.info(success_message);
     ++metrics_.reload_successes;
 }
@@ -199,7 +203,8 @@ Task<void> ConfigReloader::watch_files() {
         // A certificate file and its key file are not replaced atomically. If only one has changed so far, this reload
         // fails, and the change to the other file triggers another reload.
         const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
-        if (stamps_ != previous) apply(snapshot_->config(), "certificates and keys reloaded after a file change");
+        if (stamps_ == previous) continue;
+        report(apply(snapshot_->config(), snapshot_->gates()), "certificates and keys reloaded after a file change");
     }
 }
 

@@ -8,7 +8,7 @@
 
 #include "async/task_set.hpp"
 #include "proxy/config_snapshot.hpp"
-#include "store/store.hpp"
+#include "server/route_registry.hpp"
 
 namespace oncegate::server {
 
@@ -34,9 +34,8 @@ class ConfigReloader {
     /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
     void start(std::function<void()> on_change);
     /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
-    /// call start() first, and must not run two reloads at once. `store` is searched for keys that the change would
-    /// orphan.
-    Task<void> reload(store::Store& store);
+    /// call start() first, and must not run two reloads at once. `registry` must accept the new routes.
+    Task<void> reload(RouteRegistry& registry);
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
 
@@ -47,8 +46,9 @@ class ConfigReloader {
         std::unique_ptr<async::TaskSet> task;
     };
 
-    Result<void, Error> replace_snapshot(config::Config next);
-    void apply(config::Config next, std::string_view success_message);
+    Result<void, Error> replace_snapshot(config::Config next, std::shared_ptr<proxy::RouteGates> gates);
+    Result<void, Error> apply(config::Config next, std::shared_ptr<proxy::RouteGates> gates);
+    void report(const Result<void, Error>& result, std::string_view success_message);
     void reject(std::string_view detail);
     /// Starts the checks of new or changed upstreams and stops the obsolete ones.
     void update_health_checks();

@@ -227,7 +227,17 @@ class ActiveRequest {
         co_await handle();
     }
 
+    /// The stored settings may find a key that the current ones ignore, so this also applies to routes without a
+    /// policy. The idempotency handler checks the gate again when it has read the key and the body.
+    bool is_closed() const {
+        const auto state = context_->gate().state.load();
+        if (state == proxy::RouteGate::State::open) return false;
+        if (is_key_status_ || config::expects_deduplication(config_, head_)) return true;
+        return state == proxy::RouteGate::State::refused && !config::is_safe_method(head_.method);
+    }
+
     Task<void> handle() {
+        if (is_closed()) return context_->reject(proxy::closed_route_rejection());
         if (std::exchange(needs_form_method_, false)) return check_form_and_handle();
         if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);

@@ -11,7 +11,6 @@
 #include <fmt/format.h>
 #include "base/cpu_count.hpp"
 #include "config/load/server.hpp"
-#include "server/orphaned_keys.hpp"
 #include "server/startup_summary.hpp"
 #include "server/task_failure.hpp"
 #include "server/version.hpp"
@@ -79,6 +78,7 @@ Server::Server(ConfigLoader load, config::Config config)
         throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
     make_workers();
     admin_store_ = store_->make_admin_store(main_context_.get_executor());
+    registry_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), log_);
     const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent, history_};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
@@ -129,12 +129,10 @@ void Server::bind_unix_socket(const config::Listener& listener) {
 
 void Server::run() {
     store_->start(threads_.front(), blocking_);
-    auto known_routes = config()->store.abandon_keys;
-    for (const auto& route : config()->routes) {
-        if (route.policy) known_routes.insert(route.id());
-    }
-    threads_.front().add_service(
-        warn_about_orphaned_keys(*threads_.front().worker().store, std::move(known_routes), log_));
+    // The first comparison precedes the workers, so that early requests wait in the listen queue and do not get 503.
+    if (store_->startup_status()) admin_tasks_.spawn(registry_->refresh());
+    while (admin_tasks_.size() > 0) main_context_.run_one();
+    main_context_.restart();
     for (auto& thread : threads_) thread.start();
     admin_tasks_.spawn(admin_listener_->run([this](std::unique_ptr<net::Stream> stream) {
         if (admin_connections_.size() < admin_connections_max)
@@ -142,6 +140,7 @@ void Server::run() {
     }));
     admin_tasks_.spawn(handle_signals());
     admin_tasks_.spawn(history_.run());
+    admin_tasks_.spawn(registry_->run([this] { return store_->status().has_value(); }));
     reloader_.start([this] { apply_config(); });
     exporting_.spawn(exporter_.run());
     main_context_.run();
@@ -151,7 +150,9 @@ void Server::run() {
 std::vector<std::string> Server::reasons_not_ready() const {
     std::vector<std::string> reasons;
     if (process_.draining) reasons.emplace_back("draining");
-    if (const auto status = store_->status(); !status) reasons.push_back("store: " + status.error().message);
+    const auto store = store_->status();
+    if (!store) reasons.push_back("store: " + store.error().message);
+    if (const auto& routes = registry_->status(); store && !routes) reasons.push_back(routes.error().message);
     return reasons;
 }
 
@@ -163,7 +164,7 @@ Task<void> Server::handle_signals() {
         if (signal == SIGUSR2) continue;  // nginx uses this signal for binary upgrades, which are not supported.
         if (signal == SIGUSR1 || signal == SIGHUP) {
             if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
-            if (signal == SIGHUP) co_await reloader_.reload(*admin_store_);
+            if (signal == SIGHUP) co_await reloader_.reload(*registry_);
             continue;
         }
         const auto now = std::chrono::steady_clock::now();
@@ -199,6 +200,7 @@ Task<void> Server::drain() {
         return 0;
     };
     co_await drain_thread_.run(std::move(join_all));
+    if (store_->status()) co_await registry_->stop();
     co_await exporter_.finish(final_export_timeout);
     exporting_.cancel_all();
     co_await exporting_.wait_empty();

@@ -74,6 +74,7 @@ class Server final : public admin::Status {
     telemetry::SpanExporter exporter_;
     async::TaskSet exporting_;
     std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
+    std::optional<RouteRegistry> registry_;
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
     async::TaskSet admin_tasks_;        ///< The admin accept loop, signal handling, the history and the drain.

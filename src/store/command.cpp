@@ -18,10 +18,20 @@ struct CommandNameVisitor {
     const char* operator()(const Reap&) const { return "reap"; }
     const char* operator()(const CountRecords&) const { return "count_records"; }
     const char* operator()(const PollInvalidations&) const { return "poll_invalidations"; }
+    const char* operator()(const ListRoutes&) const { return "list_routes"; }
+    const char* operator()(const UpdateRoutes&) const { return "update_routes"; }
     const char* operator()(const Probe&) const { return "probe"; }
 };
 
 }  // namespace
+
+void StoredRoute::merge(const StoredRoute& other) {
+    first_used_ms = std::min(first_used_ms, other.first_used_ms);
+    last_used_ms = std::max(last_used_ms, other.last_used_ms);
+    if (other.revision > revision || (other.revision == revision && !other.acknowledged.empty()))
+        acknowledged = other.acknowledged;
+    revision = std::max(revision, other.revision);
+}
 
 const char* command_name(const Command& command) { return std::visit(CommandNameVisitor{}, command); }
 

@@ -241,6 +241,51 @@ struct PollInvalidations {
     using Output = Invalidations;
 };
 
+/// One version of the settings from which a route derives its record IDs. server/route_registry maintains these rows.
+struct StoredRoute {
+    std::string id;        ///< a hash of `settings`, in hexadecimal
+    std::string route;     ///< the route ID
+    std::string settings;  ///< opaque text (see config/record_identity)
+    /// Every record that was written with these settings was created in this period, which is initially empty.
+    std::int64_t first_used_ms = std::numeric_limits<std::int64_t>::max();
+    std::int64_t last_used_ms = 0;
+    std::int64_t revision = 0;  ///< how often an instance has returned to these settings after an acknowledged change
+    std::string acknowledged;   ///< the change that the operator accepted for this revision, or empty
+
+    /// Extends the period of use, and keeps the higher revision with its latest acknowledgment.
+    void merge(const StoredRoute& other);
+    friend bool operator==(const StoredRoute&, const StoredRoute&) = default;
+};
+
+/// A process that uses the store.
+struct StoredInstance {
+    std::string name;
+    std::string settings_ids;  ///< the StoredRoute::id of each route that it serves, separated by spaces
+    std::int64_t renewed_ms = 0;
+
+    bool serves(const StoredRoute& route) const { return settings_ids.find(route.id) != std::string::npos; }
+    friend bool operator==(const StoredInstance&, const StoredInstance&) = default;
+};
+
+/// Lists all route settings and instances, in no particular order.
+struct ListRoutes {
+    struct Output {
+        std::int64_t now_ms = 0;
+        std::vector<StoredRoute> routes;
+        std::vector<StoredInstance> instances;
+    };
+};
+
+/// Changes route settings and instances in one transaction, in the order of the members. It can be repeated safely.
+struct UpdateRoutes {
+    std::vector<StoredRoute> merge;  ///< Sort these by ID, so that concurrent commands cannot deadlock.
+    std::optional<StoredInstance> put_instance;
+    std::vector<StoredInstance> delete_instances;  ///< An instance is kept if its `renewed_ms` has increased.
+    /// The row is kept if its `last_used_ms` has increased or an instance serves it.
+    std::optional<StoredRoute> delete_route;
+    using Output = std::monostate;
+};
+
 /// Succeeds if the database could execute a claim. Connects first if necessary.
 struct Probe {
     using Output = std::monostate;
@@ -248,13 +293,13 @@ struct Probe {
 
 using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
                              LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
-                             PollInvalidations, Probe>;
+                             PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
 
 /// Holds the `Output` type of the command that was run.
 using CommandResult =
     std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page,
-                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, std::monostate>;
+                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, ListRoutes::Output, std::monostate>;
 
 /// Returns the metric label for a command, such as "dequeue_due".
 const char* command_name(const Command& command);

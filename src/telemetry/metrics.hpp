@@ -143,6 +143,8 @@ class Metrics final : public store::StoreObserver {
                                                                              "reap",
                                                                              "count_records",
                                                                              "poll_invalidations",
+                                                                             "list_routes",
+                                                                             "update_routes",
                                                                              "probe"});
     static_assert(operation_names.size() ==
                   std::variant_size_v<store::Operation> + std::variant_size_v<store::Command>);

@@ -5,7 +5,6 @@
 #include "config/coverage.hpp"
 #include "config/explain.hpp"
 #include "config/preflight.hpp"
-#include "config/record_identity.hpp"
 #include "config/support.hpp"
 #include "config/warnings.hpp"
 
@@ -237,17 +236,6 @@ TEST_CASE("check warns about a spelling or HEAD request that skips authorization
     CHECK(warns_once(load_routes({"match: { path: /pay, methods: [GET] }" + authorized, "match: {}"}), "add HEAD"));
     CHECK(config::warnings(load_routes({"match: { path: /pay, methods: [GET, HEAD] }" + authorized, "match: {}"}))
               .empty());
-}
-
-TEST_CASE("a reload detects that a header condition moves requests to other records") {
-    const auto before = load_routes({pay + keyed + ", id: pay"});
-    const auto changes = [&](const std::vector<std::string>& routes) {
-        return config::find_identity_changes(before, load_routes(routes)).size();
-    };
-    CHECK(changes({canary + keyed + ", id: pay"}) == 1);
-    CHECK(changes({canary + keyed, pay + keyed + ", id: pay"}) == 1);
-    CHECK(changes({canary + keyed + ", id: pay", pay + keyed + ", id: pay"}) == 0);
-    CHECK(changes({pay + keyed + ", id: pay, rewrite: { to: /v2 }"}) == 0);
 }
 
 TEST_CASE("a preflight selects a route by the names of its headers") {

@@ -139,14 +139,13 @@ class AsyncDelivery(SystemCase):
         correct_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
         misspelled_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
         misspelled_config["routes"][0]["name"] = "pya"
-        misspelled_config["store"]["abandon_keys"] = ["pay"]
         upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"k"', b"{}").status, 202)
         # Wait for each attempt separately. They are about a second apart, so one wait for all 12 could time out.
         for attempt in range(1, 13):
             upstream.wait_for(attempt)
         before = proxy.metric("oncegate_deliveries_total", route="pay", result="rescheduled")
-        proxy.reload(misspelled_config)
+        proxy.reload_abandoning_keys(misspelled_config)
 
         def record_without_route():
             (record,) = json.loads(proxy.keys("list", "--route", "pay", "--json").stdout)["records"]

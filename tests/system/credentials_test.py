@@ -119,8 +119,8 @@ class Scopes(SystemCase):
         self.assertEqual(result.returncode, 0)
         self.assertRegex(result.stderr, "warning: .*header:Authorization.*jwt:sub")
         first = proxy.post("k", fields=bearer("sk_1"))
-        proxy.kill()
-        proxy = self.proxy(self.config(upstream, {"scope": ["route", "caller?"]}))
+        # The records of JWTs would be orphaned, so the change needs an acknowledgment.
+        proxy.reload_abandoning_keys(self.config(upstream, {"scope": ["route", "caller?"]}))
         self.assertEqual(run_command("check", "-c", proxy.config_path).stderr, "")
         self.assert_replay_of(first, proxy.post("k", fields=bearer("sk_1")))
 

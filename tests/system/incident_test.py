@@ -264,9 +264,9 @@ class Command(IncidentCase):
         upstream, proxy = self.setup_pair(CLOSE, policy=LABELS)
         self.assertEqual(proxy.keys("list", "--route", "pay").stderr, "No records match.\n")
         self.send(proxy, "1")
-        renamed = self.config(upstream, LABELS, store={"abandon_keys": ["pay"]})
+        renamed = self.config(upstream, LABELS)
         renamed["routes"][0]["name"] = "charge"
-        proxy.reload(renamed)
+        proxy.reload_abandoning_keys(renamed)
         for command in (("list",), ("release", "--dry-run"), ("redeliver", "--dry-run")):
             result = proxy.keys(*command, "--route", "pya")
             self.assertEqual(result.returncode, 1, result)

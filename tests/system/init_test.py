@@ -134,14 +134,15 @@ class OutputFile(InitCase):
             self.assertEqual(result.returncode, 1, value)
             self.assertIn(f"store.{setting}: {error}", result.stderr)
 
-    def test_server_reports_keys_that_a_derived_file_orphans(self):
+    def test_server_protects_keys_that_a_derived_file_orphans(self):
         app = f"http://127.0.0.1:{self.upstream().port}"
         shared = {"server": {"threads": 1}, "store": self.store_config()}
         self.instance = self.proxy({**yaml.safe_load(self.init("-o", "-", "--to", app).stdout), **shared})
         self.assert_protected("/pay", [("Idempotency-Key", "k")])
         self.instance.stop()
-        derived = self.proxy({**self.derive(document({"/pay": {}}), "--to", app), **shared}, "derived")
-        wait_until(lambda: "route 'api' has live keys" in derived.stderr_text(), "the warning about orphaned keys")
+        derived = self.proxy({**self.derive(document({"/pay": {}}), "--to", app), **shared}, "derived", "alive")
+        wait_until(lambda: "route 'api' has unexpired keys" in derived.stderr_text(), "the refusal is logged")
+        self.assertEqual(derived.admin("/readyz").status, 503)
 
     def test_write_routes_allow_idle_streams(self):
         self.derive(document({"/pay": REQUIRED_HEADER}))

@@ -61,7 +61,8 @@ class Failover(SystemCase):
                 self.standby.sql("postgres", "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
                                              f"WHERE datname = '{self._name}'")
                 load.wait_for(20)
-            self.assertEqual(self.sessions_on(self.primary), 0)
+            # The connection that renews the instance's row notices the change with its next write.
+            wait_until(lambda: self.sessions_on(self.primary) == 0, "all connections have left the old primary")
         self.assertLess(seconds, MAX_RECOVERY_SECONDS)
         unknown = load.verify(self)
         report(self, seconds_from_promotion_to_success=round(seconds, 3), unknown=len(unknown), keys=len(load.results),

@@ -65,6 +65,19 @@ class ProxyCase(SystemCase):
 
 
 class Express(ProxyCase):
+    def test_change_from_a_configuration_file_needs_an_acknowledgment(self):
+        shop = self.shop()
+        served = self.proxy(self.config(shop))
+        served.post("k")
+        served.stop()
+        arguments = ("--to", f"http://127.0.0.1:{shop.port}", "--store", self.store_url())
+        self._proxies.append(refused := ProxyCommand(self.directory, arguments, {}))
+        (entry,) = refused.start("alive").requested_acknowledgment()
+        self.assertIn(f"--abandon-keys {entry}", refused.stderr_text())
+        self.assert_problem(refused.order("k"), "store-unavailable")
+        refused.stop()
+        self.assertEqual(self.start(*arguments, ONCEGATE_ABANDON_KEYS=f"old@0,{entry}").order("k").status, 201)
+
     def test_retries_are_replayed_after_a_reload_and_a_crash(self):
         proxy = self.start("--to", f"http://127.0.0.1:{self.shop().port}")
         first = proxy.order("k1")

@@ -209,7 +209,7 @@ class Postgres(Formats, OnPostgres, SystemCase):
         before = self.contents()
         self.postgres.stop()
         proxy = self.proxy(self.config(self.app, PASS), until="alive")
-        self.assertEqual(proxy.post('"during the outage"', BODY).get("Idempotency-Recorded"), "false")
+        self.assert_problem(proxy.post('"during the outage"', BODY), "store-unavailable")
         self.postgres.start()
         wait_until(lambda: self.has_advice(proxy, NEW_STORE), "the proxy has connected")
         self.assert_refuses(proxy, NEW_STORE)

@@ -90,7 +90,7 @@ std::string unique_name(std::string_view text, std::set<std::string>& names) {
 std::string render(const Input& input, const Api& api, const std::vector<PlannedRoute>& planned) {
     std::vector<std::pair<Key, std::string>> policy_names{{planned.back().key, "api"}};
     std::set<std::string> names{"api", "other-operations", "everything-else"};
-    // A derived file must not reuse the route name of `oncegate proxy`, so that the server reports the orphaned keys.
+    // A derived file has other record IDs than `oncegate proxy`, so it does not reuse that command's route name.
     const std::string last_name = input.openapi ? "other-operations" : "api";
     std::string policies;
     std::string routes;

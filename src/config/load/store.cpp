@@ -81,6 +81,14 @@ void load_url(Section& section, Store& store, Diagnostics& errors) {
     check_store_url(*url_file, store.url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
 }
 
+void load_acknowledgment(const Node& node, Store& store, Diagnostics& errors) {
+    const auto value = name(node, errors);
+    if (!value) return;
+    if (value->find('@') == std::string::npos)
+        errors.add(node, "must have the form ROUTE@CODE; copy the entry from the message that refuses the change");
+    store.abandon_keys.insert(*value);
+}
+
 void load_cache(const Node& node, Store::Cache& cache, Diagnostics& errors) {
     Section section(node, errors);
     section.read("size", cache.bytes, Size{});
@@ -102,7 +110,7 @@ void load_store(const Node& node, Store& store, Diagnostics& errors) {
     if (const Node* cache = section.find("cache")) load_cache(*cache, store.cache, errors);
     section.read("encryption_key_file", store.encryption_key_file, readable_file);
     if (const Node* routes = section.find("abandon_keys")) {
-        for (const Node* id : list_items(*routes, errors)) store.abandon_keys.insert(name(*id, errors).value_or(""));
+        for (const Node* id : list_items(*routes, errors)) load_acknowledgment(*id, store, errors);
     }
     section.finish();
 }

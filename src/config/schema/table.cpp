@@ -194,8 +194,8 @@ constexpr Definition store[] = {
     {"cache", mapping(store_cache), none, "The in-memory cache of recorded responses."},
     {"encryption_key_file", nullable(file_path), none,
      "Enables encryption at rest with a file of `KEYID:BASE64` lines."},
-    {"abandon_keys", list(text(), "list of route IDs"), value("[]"),
-     "Allows a reload to orphan the keys of these routes, so that their retries execute again."},
+    {"abandon_keys", list(text(), "list of `ROUTE@CODE` entries"), value("[]"),
+     "Acknowledges route changes after which retries of unexpired keys execute again."},
 };
 
 constexpr Definition upstream_timeouts[] = {

@@ -93,7 +93,9 @@ Task<void> DeliveryScheduler::run(milliseconds interval) {
     // Polling continues after a route is removed, so that its remaining requests are dead-lettered.
     for (bool polling = false;;) {
         polling = polling || std::ranges::any_of(config_->config().routes, stores_requests);
-        if (polling) co_await dequeue_due();
+        // An instance whose routes are refused or unchecked could dead-letter the requests of a renamed route.
+        const bool is_open = std::ranges::all_of(*config_->snapshot().gates(), &proxy::RouteGate::is_open);
+        if (polling && is_open) co_await dequeue_due();
         timer_.expires_at(polling ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
         co_await timer_.async_wait(as_result);
     }

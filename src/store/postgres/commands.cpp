@@ -41,6 +41,13 @@ std::int64_t read_time(PgRow row) { return row.integer(); }
 
 Checkpoint read_checkpoint(PgRow row) { return {std::string(row.bytes()), std::string(row.bytes())}; }
 
+StoredRoute read_stored_route(PgRow row) {
+    const auto text = [&row] { return std::string(row.bytes()); };
+    return {text(), text(), text(), row.integer(), row.integer(), row.integer(), text()};
+}
+
+StoredInstance read_instance(PgRow row) { return {std::string(row.bytes()), std::string(row.bytes()), row.integer()}; }
+
 template <class Item, Item (*read)(PgRow)>
 std::vector<Item> all_rows(const PgResult& rows) {
     std::vector<Item> items;
@@ -189,6 +196,34 @@ class PgCommand {
         if (!invalidations.too_many)
             for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.full_id(), row.integer()});
         co_return CommandResult(std::move(invalidations));
+    }
+
+    /// Reads the instances first. An instance that stops in the meantime has then already stored its last use.
+    Reply run(const ListRoutes&) {
+        auto transaction = make_transaction(make_query(Sql::read_clock), make_query(Sql::list_instances),
+                                            make_query(Sql::list_routes));
+        return convert(database_.execute(std::move(transaction)), [](const std::vector<PgResult>& results) {
+            return ListRoutes::Output{PgRow(results[0]).integer(), all_rows<StoredRoute, read_stored_route>(results[2]),
+                                      all_rows<StoredInstance, read_instance>(results[1])};
+        });
+    }
+
+    Reply run(const UpdateRoutes& command) {
+        PgTransaction transaction;
+        auto& queries = transaction.queries;
+        for (const auto& row : command.merge) {
+            queries.push_back(make_query(Sql::merge_route, PgText(row.id), PgText(row.route), PgText(row.settings),
+                                         row.first_used_ms, row.last_used_ms, row.revision, PgText(row.acknowledged)));
+        }
+        if (const auto& row = command.put_instance)
+            queries.push_back(
+                make_query(Sql::put_instance, PgText(row->name), PgText(row->settings_ids), row->renewed_ms));
+        for (const auto& row : command.delete_instances)
+            queries.push_back(make_query(Sql::delete_instance, PgText(row.name), row.renewed_ms));
+        if (const auto& row = command.delete_route)
+            queries.push_back(make_query(Sql::delete_route, PgText(row->id), row->last_used_ms));
+        return convert(database_.execute(std::move(transaction)),
+                       [](const std::vector<PgResult>&) { return UpdateRoutes::Output(); });
     }
 
     Reply run(const ListRecords& command) { return convert(list_records(database_, command)); }

@@ -174,6 +174,28 @@ CREATE TABLE maintenance_leader (
 INSERT INTO maintenance_leader VALUES (true, '', 0);
 COMMENT ON TABLE maintenance_leader IS 'the lease of the one instance that deletes expired data';
 
+CREATE TABLE route_settings (
+    first_used_ms bigint NOT NULL,
+    last_used_ms  bigint NOT NULL,
+    revision      bigint NOT NULL,
+    id            text   PRIMARY KEY,
+    route         text   NOT NULL,
+    acknowledged  text   NOT NULL,
+    settings      text   NOT NULL
+) WITH (fillfactor = 50);
+COMMENT ON TABLE route_settings IS 'the settings from which each route derives, or recently derived, its record IDs';
+COMMENT ON COLUMN route_settings.id IS 'hash of settings';
+COMMENT ON COLUMN route_settings.last_used_ms IS 'the records were created from first_used_ms to this time; 0 if none';
+COMMENT ON COLUMN route_settings.revision IS 'number of rollbacks to these settings after an acknowledged change';
+COMMENT ON COLUMN route_settings.acknowledged IS 'the entry of store.abandon_keys that was applied to this revision';
+
+CREATE TABLE instances (
+    renewed_ms   bigint NOT NULL,
+    name         text   PRIMARY KEY,
+    settings_ids text   NOT NULL
+) WITH (fillfactor = 50);
+COMMENT ON TABLE instances IS 'the running instances, each with the IDs of the route_settings that it serves';
+
 -- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
 CREATE TABLE log_secret (
     one    boolean PRIMARY KEY CHECK (one),

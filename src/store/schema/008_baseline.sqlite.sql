@@ -107,6 +107,26 @@ CREATE TABLE turns (
 ) STRICT;
 CREATE INDEX turns_expiry ON turns (expires_at);
 
+-- The settings from which each route derives, or recently derived, its record IDs. See StoredRoute in store/command.
+-- No record that was created up to last_used_ms has a rowid above last_rowid.
+CREATE TABLE route_settings (
+    id            TEXT    NOT NULL PRIMARY KEY,
+    route         TEXT    NOT NULL,
+    first_used_ms INTEGER NOT NULL,
+    last_used_ms  INTEGER NOT NULL,
+    last_rowid    INTEGER NOT NULL,
+    revision      INTEGER NOT NULL,
+    acknowledged  TEXT    NOT NULL,
+    settings      TEXT    NOT NULL
+) STRICT;
+
+-- The running process. A row that remains at startup belongs to a process that crashed.
+CREATE TABLE instances (
+    name         TEXT    NOT NULL PRIMARY KEY,
+    settings_ids TEXT    NOT NULL,
+    renewed_ms   INTEGER NOT NULL
+) STRICT;
+
 -- The secret for record IDs in logs, which keeps them stable across instances and restarts (core/record/log_id).
 CREATE TABLE log_secret (
     one    INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),

@@ -150,6 +150,22 @@ std::string count_open_records_sql() {
                  is_unexpired(), " LIMIT ?2)"});
 }
 
+constexpr std::string_view list_routes_sql =
+    "SELECT id, route, settings, first_used_ms, last_used_ms, revision, acknowledged FROM route_settings";
+
+/// This mirrors StoredRoute::merge.
+constexpr std::string_view merge_route_sql =
+    "INSERT INTO route_settings (id, route, settings, first_used_ms, last_used_ms, revision, acknowledged, last_rowid)"
+    " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, coalesce((SELECT max(rowid) FROM records), 0))"
+    " ON CONFLICT (id) DO UPDATE SET first_used_ms = min(first_used_ms, ?4),"
+    " last_rowid = iif(?5 >= last_used_ms, excluded.last_rowid, last_rowid),"
+    " last_used_ms = max(last_used_ms, ?5), revision = max(revision, ?6),"
+    " acknowledged = iif(?6 > revision OR (?6 = revision AND ?7 <> ''), ?7, acknowledged)";
+
+constexpr std::string_view delete_route_sql =
+    "DELETE FROM route_settings WHERE id = ?1 AND last_used_ms <= ?2"
+    " AND NOT EXISTS (SELECT 1 FROM instances WHERE instr(settings_ids, ?1) > 0)";
+
 }  // namespace
 
 StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection) {
@@ -285,6 +301,35 @@ StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t
         db_->query_one(sql_.count_open_records, read, now_ms, static_cast<std::int64_t>(exact_count_max)));
 }
 
+StoreResult<CommandResult> SqliteCommands::run(const ListRoutes&, std::int64_t now_ms) {
+    auto routes = db_->query_all(sql_.list_routes, [](const SqliteStatement& row) {
+        const auto text = [&row](int column) { return std::string(row.bytes(column)); };
+        return StoredRoute{text(0), text(1), text(2), row.integer(3), row.integer(4), row.integer(5), text(6)};
+    });
+    if (!routes) return routes.error();
+    auto instances = db_->query_all(sql_.list_instances, [](const SqliteStatement& row) {
+        return StoredInstance{std::string(row.bytes(0)), std::string(row.bytes(1)), row.integer(2)};
+    });
+    if (!instances) return instances.error();
+    return CommandResult(ListRoutes::Output{now_ms, std::move(*routes), std::move(*instances)});
+}
+
+StoreResult<CommandResult> SqliteCommands::run(const UpdateRoutes& command, std::int64_t) {
+    StoreResult<std::size_t> result;
+    const auto write = [&](SqliteStatement& statement, const auto&... values) {
+        if (result) result = db_->execute(statement, values...);
+    };
+    for (const auto& row : command.merge) {
+        write(sql_.merge_route, row.id, row.route, row.settings, row.first_used_ms, row.last_used_ms, row.revision,
+              row.acknowledged);
+    }
+    if (const auto& row = command.put_instance) write(sql_.put_instance, row->name, row->settings_ids, row->renewed_ms);
+    for (const auto& row : command.delete_instances) write(sql_.delete_instance, row.name, row.renewed_ms);
+    if (const auto& row = command.delete_route) write(sql_.delete_route, row->id, row->last_used_ms);
+    if (!result) return result.error();
+    return CommandResult(UpdateRoutes::Output());
+}
+
 /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the file
 /// was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
 StoreResult<CommandResult> SqliteCommands::run(const Probe&, std::int64_t) { return CommandResult(Probe::Output()); }
@@ -316,6 +361,12 @@ StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConn
         {&statements.put_checkpoint, put_checkpoint_sql},
         {&statements.get_checkpoint, get_checkpoint_sql},
         {&statements.count_open_records, count_open_records_sql()},
+        {&statements.list_routes, list_routes_sql},
+        {&statements.merge_route, merge_route_sql},
+        {&statements.delete_route, delete_route_sql},
+        {&statements.list_instances, "SELECT name, settings_ids, renewed_ms FROM instances"},
+        {&statements.put_instance, "REPLACE INTO instances (name, settings_ids, renewed_ms) VALUES (?1, ?2, ?3)"},
+        {&statements.delete_instance, "DELETE FROM instances WHERE name = ?1 AND renewed_ms <= ?2"},
     });
     if (!prepared) return prepared.error();
     return statements;

@@ -32,6 +32,12 @@ struct SqliteCommandStatements {
     SqliteStatement put_checkpoint;
     SqliteStatement get_checkpoint;
     SqliteStatement count_open_records;
+    SqliteStatement list_routes;
+    SqliteStatement merge_route;
+    SqliteStatement delete_route;
+    SqliteStatement list_instances;
+    SqliteStatement put_instance;
+    SqliteStatement delete_instance;
 };
 
 class SqliteCommands {
@@ -59,6 +65,8 @@ class SqliteCommands {
     StoreResult<CommandResult> run(const GetCheckpoint& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const ListRecords& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const CountRecords& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const ListRoutes& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const UpdateRoutes& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const Probe& command, std::int64_t now_ms);
     StoreResult<CommandResult> reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms);
 

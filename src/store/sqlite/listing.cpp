@@ -44,7 +44,9 @@ StoreResult<SqliteListing> SqliteListing::prepare(SqliteConnection& connection) 
     SqliteListing listing(connection);
     const std::string select = "SELECT " + std::string(row_columns) + " FROM records WHERE ";
     const auto prepared = connection.prepare_all({
-        {&listing.by_age_, select + "rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
+        // No index orders records by time, but a listing that ends at a route's last use can skip the newer rows.
+        {&listing.by_age_, select + "rowid < min(?1, coalesce((SELECT max(last_rowid) + 1 FROM route_settings"
+                                    " WHERE last_used_ms = ?3 - 1), ?1)) ORDER BY rowid DESC LIMIT ?2"},
         {&listing.open_by_age_, select + "state < 2 AND (state < 2) = 1 AND rowid < ?1 ORDER BY rowid DESC LIMIT ?2"},
         {&listing.by_id_, select + "id > ?1 AND id <= ?3 ORDER BY id LIMIT ?2"},
         {&listing.head_, "SELECT head FROM records WHERE rowid = ?1"},
@@ -68,6 +70,7 @@ StoreResult<ListRecords::Page> SqliteListing::page(const ListRecords& command, s
         rows.bind(3, position.last_id);
     } else {
         rows.bind(1, position.before_rowid);
+        if (!is_open_only) rows.bind(3, command.created_until_ms);
     }
     ListRecords::Page page;
     std::int64_t scanned = 0;

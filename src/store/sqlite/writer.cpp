@@ -21,6 +21,7 @@ struct IsReadOnly {
     bool operator()(const ListRecords&) const { return true; }
     bool operator()(const CountRecords&) const { return true; }
     bool operator()(const PollInvalidations&) const { return true; }
+    bool operator()(const ListRoutes&) const { return true; }
     bool operator()(const Probe&) const { return true; }
     template <class Write>
     bool operator()(const Write&) const {

@@ -81,6 +81,13 @@ const std::map<Sql, Expectation> expectations = {
 
     {Sql::list_newest, {"text, int8, bytea, int8", {"records_by_state"}}},
     {Sql::list_by_id, {"bytea, bytea, bytea, int8", {"records_pkey"}}},
+
+    {Sql::list_routes, {""}},
+    {Sql::list_instances, {""}},
+    {Sql::merge_route, {"text, text, text, int8, int8, int8, text"}},
+    {Sql::delete_route, {"text, int8"}},
+    {Sql::put_instance, {"text, text, int8"}},
+    {Sql::delete_instance, {"text, int8"}},
 };
 
 /// A session with the store's settings, in a new schema on the local server. Citus has its own plan format.

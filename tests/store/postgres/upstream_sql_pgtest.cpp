@@ -226,8 +226,9 @@ TEST_CASE("the upstream's role can access records only through the functions and
         REQUIRE(fixture.upstream.run("GRANT EXECUTE ON FUNCTION " + fixture.schema + "." + function + " TO " + role)
                     .empty());
 
-    for (const char* table : {"records", "responses", "record_status", "chunks", "requests", "live_requests",
-                              "entity_locks", "invalidations", "maintenance_leader", "log_secret", "pending"}) {
+    for (const char* table :
+         {"records", "responses", "record_status", "chunks", "requests", "live_requests", "entity_locks",
+          "invalidations", "maintenance_leader", "log_secret", "pending", "route_settings", "instances"}) {
         CAPTURE(table);
         CHECK(app.run("SELECT * FROM " + fixture.schema + "." + table) == "42501");
         CHECK(app.run("TRUNCATE " + fixture.schema + "." + table) != "");

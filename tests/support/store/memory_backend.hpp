@@ -148,6 +148,8 @@ class MemoryDatabase final : public store::Database {
     store::CommandResult run(const store::Reap& command);
     store::CommandResult run(const store::CountRecords& command);
     store::CommandResult run(const store::PollInvalidations& command);
+    store::CommandResult run(const store::ListRoutes& command);
+    store::CommandResult run(const store::UpdateRoutes& command);
     store::CommandResult run(const store::Probe& command);
 
     mutable std::mutex mutex_;
@@ -156,6 +158,8 @@ class MemoryDatabase final : public store::Database {
     std::map<ChunkKey, std::string> chunks_;
     std::map<store::RecordId, EntityLock> entity_locks_;     ///< by entity
     std::map<store::RecordId, std::int64_t> invalidations_;  ///< the time of each record's latest deletion
+    std::vector<store::StoredRoute> routes_;
+    std::vector<store::StoredInstance> instances_;
     std::int64_t schema_version_ = 1;
     std::list<Failure> failures_;
     std::optional<store::StoreError> outage_;

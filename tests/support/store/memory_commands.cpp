@@ -137,6 +137,32 @@ CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
     return previous;
 }
 
+CommandResult MemoryDatabase::run(const store::ListRoutes&) {
+    return store::ListRoutes::Output{now_ms_, routes_, instances_};
+}
+
+CommandResult MemoryDatabase::run(const store::UpdateRoutes& command) {
+    for (const auto& route : command.merge) {
+        const auto found = std::ranges::find(routes_, route.id, &store::StoredRoute::id);
+        (found == routes_.end() ? routes_.emplace_back(route) : *found).merge(route);
+    }
+    if (const auto& instance = command.put_instance) {
+        std::erase_if(instances_, [&](const auto& row) { return row.name == instance->name; });
+        instances_.push_back(*instance);
+    }
+    for (const auto& instance : command.delete_instances) {
+        std::erase_if(instances_, [&](const auto& row) {
+            return row.name == instance.name && row.renewed_ms <= instance.renewed_ms;
+        });
+    }
+    const auto& route = command.delete_route;
+    if (route && std::ranges::none_of(instances_, [&](const auto& row) { return row.serves(*route); })) {
+        std::erase_if(routes_,
+                      [&](const auto& row) { return row.id == route->id && row.last_used_ms <= route->last_used_ms; });
+    }
+    return store::UpdateRoutes::Output();
+}
+
 std::size_t MemoryDatabase::purge_entity_locks(std::size_t limit) {
     std::size_t purged = 0;
     for (auto next = entity_locks_.begin(); next != entity_locks_.end() && purged < limit;) {

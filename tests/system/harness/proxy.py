@@ -6,6 +6,7 @@ import glob
 import json
 import mmap
 import os
+import re
 import resource
 import signal
 import subprocess
@@ -117,6 +118,16 @@ class Oncegate(HttpEndpoint):
         before = self.reloads(expect)
         self.process.send_signal(signal.SIGHUP)
         wait_until(lambda: self.reloads(expect) > before, f"{self.name} reports the reload result {expect}")
+
+    def requested_acknowledgment(self):
+        """Returns the entries for `store.abandon_keys` from the latest refusal in the log."""
+        refusals = wait_until(lambda: re.findall(r"store\.abandon_keys: \[(.*?)\]", self.stderr_text()), "a refusal")
+        return re.findall(r"[\w-]+@\w+", refusals[-1])
+
+    def reload_abandoning_keys(self, config):
+        """Reloads `config`, which must be refused, and then reloads it with the requested acknowledgment."""
+        self.reload(config, expect="failure")
+        self.reload({**config, "store": {**config["store"], "abandon_keys": self.requested_acknowledgment()}})
 
     def reloads(self, result):
         return self.metric("oncegate_config_reloads_total", result=result)

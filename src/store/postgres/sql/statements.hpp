@@ -74,6 +74,14 @@ enum class Sql : std::uint8_t {
     list_newest,
     list_by_id,
 
+    // routes/
+    list_routes,
+    list_instances,
+    merge_route,
+    delete_route,
+    put_instance,
+    delete_instance,
+
     // setup/
     find_tables,
     distribute,
