@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 
 #include "base/text/ascii.hpp"
+#include "base/text/fold.hpp"
 #include "config/format.hpp"
 #include "config/load/forwarding.hpp"
 #include "config/policy/settings.hpp"
@@ -20,7 +22,9 @@ namespace oncegate::config {
 namespace {
 
 bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head) {
-    const auto is_absent = [&](const core::KeyLocation& part) { return core::extract(part, head, {}).is_absent(); };
+    const auto is_absent = [&](const core::KeyLocation& part) {
+        return core::extract(part, head, {}).kind == core::ExtractedKey::Kind::absent;
+    };
     return std::ranges::any_of(rule.from, [&](const auto& parts) { return std::ranges::none_of(parts, is_absent); });
 }
 
@@ -68,20 +72,50 @@ class BypassCheck {
                 const http::RequestHead& head, RequestDetails details)
         : config_(config), table_(table), selected_(config.routes[selected]), head_(head), details_(details) {}
 
-    /// Returns the reason to reject the request if the upstream executes it as `method`.
-    std::optional<std::string> find(std::string_view method) {
+    /// Returns the reason to reject the request if the upstream executes it as `method`. If `only_access` is true,
+    /// routes that do not authenticate or authorize the client are ignored.
+    std::optional<std::string> find(std::string_view method, bool only_access = false) {
         for (const auto& route : config_.routes) {
             if (&route == &selected_ && method == head_.method) continue;
-            if (!route.authorize && !route.signature && !route.deduplicates(method)) continue;
+            const bool has_policy = route.deduplicates(method) && (route.jwt || !only_access);
+            if (!route.authorize && !route.signature && !has_policy) continue;
             if (!route.match.matches_method(method) || !route.match.resembles_headers(head_.fields)) continue;
             if (auto reason = compare(route, method)) return reason;
         }
         // Frameworks serve HEAD with the GET handler.
-        return method == "HEAD" ? find("GET") : std::nullopt;
+        return method == "HEAD" ? find("GET", only_access) : std::nullopt;
+    }
+
+    /// Returns true if the body may be a form in which a method override would skip a protection.
+    bool needs_form() {
+        if (head_.method != "POST") return false;
+        const auto type = base::to_lower(head_.fields.combined("Content-Type").value_or(""));
+        const auto is_type = [&](std::string_view name) { return type.find(name) != std::string::npos; };
+        if (!type.empty() && !is_type(http::urlencoded_type) && !is_type("multipart/")) return false;
+        // Rack also parses a body without a type as a form. Only an attacker would send a streamed form in this way.
+        const bool only_access = type.empty() && details_.is_streamed;
+        return std::ranges::any_of(table_.methods(), [&](const std::string& method) {
+            return method != head_.method && find(method, only_access).has_value();
+        });
     }
 
  private:
     using Readings = std::optional<std::vector<std::string>>;
+
+    /// Returns false if the path lacks a literal segment of `route`, so that none of its readings can match the route.
+    bool has_literals(const Route& route, bool is_rewritten) {
+        // This header can cut the path inside an escape.
+        if (head_.fields.contains("SCRIPT_NAME")) return true;
+        auto& folded = is_rewritten ? rewritten_folded_ : folded_;
+        if (folded.empty()) folded = base::fold(path(is_rewritten));
+        for (std::string_view rest = path_pattern(route).text(); !rest.empty();) {
+            const auto segment = base::take_until(rest, '/');
+            const auto stem = segment.substr(0, segment.find_first_of(";.%{*"));
+            const bool is_replaced = route.rewrite.changes_paths() && route.rewrite.prefix.find(stem) != stem.npos;
+            if (!is_replaced && folded.find(base::to_lower(stem)) == std::string::npos) return false;
+        }
+        return true;
+    }
 
     /// Returns the reason to reject the request if one of its paths reaches `route` and skips a protection.
     std::optional<std::string> compare(const Route& route, std::string_view method) {
@@ -89,6 +123,10 @@ class BypassCheck {
         const bool rewrites = (route.rewrite.changes_paths() || selected_.rewrite.changes_paths()) &&
                               share_a_server(config_, route, selected_);
         const bool is_rewritten = rewrites && selected_.rewrite.changes_paths();
+        // Readings are expensive and limited, so the conditions that do not depend on them come first.
+        if (!has_literals(route, is_rewritten)) return std::nullopt;
+        if (!skips_protection(route, method, false) && !skips_protection(route, method, true)) return std::nullopt;
+        if (!route.match.matches_host(host_) && !reaches_application(route, true)) return std::nullopt;
         Readings normalised;
         if (route.match.exact_path) normalised.emplace(1, http::normalise_path(path(is_rewritten)));
         const auto& paths = normalised ? normalised : readings(is_rewritten);
@@ -145,11 +183,14 @@ class BypassCheck {
             hosts_ = http::host_readings(head_, details_.is_trusted_peer);
             hosts_.emplace_back(sent_host(selected_));
         }
-        return std::ranges::any_of(hosts_, [&](const std::string& host) {
+        const auto [cached, is_new] = receives_host_.try_emplace(&route);
+        if (!is_new) return cached->second;
+        cached->second = std::ranges::any_of(hosts_, [&](const std::string& host) {
             if (host.empty()) return false;
             if (route.host != selected_.host && base::iequals(host, sent)) return true;
             return !base::iequals(host, host_) && route.match.matches_host(host);
         });
+        return cached->second;
     }
 
     /// Returns the host name that `route` sends to its upstream, or an empty view if it sends the client's.
@@ -221,16 +262,11 @@ class BypassCheck {
     std::string_view host_ = http::extract_host(http::effective_host(head_));
     std::optional<Readings> readings_;
     std::optional<Readings> rewritten_readings_;
+    std::string folded_;
+    std::string rewritten_folded_;
     std::vector<std::string> hosts_;
+    std::map<const Route*, bool> receives_host_;  ///< Whether `hosts_` contains the host of a route.
 };
-
-/// Rack also parses a POST without a Content-Type as a form.
-bool may_have_form(const http::RequestHead& head) {
-    if (head.method != "POST") return false;
-    const auto type = base::to_lower(head.fields.combined("Content-Type").value_or(""));
-    return type.empty() || type.find(http::urlencoded_type) != std::string::npos ||
-           type.find("multipart/") != std::string::npos;
-}
 
 }  // namespace
 
@@ -265,26 +301,17 @@ http::RouteTable make_route_table(const Config& config) {
 }
 
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
-                                       const http::RequestHead& head, RequestDetails details) {
+                                       const http::RequestHead& head, RequestDetails details, bool* needs_form) {
     if (config.routes[selected].rewrite.changes_paths() &&
         !http::PrefixRewrite::is_safe_path(http::split_target(head.target).path))
         return "The path must not contain a '.' or '..' segment, or a segment that starts with a backslash.";
     BypassCheck check(config, table, selected, head, details);
-    auto methods = http::method_overrides(head, table.methods());
-    if (!details.form_method.empty()) methods.emplace_back(details.form_method);
-    for (const auto& method : methods) {
+    for (const auto& method : http::method_overrides(head, table.methods())) {
         if (auto reason = check.find(method)) return reason;
     }
-    return check.find(head.method);
-}
-
-bool needs_form_method(const Config& config, const http::RouteTable& table, std::size_t selected,
-                       const http::RequestHead& head, RequestDetails details) {
-    if (!may_have_form(head)) return false;
-    BypassCheck check(config, table, selected, head, details);
-    return std::ranges::any_of(table.methods(), [&](const std::string& method) {
-        return method != head.method && check.find(method).has_value();
-    });
+    if (auto reason = check.find(head.method)) return reason;
+    if (needs_form != nullptr) *needs_form = check.needs_form();
+    return std::nullopt;
 }
 
 bool has_key_header(const http::RequestHead& head) {

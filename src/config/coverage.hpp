@@ -31,7 +31,7 @@ bool spells_out_variant(const Route& route, const Route& other);
 /// The facts about a request that are not in its head.
 struct RequestDetails {
     bool is_trusted_peer = false;       ///< The upstream receives the peer's X-Forwarded-Host.
-    std::string_view form_method = {};  ///< The method that a `_method` form field names, in upper case, or empty.
+    bool is_streamed = false;           ///< The body is large or of unknown length.
     std::chrono::sys_seconds now = {};  ///< The current time, because `key.required` can be a date.
 };
 
@@ -41,13 +41,12 @@ struct RequestDetails {
 /// route that `table` found for `head`.
 ///
 /// A request is never moved to the other route, because that would skip the selected route's protection.
+///
+/// If `needs_form` is not null, it is set to true if the body may be a form in which a `_method` field would skip a
+/// protection. The caller must then check the values of that field as method overrides.
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
-                                       const http::RequestHead& head, RequestDetails details = {});
-
-/// Returns true if the request is a POST whose body may be a form, and find_bypass() rejects it for some value of
-/// RequestDetails::form_method. The caller must then read that field. Rails, Laravel and Spring honor it.
-bool needs_form_method(const Config& config, const http::RouteTable& table, std::size_t selected,
-                       const http::RequestHead& head, RequestDetails details);
+                                       const http::RequestHead& head, RequestDetails details = {},
+                                       bool* needs_form = nullptr);
 
 /// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
 /// from which any route reads its key.

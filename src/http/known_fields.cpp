@@ -45,7 +45,8 @@ constexpr std::array rows{
     Row{"set-cookie", {FieldId::set_cookie, head_only}},
     Row{"retry-after", {FieldId::other, head_only}},
     Row{"max-forwards", {FieldId::max_forwards, head_only}},
-    Row{"content-type", {FieldId::other, head_only}},
+    // The upstream must read the body with the same Content-Type and Content-Encoding as the proxy.
+    Row{"content-type", {FieldId::other, end_to_end | head_only}},
     Row{"authorization", {FieldId::authorization, head_only}},
     // Cache-Control is always forwarded, because RFC 9110, section 7.6.1 forbids listing it in the Connection header.
     Row{"cache-control", {FieldId::cache_control, end_to_end | head_only}},
@@ -58,7 +59,7 @@ constexpr std::array rows{
     Row{"x-forwarded-for", {FieldId::x_forwarded_for, end_to_end | head_only}},
     Row{"proxy-connection", {FieldId::proxy_connection, hop_by_hop}},
     Row{"x-forwarded-host", {FieldId::x_forwarded_host, end_to_end | head_only}},
-    Row{"content-encoding", {FieldId::other, head_only}},
+    Row{"content-encoding", {FieldId::other, end_to_end | head_only}},
     Row{"www-authenticate", {FieldId::other, head_only}},
     Row{"idempotency-token", {FieldId::idempotency_token, proxy_only}},
     Row{"transfer-encoding", {FieldId::transfer_encoding, hop_by_hop | framing}},

@@ -2,6 +2,8 @@
 
 #include <memory>
 
+#include "core/key/source.hpp"
+
 namespace oncegate::proxy {
 
 namespace {
@@ -80,6 +82,15 @@ Task<Result<BufferedBody::KeyResult, Rejection>> BufferedBody::read_key(const co
     const auto whole = bytes(mapping);
     if (!whole) co_return whole.error();
     co_return Result<KeyResult, Rejection>(core::read_key(rule, request_.head(), *whole));
+}
+
+Task<Result<std::optional<std::string>, Rejection>> BufferedBody::read_form_methods(
+    std::optional<async::BlockingThread>& thread) {
+    if (const auto done = co_await read(); !done) co_return done.error();
+    if (spool_.in_memory() && size() <= inline_key_search_max && !request_.head().fields.contains("Content-Encoding"))
+        co_return Result<std::optional<std::string>, Rejection>(core::form_methods(request_.head(), spool_.memory()));
+    auto task = inspect_on<std::optional<std::string>>(thread, &core::form_methods);
+    co_return co_await std::move(task);
 }
 
 Task<Result<void, Rejection>> BufferedBody::digest_content(std::optional<async::BlockingThread>& thread) {

@@ -1,6 +1,6 @@
 #pragma once
-// Buffers the body of a request that has an idempotency key or a signature. The whole body is read before the key is
-// claimed, so that an incomplete request is never forwarded.
+// Buffers the body of a request that has an idempotency key or a signature, or that may contain a method override. The
+// whole body is read before the key is claimed, so that an incomplete request is never forwarded.
 
 #include "async/blocking_thread.hpp"
 #include "async/reservation.hpp"
@@ -31,6 +31,9 @@ class BufferedBody {
     /// started if necessary.
     Task<Result<KeyResult, Rejection>> read_key(const core::KeyRule& rule,
                                                 std::optional<async::BlockingThread>& thread);
+    /// Reads the body and returns the result of core::form_methods(). A large or compressed body is searched on
+    /// `thread`.
+    Task<Result<std::optional<std::string>, Rejection>> read_form_methods(std::optional<async::BlockingThread>& thread);
     /// Returns true if fingerprint() would stall the event loop unless digest_content() is called first.
     bool is_slow_to_fingerprint(const core::FingerprintRule& rule) const;
     /// Decodes and hashes the body on `thread`, which is started if necessary, and keeps the result for fingerprint().

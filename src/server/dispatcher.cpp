@@ -34,18 +34,6 @@ bool is_enforced(const config::Route& route, std::string_view method) {
            std::ranges::count(route.enforced_methods, method) > 0;
 }
 
-/// Describes the form field `_method` as an optional key, so that a value that cannot be read is an error.
-const core::KeyRule& form_method_rule() {
-    static const auto rule = [] {
-        core::KeyRule field;
-        field.from = {{core::KeyLocation{core::KeyLocation::Kind::form, "_method"}}};
-        field.required = core::KeyRule::Required::no;
-        field.syntax = core::KeySyntax::bare;
-        return field;
-    }();
-    return rule;
-}
-
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
@@ -151,8 +139,10 @@ class ActiveRequest {
         return client_.send(http::response_head(308, {{"Location", *location}}), {});
     }
 
-    config::RequestDetails details(std::string_view form_method = {}) const {
-        return {client_.peer().trust == http::Peer::Trust::trusted, form_method,
+    config::RequestDetails details() const {
+        const auto length = client_.stream().declared_length();
+        return {client_.peer().trust == http::Peer::Trust::trusted,
+                !length || *length > proxy::UpstreamRequest::max_inline_bytes,
                 std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now())};
     }
 
@@ -169,10 +159,9 @@ class ActiveRequest {
         }
         const auto index = routes().find(head_);
         if (index) {
-            if (auto bypass = config::find_bypass(config_, routes(), *index, head_, details()))
+            auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
+            if (auto bypass = config::find_bypass(config_, routes(), *index, head_, details(), needs_form))
                 return variant_rejection(std::move(*bypass));
-            needs_form_method_ = client_.stream().declared_length() != 0U &&
-                                 config::needs_form_method(config_, routes(), *index, head_, details());
             return *index;
         }
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
@@ -189,16 +178,15 @@ class ActiveRequest {
 
     Task<void> check_form_and_handle() {
         info_.outcome = telemetry::Outcome::rejected;
-        const auto field = co_await buffered_body().read_key(form_method_rule(), engine_.digest_thread);
-        if (!field) co_return co_await context_->reject(field.error());
+        const auto methods = co_await buffered_body().read_form_methods(engine_.digest_thread);
+        if (!methods) co_return co_await context_->reject(methods.error());
         std::optional<std::string> bypass;
-        if (*field) {
-            const auto miscased = http::find_miscased_method(**field, routes().methods());
-            const auto index = context_->route_index;
-            bypass =
-                config::find_bypass(config_, routes(), index, head_, details(miscased.empty() ? **field : miscased));
-        } else if (field->error().kind != core::KeyError::Kind::missing) {
-            bypass = "The form may contain a method override that cannot be read. Send a valid form without _method.";
+        if (!*methods) {
+            bypass = "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.";
+        } else if (!(*methods)->empty()) {
+            auto overridden = head_;
+            overridden.fields.add("X-HTTP-Method-Override", **methods);
+            bypass = config::find_bypass(config_, routes(), context_->route_index, overridden, details());
         }
         if (bypass) co_return co_await context_->reject(variant_rejection(std::move(*bypass)));
         co_await handle();

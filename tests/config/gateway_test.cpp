@@ -163,8 +163,30 @@ TEST_CASE("a path that starts with an authority cannot skip a protection", "[R12
 TEST_CASE("a path with too many readings is rejected only if it could skip a protection") {
     std::string path = "/";
     for (int i = 0; i < 200; ++i) path += "/a%2F..;b\\%2e/%20/";
-    CHECK(route_for(load_routes({pay + authorized, "match: {}"}), path) == "rejected");
+    const auto settings = load_routes({pay + authorized, "match: {}"});
+    CHECK(route_for(settings, path + "P%41y") == "rejected");
+    CHECK(route_for(settings, path) == "r1");
+    CHECK(route_for(load_routes({"match: { path: /admin }" + authorized, "match: {}"}), "/%4admin",
+                    {"SCRIPT_NAME: /%4"}) == "rejected");
     CHECK(route_for(load_routes({"match: { methods: [POST] }" + keyed, "match: {}"}), path) == "r0");
+}
+
+TEST_CASE("a body is searched for a method override only if that could skip a protection") {
+    const auto needs_form = [](const std::string& route, const std::vector<std::string>& lines, bool is_streamed) {
+        const auto settings = load_routes({route, "match: {}"});
+        const auto head = make_head("POST", "/a", lines);
+        const auto table = config::make_route_table(settings);
+        bool needed = false;
+        CHECK_FALSE(config::find_bypass(settings, table, *table.find(head), head, {false, is_streamed}, &needed));
+        return needed;
+    };
+    const std::string deletes = "match: { methods: [DELETE] }";
+    const std::string form = "Content-Type: multipart/form-data";
+    CHECK(needs_form(deletes + keyed, {form}, true));
+    CHECK(needs_form(deletes + keyed, {}, false));
+    CHECK(needs_form(deletes + authorized, {}, true));
+    CHECK_FALSE(needs_form(deletes + keyed, {}, true));
+    CHECK_FALSE(needs_form("match: { methods: [POST, DELETE] }" + keyed, {form}, true));
 }
 
 TEST_CASE("a route with the same records does not replace a stricter policy") {

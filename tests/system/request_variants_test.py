@@ -1,6 +1,7 @@
 """Tests that no other spelling of a request bypasses its route's policy or authorization."""
 
 import hmac
+import gzip
 import itertools
 import pathlib
 import time
@@ -133,6 +134,11 @@ class Variants(RoutesCase):
         for body in (b"a=1", b"_method=PUT", padding):
             self.assertEqual(proxy.request("POST", "/order", form, body).status, 201)
             self.assertTrue(self.app.requests[-1].body == body)
+        form += [("Content-Encoding", "gzip"), ("Connection", "Content-Encoding, Content-Type")]
+        self.assertEqual(proxy.request("POST", "/order", form, gzip.compress(padding + b"_method=DELETE")).status, 400)
+        self.assertEqual(proxy.request("POST", "/order", form, gzip.compress(padding)).status, 201)
+        for name, value in form[:2]:
+            self.assertEqual(self.app.requests[-1].get(name), value)
 
     def test_prefix_route_does_not_take_variants_of_a_placeholder_with_a_trailing_slash(self):
         proxy = self.start(protected(path="/orders/{id}/"), {"match": {"path": "/orders/**"}},

@@ -65,6 +65,7 @@ std::string explain_absence(const KeyParts& parts, const std::vector<ExtractedKe
         using Kind = ExtractedKey::Kind;
         const auto kind = values[i].kind;
         if (kind == Kind::wrong_type) notes += fmt::format("The value of {} is not a string or a number. ", name);
+        if (kind == Kind::misspelled) notes += fmt::format("Send {} with exactly that name and syntax. ", name);
         if (kind == Kind::not_json) notes = "The request body could not be parsed as JSON. ";
         if (kind == Kind::unreadable && parts[i].kind == KeyLocation::Kind::json)
             notes =

@@ -3,26 +3,51 @@
 #include <algorithm>
 #include <array>
 #include <cstdlib>
+#include <cstring>
 #include <vector>
 
 #include "base/json/lookup.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/fold.hpp"
 #include "base/text/hex.hpp"
+#include "http/content_coding.hpp"
 #include "http/form/form.hpp"
+#include "http/form/multipart.hpp"
+#include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
 
 namespace {
 
+constexpr std::size_t lenient_values_max = 16;
+constexpr std::size_t form_content_max = 16U << 20;
+
+bool contains(std::string_view text, std::string_view part) { return text.find(part) != std::string_view::npos; }
+
+bool is_blank(char c) { return static_cast<unsigned char>(c) <= ' '; }
+
+/// Returns the text before the first `separator`, or all of `text`.
+std::string_view text_before(std::string_view text, std::string_view separator) {
+    if (text.empty()) return text;
+    const auto* at = static_cast<const char*>(::memmem(text.data(), text.size(), separator.data(), separator.size()));
+    return at == nullptr ? text : std::string_view(text.data(), at);
+}
+
+ExtractedKey not_found(bool is_misspelled) {
+    return {is_misspelled ? ExtractedKey::Kind::misspelled : ExtractedKey::Kind::absent, {}};
+}
+
 ExtractedKey extract_field(const http::Fields& fields, std::string_view name) {
     const auto lines = fields.count(name);
-    if (lines != 1) return {lines == 0 ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
+    const auto is_alias = [&](const http::FieldView& field) { return base::cgi_name_equals(field.name, name); };
+    if (lines == 0) return not_found(std::any_of(fields.begin(), fields.end(), is_alias));
+    if (lines > 1) return {ExtractedKey::Kind::repeated, {}};
     return {ExtractedKey::Kind::found, std::string(fields.find(name).value_or(std::string_view()))};
 }
 
 ExtractedKey extract_parameter(std::vector<std::string> values) {
-    if (values.size() != 1) return {values.empty() ? ExtractedKey::Kind::absent : ExtractedKey::Kind::repeated, {}};
+    if (values.size() > 1) return {ExtractedKey::Kind::repeated, {}};
     return {ExtractedKey::Kind::found, std::move(values.front())};
 }
 
@@ -33,11 +58,14 @@ bool looks_like_json(std::string_view body) {
     return first != std::string_view::npos && (body[first] == '{' || body[first] == '[');
 }
 
-/// Returns true if `is_name(before, after)` holds for the text around some occurrence of `name` in `body`.
+/// Returns true if `is_name(before, after)` holds for the text around some occurrence of `name`, in any case.
 template <class Predicate>
 bool has_occurrence(std::string_view body, std::string_view name, Predicate is_name) {
-    for (auto at = body.find(name); at != std::string_view::npos; at = body.find(name, at + 1)) {
-        if (is_name(body.substr(0, at), body.substr(at + name.size()))) return true;
+    for (std::size_t at = 0; at < body.size(); ++at) {
+        if (base::lower(body[at]) != base::lower(name.front())) continue;
+        if (base::iequals(body.substr(at, name.size()), name) &&
+            is_name(body.substr(0, at), body.substr(at + name.size())))
+            return true;
     }
     return false;
 }
@@ -47,7 +75,8 @@ bool has_escape_of(std::string_view body, std::string_view name) {
     const bool is_ascii = std::ranges::all_of(name, [](unsigned char c) { return c < 0x80; });
     return has_occurrence(body, "\\u", [&](std::string_view, std::string_view digits) {
         const int byte = digits.starts_with("00") ? base::hex_byte(digits.substr(2)) : -1;
-        return !is_ascii || (byte >= 0 && name.find(static_cast<char>(byte)) != std::string_view::npos);
+        return !is_ascii || std::ranges::any_of(
+                                name, [&](char c) { return base::lower(c) == base::lower(static_cast<char>(byte)); });
     });
 }
 
@@ -69,44 +98,116 @@ bool may_contain_member(std::string_view body, std::string_view pointer) {
     });
 }
 
-/// Returns true if a parser that is more lenient, or that ignores Content-Type, might find the field `name` in a body
-/// that is not a valid form.
-bool may_contain_field(std::string_view body, std::string_view name) {
-    const auto is_name_byte = [](char c) {
-        return c > ' ' && c < 0x7F && c != '"' && c != '<' && c != '=' && c != '&';
-    };
-    auto rest = body;
-    base::take_while(rest, is_name_byte);
-    const bool looks_urlencoded = rest.starts_with('=') || rest.starts_with('&');
-    if (looks_urlencoded && !http::query_values(body, name).empty()) return true;
-    // A parameter of Content-Disposition can be quoted, unquoted or encoded (RFC 8187).
-    return has_occurrence(body, "=", [&](std::string_view before, std::string_view after) {
-        const auto ends_with = [&](std::string_view text) {
-            return base::iequals(before.substr(before.size() - std::min(before.size(), text.size())), text);
-        };
-        const auto is_parameter = [&](std::string_view text) {
-            if (!ends_with(text)) return false;
-            const auto line = before.substr(0, before.size() - text.size());
-            return line.substr(0, line.find_last_not_of(" \t\r\n") + 1).ends_with(';');
-        };
-        before = before.substr(0, before.find_last_not_of(" \t") + 1);
-        base::take_while(after, [](char c) { return c == ' ' || c == '"' || c == '\''; });
-        return is_parameter("name*") || (after.starts_with(name) && is_parameter("name") &&
-                                         after.substr(name.size(), 1).find_first_not_of("\"'; \r\n") != 0);
-    });
+/// Returns true if a parser that ignores the case of member names, as Go's does, finds a value at `pointer`.
+bool has_folded_member(const base::JsonDocument& document, base::JsonDocument::Index node, std::string_view pointer) {
+    if (!base::consume(pointer, '/')) return document.kind(node) != base::JsonDocument::Kind::null;
+    const auto token = base::fold(base::take_while(pointer, [](char c) { return c != '/'; }));
+    const bool is_object = document.kind(node) == base::JsonDocument::Kind::object;
+    for (std::uint32_t child = node + 1, index = 0; child < document.end(node); child = document.end(child), ++index) {
+        const auto name = is_object ? base::fold(document.text(child++)) : std::to_string(index);
+        if (name == token && has_folded_member(document, child, pointer)) return true;
+    }
+    return false;
+}
+
+/// Returns a field name without the escapes, case, byte order mark and leading brackets that parsers ignore. PHP also
+/// reads a dot or a space as an underscore.
+std::string fold_field(std::string_view name) {
+    auto folded = base::fold(name);
+    std::erase(folded, '\\');
+    folded.erase(0, folded.find_first_not_of("\xEF\xBB\xBF[]'+ \t"));
+    folded.erase(std::min(folded.find('\0'), folded.find_last_not_of("'+ \t\r\n") + 1));
+    std::ranges::replace_if(
+        folded, [](char c) { return c == '.' || c == ' ' || c == '+'; }, '_');
+    return folded;
+}
+
+/// Returns true if `name` is a spelling of the folded name `field` or of an element such as `field[0]`.
+bool is_field(std::string_view name, std::string_view field) {
+    if (name.size() < field.size()) return false;
+    const auto folded = fold_field(name);
+    return folded.starts_with(field) && (folded.size() == field.size() || contains("[]", {&folded[field.size()], 1}));
+}
+
+using Values = std::vector<std::string_view>;
+
+/// Returns the encoded values of all spellings of `name` in URL-encoded text.
+Values lenient_pairs(std::string_view text, std::string_view name) {
+    const auto field = fold_field(name);
+    Values values;
+    while (!text.empty() && values.size() <= lenient_values_max) {
+        auto value = base::take_until(text, '&');
+        if (is_field(base::take_until(value, '='), field)) values.push_back(value);
+    }
+    return values;
+}
+
+/// Returns true if a `name` parameter in `headers` is a spelling of `field`. It can be quoted, unquoted, encoded or
+/// continued (RFC 2231).
+bool names_field(std::string_view headers, std::string_view field) {
+    for (base::take_until(headers, ';'); !headers.empty();) {
+        auto value = base::take_until(headers, ';');
+        base::take_while(value, is_blank);
+        if (!base::iequals(value.substr(0, 4), "name")) continue;
+        const auto suffix = base::trim_ows(base::take_until(value, '=').substr(4));
+        base::take_while(value, [](char c) { return is_blank(c) || c == '"'; });
+        value = value.substr(0, value.find_first_of("\"\r\n"));
+        if (suffix.ends_with('*')) value.remove_prefix(value.rfind('\'') + 1);
+        if (suffix.starts_with("*0") && field.starts_with(fold_field(value))) return true;
+        if ((suffix.empty() || suffix == "*") && is_field(value, field)) return true;
+    }
+    return false;
+}
+
+/// Returns the Content-Type. A repeated header counts as absent, because the upstream could use either value.
+std::string_view content_type(const http::RequestHead& head) {
+    if (head.fields.count("Content-Type") != 1) return {};
+    return head.fields.find("Content-Type").value_or(std::string_view());
+}
+
+std::string all_content_types(const http::RequestHead& head) {
+    return base::to_lower(head.fields.combined("Content-Type").value_or(""));
+}
+
+/// Returns the values of all spellings of `name` that a lenient form parser might find. Some multipart parsers accept
+/// a delimiter anywhere, even after the closing one, and a line feed as a line end.
+Values lenient_values(const http::RequestHead& head, std::string_view body, std::string_view name, bool has_pairs) {
+    const auto type = all_content_types(head);
+    auto values = has_pairs || contains(type, http::urlencoded_type) ? lenient_pairs(body, name) : Values();
+    // Parsers can disagree on the boundary, so the delimiter contains only the prefix on which they agree.
+    auto boundary = type.find("boundary=") == type.rfind("boundary=") && !contains(type, "\\") && !contains(type, "*")
+                        ? http::multipart_boundary(content_type(head))
+                        : std::string();
+    const auto delimiter = "--" + boundary.substr(0, boundary.find_first_of(", "));
+    const auto field = fold_field(name);
+    while (!body.empty() && values.size() <= lenient_values_max) {
+        const auto part = text_before(body, delimiter);
+        if (names_field(text_before(part, "\r\n\r\n"), field)) {
+            const auto headers = text_before(body, "\r\n\r\n");
+            for (const auto end : {headers.size(), text_before(headers, "\n\n").size()})
+                values.push_back(text_before(body.substr(end), "--"));
+        }
+        body.remove_prefix(std::min(part.size() + delimiter.size(), body.size()));
+    }
+    return values;
 }
 
 /// Returns true if Content-Type names a charset that is not known to write ASCII characters as ASCII does. Express
 /// decodes UTF-7, for example, and Django decodes UTF-16 and EBCDIC.
-bool has_unreadable_charset(const http::Fields& fields) {
-    constexpr std::array<std::string_view, 16> readable{"utf-8", "utf8",  "us-ascii", "ascii",   "iso-8859", "iso8859",
-                                                        "latin", "cp125", "windows-", "koi8",    "shift",    "euc-",
-                                                        "gb",    "big5",  "binary",   "iso_8859"};
-    const auto type = base::to_lower(fields.combined("Content-Type").value_or(""));
-    return has_occurrence(type, "charset=", [&](std::string_view, std::string_view charset) {
-        base::consume(charset, '"');
-        return std::ranges::none_of(readable, [&](std::string_view prefix) { return charset.starts_with(prefix); });
-    });
+bool has_unreadable_charset(std::string_view type) {
+    constexpr std::array<std::string_view, 19> readable{
+        "utf8", "usascii", "ascii", "iso8859", "latin", "windows", "cp125", "cp85", "cp86",  "cp932",
+        "ms9",  "koi8",    "shift", "sjis",    "euc",   "gb",      "big5",  "tis",  "binary"};
+    while (!type.empty()) {
+        auto value = base::take_until(type, ';');
+        const auto name = base::take_until(value, '=');
+        if (contains(value, "charset") || (contains(name, "charset") && contains(name, "*"))) return true;
+        std::string charset(contains(name, "charset") ? value : "");
+        std::erase_if(charset, [](char c) { return !base::is_alpha(c) && !base::is_digit(c); });
+        const auto is_prefix = [&](std::string_view prefix) { return charset.starts_with(prefix); };
+        if (!charset.empty() && std::ranges::none_of(readable, is_prefix)) return true;
+    }
+    return false;
 }
 
 ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
@@ -117,7 +218,10 @@ ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
             return {may_contain_member(body, pointer) ? ExtractedKey::Kind::unreadable : ExtractedKey::Kind::not_json,
                     {}};
         case base::JsonText::Kind::null:
-        case base::JsonText::Kind::absent: return {ExtractedKey::Kind::absent, {}};
+        case base::JsonText::Kind::absent: {
+            const auto document = base::JsonDocument::read(body);
+            return not_found(document && has_folded_member(*document, base::JsonDocument::root, pointer));
+        }
         case base::JsonText::Kind::other: return {ExtractedKey::Kind::wrong_type, {}};
         case base::JsonText::Kind::number:
         case base::JsonText::Kind::string: return {ExtractedKey::Kind::found, std::move(found.value)};
@@ -125,22 +229,23 @@ ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
     std::abort();
 }
 
-/// Returns the Content-Type. A repeated header counts as absent, because the upstream could use either value.
-std::string_view content_type(const http::RequestHead& head) {
-    if (head.fields.count("Content-Type") != 1) return {};
-    return head.fields.find("Content-Type").value_or(std::string_view());
-}
-
 ExtractedKey extract_form(const http::RequestHead& head, std::string_view body, std::string_view name) {
-    if (auto values = http::form_values(content_type(head), body, name)) return extract_parameter(std::move(*values));
-    return {may_contain_field(body, name) ? ExtractedKey::Kind::unreadable : ExtractedKey::Kind::absent, {}};
+    auto values = http::form_values(content_type(head), body, name);
+    if (values && !values->empty()) return extract_parameter(std::move(*values));
+    // The application may ignore Content-Type.
+    auto rest = body;
+    base::take_while(rest, [](char c) { return c > ' ' && c < 0x7F && c != '"' && c != '<' && c != '=' && c != '&'; });
+    const bool is_present = !lenient_values(head, body, name, rest.starts_with('=') || rest.starts_with('&')).empty();
+    return is_present && !values ? ExtractedKey{ExtractedKey::Kind::unreadable, {}} : not_found(is_present);
 }
 
 ExtractedKey extract_from_body(const KeyLocation& location, const http::RequestHead& head, std::string_view body) {
-    auto key = location.kind == KeyLocation::Kind::json ? extract_json(body, location.name)
-                                                        : extract_form(head, body, location.name);
-    if (key.is_absent() && !body.empty() && has_unreadable_charset(head.fields))
-        key.kind = ExtractedKey::Kind::unreadable;
+    const bool is_json = location.kind == KeyLocation::Kind::json;
+    auto key = is_json ? extract_json(body, location.name) : extract_form(head, body, location.name);
+    if (!key.is_absent() || body.empty()) return key;
+    const auto type = all_content_types(head);
+    const bool has_format = is_json ? contains(type, "json") || looks_like_json(body) : contains(type, "form");
+    if (has_format && has_unreadable_charset(type)) key.kind = ExtractedKey::Kind::unreadable;
     return key;
 }
 
@@ -152,12 +257,37 @@ ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head,
         case KeyLocation::Kind::query: {
             auto query = http::split_target(head.target).query;
             if (!query.empty()) query.remove_prefix(1);
-            return extract_parameter(http::query_values(query, location.name));
+            auto values = http::query_values(query, location.name);
+            if (values.empty()) return not_found(!lenient_pairs(query, location.name).empty());
+            return extract_parameter(std::move(values));
         }
         case KeyLocation::Kind::json:
         case KeyLocation::Kind::form: return extract_from_body(location, head, body);
     }
     std::abort();
+}
+
+std::optional<std::string> form_methods(const http::RequestHead& head, std::string_view body) {
+    const auto type = all_content_types(head);
+    if (has_unreadable_charset(type)) return std::nullopt;
+    std::string decoded;
+    // Only Rack parses a body without a type. It ignores Content-Encoding, so the body is also searched as sent.
+    if (const auto coding = http::content_coding(head.fields); !coding.empty() && !type.empty()) {
+        const auto done = http::decode_content(coding, body, form_content_max, [&](auto block) { decoded += block; });
+        if (!done && (done.error() != http::DecodeError::unsupported || contains(coding, ","))) return std::nullopt;
+    }
+    std::string methods;
+    for (const auto content : {body, std::string_view(decoded)}) {
+        const auto values = lenient_values(head, content, "_method", type.empty());
+        if (values.size() > lenient_values_max) return std::nullopt;
+        for (const auto value : values) {
+            const auto text = base::fold(http::decode_urlencoded(value, http::form_value_bytes_max));
+            std::string_view rest = text;
+            base::take_while(rest, is_blank);
+            methods.append(base::take_while(rest, base::is_tchar).substr(0, 64)).append(",");
+        }
+    }
+    return methods;
 }
 
 bool body_is_event_data(const http::RequestHead& head) {

@@ -1,6 +1,7 @@
 #pragma once
 // Extracts a key from a header field, query parameter, JSON member or form field.
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -16,6 +17,7 @@ struct ExtractedKey {
         not_json,    ///< the body could not be parsed and does not appear to contain the key
         unreadable,  ///< the body could not be parsed, but the upstream may still find a key in it
         wrong_type,  ///< the JSON value is a Boolean, an array or an object
+        misspelled,  ///< the name is absent, but a lenient parser would accept another name or part in its place
         repeated,    ///< the header or parameter occurs more than once; an error even if the values are equal
         found,
     };
@@ -24,13 +26,20 @@ struct ExtractedKey {
 
     bool is_absent() const { return kind != Kind::repeated && kind != Kind::found; }
     /// Returns true if no key was read although the client may have sent one.
-    bool is_unusable() const { return kind == Kind::unreadable || kind == Kind::wrong_type; }
+    bool is_unusable() const {
+        return kind == Kind::unreadable || kind == Kind::wrong_type || kind == Kind::misspelled;
+    }
 };
 
 /// Reads the value at `location`. `body` must be complete. Forms are recognized by Content-Type, but JSON is parsed
 /// regardless of it, because webhook senders often set the wrong type. Trailers are not searched. The time is linear
 /// in the size of the body.
 ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view body);
+
+/// Returns every value that a framework could read from the form field `_method`, separated by commas. Returns nullopt
+/// if the charset or the compression hides the fields, or if there are too many values. Decompresses up to 16 MiB, so
+/// a compressed body must not be passed on an event loop.
+std::optional<std::string> form_methods(const http::RequestHead& head, std::string_view body);
 
 /// Returns true if the body of a CloudEvents request is the event data (binary mode) rather than the whole event
 /// (CloudEvents HTTP binding 1.0.2 §3).

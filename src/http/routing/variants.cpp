@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/text/ascii.hpp"
+#include "base/text/fold.hpp"
 #include "base/text/hex.hpp"
 #include "http/authority.hpp"
 #include "http/form/urlencoded.hpp"
@@ -142,22 +143,6 @@ std::string trim_segments(std::string_view path) {
     });
 }
 
-/// Routers that ignore case map four other letters to ASCII: U+0130, U+0131, U+017F and the Kelvin sign U+212A.
-std::string fold_to_ascii(std::string_view path) {
-    using Letter = std::pair<std::string_view, char>;
-    constexpr std::array<Letter, 4> letters{
-        {{"\xC4\xB0", 'i'}, {"\xC4\xB1", 'i'}, {"\xC5\xBF", 's'}, {"\xE2\x84\xAA", 'k'}}};
-    const auto is_other_byte = [](char c) { return c != '\xC4' && c != '\xC5' && c != '\xE2'; };
-    std::string out;
-    for (out += base::take_while(path, is_other_byte); !path.empty(); out += base::take_while(path, is_other_byte)) {
-        const auto found =
-            std::ranges::find_if(letters, [&](const Letter& each) { return path.starts_with(each.first); });
-        out += found == letters.end() ? path.front() : found->second;
-        path.remove_prefix(found == letters.end() ? 1 : found->first.size());
-    }
-    return out;
-}
-
 /// Rails reads `/a/.json` as `/a` with a format.
 std::string remove_format_segment(std::string_view path) {
     const auto slash = path.rfind('/');
@@ -168,7 +153,7 @@ constexpr std::array path_steps{
     decode_except_slashes,   decode_slashes,           decode_dots,          replace_backslashes,
     remove_whatwg_authority, remove_rfc3986_authority, resolve_dot_segments, merge_slashes,
     remove_parameters,       cut_at_semicolon,         cut_at_nul,           trim_segments,
-    fold_to_ascii,           remove_format_segment};
+    base::fold_to_ascii,     remove_format_segment};
 
 /// Returns true if no step changes `path`.
 bool has_one_reading(std::string_view path) {

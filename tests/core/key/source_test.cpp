@@ -1,5 +1,7 @@
 // Tests reading keys from queries, JSON bodies and forms, including compound keys, alternatives and missing keys.
 
+#include "core/key/source.hpp"
+
 #include "core/key/key.hpp"
 #include "core/policy/presets.hpp"
 #include "support/catch.hpp"
@@ -116,6 +118,49 @@ TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
     }
     for (const char* body : {"", "{}", R"({"id":null})", R"({"a":NaN})", "id=1"})
         CHECK(outcome(read_from_json(rule, body)) == "missing");
+}
+
+TEST_CASE("an optional key is invalid if only a lenient parser finds it", "[R8]") {
+    const auto read = [](Kind kind, const char* name, const Fields& fields, std::string_view body) {
+        auto rule = make_rule(kind, name);
+        rule.required = KeyRule::Required::no;
+        return outcome(read_key(rule, request("/?a_b[]=k", fields), body));
+    };
+    CHECK(read(Kind::header, "A-B", {{"a_b", "k"}}, "") == "invalid");
+    CHECK(read(Kind::query, "a_b", {}, "") == "invalid");
+    for (const char* body : {R"({"A":[{"\u0049d":"k"}]})", R"({"a":[{"id":null,"ID":1}]})", R"({"a":[{"ID":1}],})"})
+        CHECK(read(Kind::json, "/a/0/id", {}, body) == "invalid");
+    CHECK(read(Kind::json, "/id", {}, R"({"a":{"ID":"k"}})") == "missing");
+    CHECK(read(Kind::json, "/id", {{"Content-Type", "application/json; charset =utf-7"}}, "{}") == "invalid");
+    CHECK(read(Kind::json, "/id", {{"Content-Type", "text/csv; charset=utf-16"}}, "\xFF\xFEx") == "missing");
+
+    const Fields form{{"Content-Type", "application/x-www-form-urlencoded; charset=MS932"}};
+    for (const char* body : {"\xEF\xBB\xBFid=k", "[id]=k", "id%5B%5D=k", "a=1&ID[0]=k"})
+        CHECK(read(Kind::form, "id", form, body) == "invalid");
+    CHECK(read(Kind::form, "id", form, "a[id]=k&ids=k") == "missing");
+
+    const Fields multipart{{"Content-Type", "multipart/form-data; boundary=b"}};
+    const auto part = [](const std::string& name) {
+        return "--b\r\nContent-Disposition: form-data; name=\"" + name + "\"\r\n\r\nk";
+    };
+    for (const auto& body : {part("id "), part("a") + "\n" + part("id"), part("a") + "\r\n--b--\r\n" + part("id")})
+        CHECK(read(Kind::form, "id", multipart, body + "\r\n--b--\r\n") == "invalid");
+    CHECK(read(Kind::form, "id", multipart, part("a") + "; name=id\r\n--b--\r\n") == "missing");
+}
+
+TEST_CASE("every spelling of the form field _method is read") {
+    const auto read = [](const char* type, std::string_view body, const char* coding = "identity") {
+        return form_methods(request("/", {{"Content-Type", type}, {"Content-Encoding", coding}}), body);
+    };
+    const char* form = "application/x-www-form-urlencoded";
+    for (const char* body : {"\xEF\xBB\xBF_method=DELETE", "[_method]=DELETE", "_method[]=+%44elete", ".method=delete"})
+        CHECK(read(form, body) == "delete,");
+    CHECK(read(form, "_method=&_method=put&method=get&_method=put") == ",put,put,");
+    CHECK(read("multipart/form-data; boundary=b", "--b\nA: b; name=_method\n\nPUT\n--b--") == ",put,");
+    CHECK(read("", "a; name*=utf-8''a.pdf", "aws-chunked") == "");
+    CHECK(read("", "\x01&_method=PUT", "gzip") == "put,");
+    CHECK_FALSE(read(form, "a=1", "gzip").has_value());
+    CHECK_FALSE(read("multipart/form-data; charset =cp037", "a=1").has_value());
 }
 
 TEST_CASE("a required key is missing if its JSON member is absent or unusable", "[R8]") {
