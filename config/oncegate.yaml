@@ -64,7 +64,7 @@ upstreams:                                     # required; at least one
     protocol: http1                            # http1 | http2 | auto (negotiated with ALPN)
     max_keyed_streams: 16                      # concurrent keyed requests per HTTP/2 connection
     balance: round_robin                       # round_robin | least_requests
-    handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | expect | reuse
+    handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | reuse
     timeouts:
       connect: 2s
       response: 30s                            # time from the end of the request to the response headers

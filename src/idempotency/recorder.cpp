@@ -18,8 +18,8 @@ void warn_about_missing_evidence(const proxy::RequestContext& request, const cor
                   "send Proxy-Status with attempts=0")
             : fmt::format(
                   "took more than {} ms and has no Retry-After, so the handler may have run. If the upstream sends it "
-                  "only before it does any work, add Retry-After to it, or remove the ? from \"{}?\" in "
-                  "record.free_statuses",
+                  "only before it does any work, add Retry-After to it, or list {} without ? in record.free_statuses "
+                  "(`oncegate explain` shows the current list)",
                   core::max_refusal_delay.count(), response.status);
     request.warn("unknown outcome on route",
                  fmt::format("the key was not released because the {} response {}; key_hash {}", response.status, cause,

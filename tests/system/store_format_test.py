@@ -15,6 +15,7 @@ from harness.cases import OnPostgres, SystemCase
 from harness.http import response_bytes
 from harness.ports import free_port
 from harness.postgres import bin_directory
+from harness.programs import run
 from harness.proxy import EXIT_STARTUP_FAILED, run_command
 from harness.waiting import wait_until
 
@@ -202,6 +203,16 @@ class Postgres(Formats, OnPostgres, SystemCase):
         proxy = self.proxy(self.config(self.app, PASS))
         self.sql(f"DROP SCHEMA {self.schema} CASCADE")
         self.assert_refuses(proxy, "no schema yet")
+
+    def test_a_restore_under_a_running_instance_is_not_an_outage_for_store_down_pass(self):
+        self.require_own_server()
+        proxy = self.proxy(self.config(self.app, PASS, server={"threads": 1}, store={"cache": {"size": 0}}))
+        first = proxy.post('"k"', BODY)
+        self.assert_replay_of(first, proxy.post('"k"', BODY))
+        dump = run(f"{bin_directory()}/pg_dump", "--format=custom", "--schema", self.schema, self.store_url())
+        run(f"{bin_directory()}/pg_restore", "--clean", "--if-exists", f"--dbname={self.store_url()}", stdin=dump)
+        wait_until(lambda: proxy.post('"k"', BODY).status != 503, "the proxy uses the database again")
+        self.assertEqual(self.app.hits(), 1)
 
     def test_a_database_that_was_down_at_startup_is_refused_even_during_later_outages(self):
         self.addCleanup(self.postgres.ensure_running)

@@ -18,9 +18,9 @@ constexpr std::array<std::string_view, 2> conflict_states = {"40001", "40P01"};
 constexpr std::array<std::string_view, 2> prepared_statement_states = {"26000", "42P05"};
 constexpr std::array<std::string_view, 6> unavailable_states = {"57P01", "57P02", "57P03", "57P04", "57P05", "25006"};
 constexpr std::array<std::string_view, 3> timeout_states = {"57014", "55P03", "25P03"};
-/// A schema, table, column, function or type is missing, a column has another type, or checked_now_ms() failed.
-constexpr std::array<std::string_view, 7> format_states = {"3F000", "42P01", "42703", "42883",
-                                                           "42704", "42804", "OG002"};
+/// A schema, table, column, key, function or type is missing or has changed, or checked_now_ms() failed.
+constexpr std::array<std::string_view, 9> format_states = {"3F000", "42P01", "42703", "42P10", "42883",
+                                                           "42704", "42804", "0A000", "OG002"};
 
 /// Returns whether the error is caused by the data of one operation: a cardinality violation (21), data exception (22),
 /// constraint violation (23), check option violation (44) or exceeded limit (54).
@@ -43,6 +43,8 @@ RecoveryAction recovery_action(const PgError& error) {
     if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states))
         return RecoveryAction::retry;
     if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
+    // A prepared statement fails permanently after a type in its result was created again, as a restore does.
+    if (sqlstate == "0A000") return RecoveryAction::reconnect;
     if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
     return RecoveryAction::fail;
 }
@@ -54,7 +56,7 @@ StoreError to_store_error(const PgError& error) {
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
     if (is_one_of(error.sqlstate, format_states)) {
         result.kind = StoreError::Kind::incompatible;
-        result.detail += "; run `oncegate migrate` to create or check the schema";
+        result.detail += "; run `oncegate migrate` to create the schema, or restore it if it is incomplete";
     } else if (is_one_of(error.sqlstate, timeout_states)) {
         result.kind = StoreError::Kind::timeout;
     } else if (is_data_error(error.sqlstate)) {

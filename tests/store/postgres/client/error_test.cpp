@@ -28,6 +28,8 @@ TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
         {"57014", RecoveryAction::fail, StoreError::Kind::timeout},
         {"55P03", RecoveryAction::fail, StoreError::Kind::timeout},
         {"42P01", RecoveryAction::fail, StoreError::Kind::incompatible},
+        {"42P10", RecoveryAction::fail, StoreError::Kind::incompatible},
+        {"0A000", RecoveryAction::reconnect, StoreError::Kind::incompatible},
         {"OG002", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"42501", RecoveryAction::fail, StoreError::Kind::unreachable},
         {"53100", RecoveryAction::fail, StoreError::Kind::unreachable},
