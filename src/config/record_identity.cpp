@@ -138,6 +138,16 @@ bool takes_requests_of(const http::RouteMatch& earlier, const RouteIdentity& rou
     });
 }
 
+/// Returns true if `outer` matches every request that `inner` matches.
+bool is_within(const http::RouteMatch& inner, const http::RouteMatch& outer) {
+    const auto methods = inner.methods.empty() ? std::vector<std::string>{"*"} : inner.methods;
+    return std::ranges::all_of(common_requests(inner, inner), [&](const ExampleRequest& request) {
+        return std::ranges::all_of(methods, [&](const auto& method) { return request.matches(outer, method); });
+    });
+}
+
+constexpr std::string_view no_policy = "would have no idempotency policy";
+
 /// Routes the requests of a stored route through a new configuration.
 class ChangeFinder {
  public:
@@ -146,7 +156,7 @@ class ChangeFinder {
     std::optional<IdentityChange> find() {
         try_requests(stored_.match);
         for (const auto& route : next_) try_requests(route.match);
-        if (change_.reason.empty()) return std::nullopt;
+        if (change_.reason.empty() || !has_successor_) return std::nullopt;
         // Unless all requests are affected alike, the description must also tell which ones keep their records.
         change_.description = fmt::format("{}", fmt::join(effects_.size() == 1 ? effects_ : examples_, "\n"));
         return change_;
@@ -160,18 +170,16 @@ class ChangeFinder {
                 if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) continue;
                 const auto found = std::ranges::find_if(next_, matches, &RouteIdentity::match);
                 const auto* next = found == next_.end() ? nullptr : &*found;
-                add(request, method, next, effect_on(request, method, next));
+                add(request, method, next, &other == &stored_.match || (next != nullptr && &other == &next->match));
             }
         }
     }
 
-    /// Explains why `next`, which may be null, does not find the request's record. Returns an empty string otherwise.
+    /// Explains why `next`, which may be null, would not find the request's record in `mode: enforce`. Returns an empty
+    /// string otherwise.
     std::string effect_on(const ExampleRequest& request, const std::string& method, const RouteIdentity* next) const {
-        // `mode: off` must remain available in an emergency, and it leaves the records usable.
-        if (next != nullptr && next->mode == core::Mode::off) return {};
-        if (next == nullptr || std::ranges::count(next->methods, method) == 0)
-            return is_configured_ ? "would have no policy because of match or idempotency" : "";
-        if (!next->protects_keys()) return {};
+        if (next == nullptr || (next->mode != core::Mode::off && std::ranges::count(next->methods, method) == 0))
+            return std::string(no_policy);
         auto changes = changed_settings(stored_, *next);
         // Every route looks for a record under the exact spelling of the path first, so only the others can be lost.
         if (stored_.scope_has_path && !stored_.match.exact_path &&
@@ -180,8 +188,8 @@ class ChangeFinder {
             changes.push_back({"match", path_text(stored_.match), path_text(next->match)});
         if (stored_.settings.empty()) changes.push_back({"settings format", "unreadable", next->id});
         if (changes.empty()) return {};
-        const auto describe = [](const SettingChange& change) {
-            if (change.name == "id")
+        const auto describe = [&](const SettingChange& change) {
+            if (change.name == "id" && changes.size() == 1)
                 return fmt::format("id ({0}, not {1}; set id: {1} to keep the keys)", change.after, change.before);
             return fmt::format("{} ({}, not {})", change.name, change.after.empty() ? "none" : change.after,
                                change.before);
@@ -193,22 +201,31 @@ class ChangeFinder {
         return match.path.value_or(http::PathPattern()).text() + (match.exact_path ? " with exact" : "");
     }
 
-    void add(const ExampleRequest& request, const std::string& method, const RouteIdentity* next,
-             const std::string& effect) {
+    /// `is_general` is false for a request that was derived from a route that does not receive it.
+    void add(const ExampleRequest& request, const std::string& method, const RouteIdentity* next, bool is_general) {
+        const auto effect = effect_on(request, method, next);
         const auto example = fmt::format("{} {}{} {}", method, request.host, request.path, effect);
         const auto field_text = [](const http::FieldView& field) {
             return fmt::format("{}: {}", field.name, field.value);
         };
         effects_.insert(effect);
-        examples_.insert(example + comma_separated(request.fields, field_text));
-        if (effect.empty()) return;
-        if (change_.reason.empty()) change_.reason = example;
+        if (is_general) examples_.insert(example + comma_separated(request.fields, field_text));
+        // Routes without a policy are not stored. One that lies within the stored route was unreachable, so it is new.
+        if (next != nullptr && (next->mode || is_within(next->match, stored_.match))) has_successor_ = true;
+        // `mode: off` must remain available in an emergency. It leaves the records and the description as they are.
+        if (effect.empty() || (next != nullptr && effect != no_policy && !next->protects_keys())) return;
+        if (change_.reason.empty()) {
+            change_.reason = example;
+            if (effect == no_policy)
+                change_.reason += next != nullptr ? " (it matches route '" + next->id + "')" : " (it matches no route)";
+        }
         if (next != nullptr) change_.routes.insert(static_cast<std::size_t>(next - next_.data()));
     }
 
     const RouteIdentity& stored_;
     const std::vector<RouteIdentity>& next_;
-    const bool is_configured_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
+    /// The stored route is still configured or was renamed. Otherwise it was removed, or belongs to another service.
+    bool has_successor_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
     IdentityChange change_;
     std::set<std::string> effects_, examples_;
 };

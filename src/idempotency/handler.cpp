@@ -212,10 +212,18 @@ class Handler {
             existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
         if (existing_) operation.previous = store::ended_attempt(*existing_);
         auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
-        request_.gate().enter();  // The registry may have cleared the mark before the record was created.
+        // The registry may have cleared the mark before the record was created.
+        const bool is_open = request_.gate().enter();
         if (!result) co_return claim_failed(result.error(), pending.owner());
 
         if (const auto* granted = std::get_if<store::Claimed>(&*result)) {
+            if (!is_open && !granted->took_over) {
+                // A reload has replaced the route's settings meanwhile, so a retry might not find this record.
+                const store::Release release{
+                    {identity_.id, pending.owner(), granted->attempt, granted->created_ms, policy_.stores_requests()}};
+                co_await engine_.store.release(release);
+                co_return reject(proxy::closed_route_rejection());
+            }
             granted_ = *granted;
             leader_->mark_running();
             claim_.emplace(pending.activate(engine_, std::move(*leader_), granted_));

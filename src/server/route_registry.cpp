@@ -26,6 +26,8 @@ constexpr std::chrono::milliseconds comparison_interval{250};
 constexpr std::chrono::milliseconds record_search_limit{3'000};
 constexpr std::chrono::milliseconds deregistration_limit{1'000};
 constexpr std::chrono::hours registry_lock_limit{24};
+/// Replaces a stored acknowledgment whose rollout has ended. An empty value would not replace it (StoredRoute::merge).
+constexpr std::string_view withdrawn = "withdrawn";
 
 std::string short_hash(std::string_view text, std::size_t digits) {
     base::Sha256 hash;
@@ -43,8 +45,8 @@ std::string acknowledgment(const store::StoredRoute& row, const config::Identity
 std::string refusal_message(const std::set<std::string>& conflicts, const std::set<std::string>& entries) {
     if (conflicts.empty()) return {};
     return fmt::format(
-        "{}; retries would execute again; to accept that, set store.abandon_keys: {} (for oncegate proxy: "
-        "--abandon-keys {})",
+        "{}; retries would execute again; to accept that, set store.abandon_keys: under 'store:', add "
+        "'abandon_keys: {}' (for oncegate proxy: --abandon-keys {})",
         fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())),
         fmt::join(entries, ","));
 }
@@ -155,7 +157,10 @@ Task<Result<void, Error>> RouteRegistry::replace(const config::Config& next, con
         return a.mode == b.mode && config::encode_identity(a) == config::encode_identity(b);
     };
     // A new certificate or password must not depend on the store or on what other instances have changed.
-    if (status_ && std::ranges::equal(routes.identities, routes_.identities, is_same)) co_return apply(routes_.gates);
+    if (status_ && std::ranges::equal(routes.identities, routes_.identities, is_same)) {
+        routes_.abandon_keys = routes.abandon_keys;
+        co_return apply(routes_.gates);
+    }
 
     const auto before = served_;
     auto result = co_await replace_changed(std::move(routes), apply);
@@ -281,6 +286,12 @@ Task<Result<RouteRegistry::Verdict, Error>> RouteRegistry::compare(const Routes&
     }
     verdict.refusal = refusal_message(conflicts, entries);
     if (conflicts.empty()) verdict.affected.clear();
+    // A refused instance registers no new version of a stored route, which could block the live configuration.
+    for (const auto& [index, row] : next.rows) {
+        if (!conflicts.empty() && std::ranges::count(listing->routes, row.id, &store::StoredRoute::id) == 0 &&
+            std::ranges::count(listing->routes, row.route, &store::StoredRoute::route) > 0)
+            verdict.affected.insert(index);
+    }
     co_return verdict;
 }
 
@@ -377,9 +388,17 @@ store::UpdateRoutes RouteRegistry::make_update(const Listing& listing) {
     for (auto row : std::views::values(served_)) {
         const auto stored = std::ranges::find(listing.routes, row.id, &store::StoredRoute::id);
         if (stored != listing.routes.end()) {
-            if (stored->acknowledged.empty() || written_ids_.contains(row.id)) continue;
-            // This is a rollback. The earlier acknowledgment must not cover the records that are written from now on.
-            row.revision = stored->revision + 1;
+            if (stored->acknowledged.empty()) continue;
+            // After a rollback or an aborted rollout, the acknowledgment must not cover the records that follow.
+            const auto serves_row = [&](const auto& instance) { return instance.serves(*stored); };
+            if (!written_ids_.contains(row.id)) {
+                row.revision = stored->revision + 1;
+            } else if (stored->acknowledged != withdrawn && std::ranges::all_of(listing.instances, serves_row)) {
+                row.revision = stored->revision;
+                row.acknowledged = withdrawn;
+            } else {
+                continue;
+            }
         }
         merge_row(rows, row);
     }
@@ -417,7 +436,8 @@ Task<void> RouteRegistry::remove_obsolete_row(const Listing& listing) {
     for (const auto& row : listing.routes) {
         if (std::ranges::any_of(listing.instances, [&](const auto& instance) { return instance.serves(row); })) {
             served_routes.insert(row.route);
-        } else {
+        } else if (!routes_.abandon_keys.contains(row.acknowledged)) {
+            // Deleting a row resets its revision, after which an entry that is still configured would apply again.
             candidates.push_back(&row);
         }
     }

@@ -119,6 +119,31 @@ TEST_CASE("a route that takes requests from a stored route is the one that is af
     CHECK(change_of({keyed()}, {keyed("scope: [route]", "name: all", "path: /**")}).routes == std::set<std::size_t>{0});
 }
 
+TEST_CASE("a rename does not hide the loss of a policy, but a removal is accepted") {
+    const Routes before{keyed("scope: [path]"), rest};
+    CHECK(names(change_of(before, {keyed("scope: [path]", "name: new", "path: /pay"), rest}), "route 'rest'"));
+    CHECK(names(change_of(before, {"name: new, match: { path: /pay/** }", rest}), "no idempotency policy"));
+    CHECK(names(change_of(before, {"name: new, match: { path: /pay, methods: [POST] }"}), "no idempotency policy"));
+    CHECK(change_of(before, {rest}).reason == "");
+    CHECK(change_of({keyed("scope: [path]", "name: pay", "methods: [POST]"), rest}, {rest}).reason == "");
+}
+
+TEST_CASE("the old ID is suggested only if it keeps the keys") {
+    CHECK(!names(change_of({keyed()}, {keyed("scope: [route, method]", "name: new")}), "set id"));
+}
+
+TEST_CASE("the description of a split depends neither on the mode nor on unrelated routes") {
+    const auto describe = [](const std::string& first, const std::string& policy) {
+        const Routes after{first, keyed(policy, "name: a", "path: /pay/a"),
+                           keyed("scope: [route]", "name: b", "path: /pay/b"), keyed()};
+        return change_of({keyed()}, after).description;
+    };
+    const std::string other = "name: other, match: { path: /other }";
+    const auto description = describe(other, "scope: [route]");
+    CHECK(description == describe(other, "scope: [route], mode: off"));
+    CHECK(description == describe("name: docs, match: { path: /pay/docs/**, methods: [GET] }", "scope: [route]"));
+}
+
 TEST_CASE("a header condition can move requests to other records") {
     const std::string canary = "path: /pay/**, headers: { X-Canary: 'on' }";
     CHECK(names(change_of({keyed()}, {keyed("scope: [route]", "name: canary", canary), keyed()}), "id"));

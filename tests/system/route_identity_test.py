@@ -1,5 +1,6 @@
 """Tests that a configuration change does not silently separate retries from their records."""
 
+import concurrent.futures
 import contextlib
 import json
 import re
@@ -18,7 +19,7 @@ NEW_SOURCE = {"idempotency": {"key": {"from": "header:X-Key", "required": False}
 ORDERS = {"name": "orders", "match": {"path": "/orders"}}
 ASYNC = {"delivery": "async", "unknown_outcome": "retry",
          "completer": {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"}}
-# These tests wait for the lease of an instance, which is 10 seconds.
+# These tests wait for leases or expiry, or repeat on PostgreSQL what also runs on SQLite.
 slow = unittest.skipUnless("--long" in sys.argv, "runs with --long")
 
 
@@ -229,6 +230,23 @@ class Restart(IdentityCase):
         self.start_refused(with_routes(config, {"name": "new"}, abandon=entries)).stop()
         self.start_refused(config, "scope")
 
+    @slow
+    def test_entry_does_not_apply_again_after_the_records_expire(self):
+        proxy, config = self.start({"ttl": "2s", "lease": "2s"})
+        proxy.post("k")
+        proxy.reload_abandoning_keys(with_routes(config, NEW_SCOPE))
+        entries = proxy.requested_acknowledgment()
+
+        def renewals():
+            return proxy.metric("oncegate_store_duration_seconds_count", operation="list_routes")
+
+        before = renewals()
+        wait_until(lambda: renewals() >= before + 3, "the cleanup has run after the record expired")
+        proxy.reload(with_routes(config, {"idempotency": {"ttl": "1h"}}, abandon=entries))
+        proxy.post("new")
+        proxy.reload(with_routes(config, NEW_SCOPE, abandon=entries), expect="failure")
+
+    @slow
     def test_refused_instance_becomes_ready_when_the_records_expire(self):
         proxy, config = self.start({"ttl": "2s", "lease": "2s"})
         before_claim = time.monotonic()
@@ -252,6 +270,10 @@ class Restart(IdentityCase):
         self.app.respond_with(response_bytes(200))
         refused.reload(with_routes(config, {"name": "new", "id": "pay"}))
         self.assert_metric(refused, 1, "oncegate_deliveries_total", route="new", result="delivered")
+
+
+for name in ("ReloadOnPostgres", "RestartOnPostgres"):
+    slow(globals()[name])
 
 
 class SharedStore(OnPostgres, IdentityCase):
@@ -280,6 +302,50 @@ class SharedStore(OnPostgres, IdentityCase):
         new.stop()
         self.start_refused(acknowledged, "scope")
 
+    @slow
+    def test_aborted_rollout_withdraws_the_stored_acknowledgment(self):
+        old, config = self.start()
+        refused = self.start_refused(with_routes(config, NEW_SCOPE))
+        acknowledged = with_routes(config, NEW_SCOPE, abandon=refused.requested_acknowledgment())
+        refused.stop()
+        self.proxy(acknowledged).stop()
+        wait_until(lambda: "withdrawn" in self.sql("SELECT acknowledged FROM route_settings"), "the withdrawal")
+        old.post("k")
+        old.stop()
+        self.start_refused(with_routes(config, NEW_SCOPE), "has unexpired keys").stop()
+        self.proxy(acknowledged)
+
+    @slow
+    def test_claim_that_is_granted_after_a_reload_is_released(self):
+        self.app = self.upstream()
+        config = merge_config(self.config(self.app), {"store": {"timeout": "20s"}})
+        proxy = self.proxy(config)
+
+        def has_lock(condition):
+            return self.sql(f"SELECT 1 FROM pg_locks WHERE relation = 'records'::regclass AND {condition}")
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.submit(self.sql, "BEGIN; LOCK TABLE records IN SHARE MODE; SELECT pg_sleep(15)")
+            wait_until(lambda: has_lock("mode = 'ShareLock'"), "the table is locked")
+            first = pool.submit(proxy.post, "k")
+            wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") and has_lock("NOT granted"),
+                       "the claim waits")
+            proxy.reload(with_routes(config, NEW_SCOPE))
+            self.sql("SELECT pg_cancel_backend(pid) FROM pg_locks "
+                     "WHERE relation = 'records'::regclass AND mode = 'ShareLock'")
+            self.assert_problem(first.result(), "store-unavailable")
+        self.assertEqual(self.sql("SELECT count(*) FROM records"), "0")
+        self.assertFalse(proxy.post("k").replayed)
+        self.assertEqual(len(self.app.requests), 1)
+
+    def test_refused_instance_does_not_block_the_live_configuration(self):
+        self.app = self.upstream()
+        config = self.config(self.app)
+        live = with_routes(config, ORDERS, {})
+        self.proxy(live)
+        self.start_refused(with_routes(config, {**ORDERS, "match": {"path": "/orders/**"}}, NEW_SCOPE))
+        self.proxy(live)
+
     def test_only_one_of_several_simultaneous_configurations_starts(self):
         self.app = self.upstream()
         self.migrate()
@@ -303,6 +369,7 @@ class SharedStore(OnPostgres, IdentityCase):
         other.stop()
         proxy.reload()
 
+    @slow
     def test_unrelated_services_share_a_store(self):
         pay, config = self.start()
         first = pay.post("k")
@@ -385,6 +452,7 @@ class StoreOutage(OnPostgres, IdentityCase):
         wait_until(lambda: proxy.post("k").status != 503, "the worker has reconnected")
         self.assert_replay_of(first, proxy.post("k"))
 
+    @slow
     def test_reload_before_the_first_comparison_opens_no_route(self):
         self.app = self.upstream()
         config = self.config(self.app, {"store_down": "pass"})

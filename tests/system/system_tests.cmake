@@ -57,8 +57,7 @@ if(NOT ONCEGATE_SANITIZE)
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
   oncegate_python_test("system: application_servers" system system/application_servers_test.py FULL)
   oncegate_python_test("system: all routers" system system/routers_test.py --long FULL)
-  oncegate_python_test("system: route_identity with expiring leases" system system/route_identity_test.py --long
-      SharedStore FULL)
+  oncegate_python_test("system: all route_identity cases" system system/route_identity_test.py --long FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
       FULL)

@@ -121,7 +121,7 @@ class Oncegate(HttpEndpoint):
 
     def requested_acknowledgment(self):
         """Returns the entries for `store.abandon_keys` from the latest refusal in the log."""
-        refusals = wait_until(lambda: re.findall(r"store\.abandon_keys: \[(.*?)\]", self.stderr_text()), "a refusal")
+        refusals = wait_until(lambda: re.findall(r"'abandon_keys: \[(.*?)\]", self.stderr_text()), "a refusal")
         return re.findall(r"[\w-]+@\w+", refusals[-1])
 
     def reload_abandoning_keys(self, config):
