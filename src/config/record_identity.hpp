@@ -55,8 +55,9 @@ struct IdentityChange {
 };
 
 /// Returns how `next` separates retries from the records that `stored` wrote, or nullopt if it does not. A route that
-/// is not in `mode: enforce` is never a cause. If the ID of `stored` is not in `next`, neither is a route without a
-/// policy: the stored route was removed, or belongs to another service.
+/// is not in `mode: enforce` is never a cause. If the ID of `stored` is not in `next`, the route counts as renamed if
+/// some of its requests go to a route with a policy, or to a route within its old `match`. Otherwise it was removed or
+/// belongs to another service, and the result is nullopt.
 std::optional<IdentityChange> find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next);
 
 }  // namespace oncegate::config

@@ -45,8 +45,8 @@ std::string acknowledgment(const store::StoredRoute& row, const config::Identity
 std::string refusal_message(const std::set<std::string>& conflicts, const std::set<std::string>& entries) {
     if (conflicts.empty()) return {};
     return fmt::format(
-        "{}; retries would execute again; to accept that, set store.abandon_keys: under 'store:', add "
-        "'abandon_keys: {}' (for oncegate proxy: --abandon-keys {})",
+        "{}; retries would execute again; to accept that with store.abandon_keys, add 'abandon_keys: {}' to the store "
+        "section (for oncegate proxy: --abandon-keys {})",
         fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())),
         fmt::join(entries, ","));
 }

@@ -271,9 +271,11 @@ TEST_CASE("a health check verifies the certificate of an https server") {
 
 TEST_CASE("health checks can be cancelled before or during a request") {
     asio::io_context io;
+    std::atomic<int> waiting = 0;
     ScriptedPeer silent([&](RawSocket& client) {
         client.read_head();
         client.send("HTTP/1.1 103 Early Hints\r\n\r\n");
+        ++waiting;
         client.wait_end();
     });
     const bool awaiting_response = GENERATE(false, true);
@@ -281,7 +283,7 @@ TEST_CASE("health checks can be cancelled before or during a request") {
     checker.options.interval = 10s;
     checker.options.unhealthy_after = 1;
     checker.start();
-    if (awaiting_response) test::run_until(io, [&] { return silent.connections() >= 1; });
+    if (awaiting_response) test::run_until(io, [&] { return waiting > 0 && waiting == silent.connections(); });
     checker.stop();
     // A cancelled check must not change the server's status.
     CHECK(checker.events.empty());
