@@ -91,7 +91,10 @@ bool may_contain_member(std::string_view body, std::string_view pointer) {
     if (is_index || is_escaped || is_utf16_or_utf32 || has_escape_of(body, name)) return true;
     // Gson and Json.NET also accept single quotes and no quotes.
     return has_occurrence(body, name, [](std::string_view before, std::string_view after) {
-        if (after.starts_with('"') || after.starts_with('\'')) return before.ends_with(after.front());
+        if (after.starts_with('"') || after.starts_with('\'')) {
+            const bool is_value = after.size() > 1 && contains(",}]", after.substr(1, 1));
+            return before.ends_with(after.front()) && !is_value;
+        }
         base::skip_ows(after);
         before = before.substr(0, before.find_last_not_of(" \t\r\n") + 1);
         return after.starts_with(':') && (before.ends_with('{') || before.ends_with(','));
@@ -195,9 +198,10 @@ Values lenient_values(const http::RequestHead& head, std::string_view body, std:
 /// Returns true if Content-Type names a charset that is not known to write ASCII characters as ASCII does. Express
 /// decodes UTF-7, for example, and Django decodes UTF-16 and EBCDIC.
 bool has_unreadable_charset(std::string_view type) {
-    constexpr std::array<std::string_view, 19> readable{
-        "utf8", "usascii", "ascii", "iso8859", "latin", "windows", "cp125", "cp85", "cp86",  "cp932",
-        "ms9",  "koi8",    "shift", "sjis",    "euc",   "gb",      "big5",  "tis",  "binary"};
+    constexpr auto readable = std::to_array<std::string_view>(
+        {"utf8", "usascii", "ascii", "ansix3", "iso8859", "latin", "windows", "cp125", "cp85",
+         "cp86", "ibm85",   "cp932", "cp936",  "cp949",   "cp950", "ms9",     "koi8",  "shift",
+         "sjis", "xsjis",   "euc",   "ksc",    "gb",      "big5",  "tis",     "binary"});
     while (!type.empty()) {
         auto value = base::take_until(type, ';');
         const auto name = base::take_until(value, '=');

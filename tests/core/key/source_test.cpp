@@ -131,6 +131,7 @@ TEST_CASE("an optional key is invalid if only a lenient parser finds it", "[R8]"
     for (const char* body : {R"({"A":[{"\u0049d":"k"}]})", R"({"a":[{"id":null,"ID":1}]})", R"({"a":[{"ID":1}],})"})
         CHECK(read(Kind::json, "/a/0/id", {}, body) == "invalid");
     CHECK(read(Kind::json, "/id", {}, R"({"a":{"ID":"k"}})") == "missing");
+    CHECK(read(Kind::json, "/id", {}, "{\"country\":\"ID\"}\n{}\n") == "missing");
     CHECK(read(Kind::json, "/id", {{"Content-Type", "application/json; charset =utf-7"}}, "{}") == "invalid");
     CHECK(read(Kind::json, "/id", {{"Content-Type", "text/csv; charset=utf-16"}}, "\xFF\xFEx") == "missing");
 
@@ -138,6 +139,8 @@ TEST_CASE("an optional key is invalid if only a lenient parser finds it", "[R8]"
     for (const char* body : {"\xEF\xBB\xBFid=k", "[id]=k", "id%5B%5D=k", "a=1&ID[0]=k"})
         CHECK(read(Kind::form, "id", form, body) == "invalid");
     CHECK(read(Kind::form, "id", form, "a[id]=k&ids=k") == "missing");
+    const Fields gbk_form{{"Content-Type", "application/x-www-form-urlencoded; charset=cp936"}};
+    CHECK(read(Kind::form, "id", gbk_form, "a=1") == "missing");
 
     const Fields multipart{{"Content-Type", "multipart/form-data; boundary=b"}};
     const auto part = [](const std::string& name) {
