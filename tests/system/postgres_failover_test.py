@@ -126,7 +126,8 @@ class Failover(SystemCase):
             promoted = time.monotonic()
             seconds = load.seconds_until_first(promoted)
             load.wait_for(50)
-            self.assertEqual(self.sessions_on(self.primary), 0)
+            # The connection that renews the instance's row notices the change with its next write.
+            wait_until(lambda: self.sessions_on(self.primary) == 0, "all connections have left the old primary")
         self.assertLess(seconds, MAX_RECOVERY_SECONDS)
         load.verify(self)
         report(self, seconds_from_promotion_to_success=round(seconds, 3))
