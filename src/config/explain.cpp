@@ -87,7 +87,8 @@ std::string signature_text(const Route& route) {
               {"payload", yaml_text(core::payload_template(rule.payload))},
               {"tolerance", rule.signs_timestamp() ? duration_text(rule.tolerance) : "none; no timestamp is signed"}};
     if (route.policy && !core::signature_covers_identity(rule, *route.policy))
-        rows.emplace_back("key and scope", "not signed; a payload is bound to the first key with which it arrives");
+        rows.emplace_back("key and scope",
+                          "not signed; a captured message can be sent again under another ID or scope");
     return table("signature (required on every request; explain does not verify it):", rows);
 }
 

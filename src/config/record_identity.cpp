@@ -76,8 +76,6 @@ RouteIdentity policy_identity(const Route& route, const Server& server) {
     identity.signed_payload = hash_setting("payload", core::payload_template(route.signature->payload));
     identity.payload_is_key = policy.key.required != core::KeyRule::Required::yes;
     if (identity.payload_is_key) settings["signature"] = identity.signed_payload;
-    // The records that bind signed payloads to keys depend on the route's ID, whatever the scope is.
-    if (!core::signature_covers_identity(*route.signature, policy)) settings["id"] = identity.id;
     return identity;
 }
 

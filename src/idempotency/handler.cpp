@@ -12,7 +12,6 @@
 #include "http/grpc.hpp"
 #include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
-#include "idempotency/payload_binding.hpp"
 #include "idempotency/probe.hpp"
 #include "idempotency/store_call.hpp"
 #include "idempotency/stored_request.hpp"
@@ -75,9 +74,6 @@ class Handler {
         if (auto scope = config::canonical_scope(request_.route, request_.head(), identity_.scope)) {
             if (auto used = co_await use_canonical_scope(*scope); !used) co_return std::move(used).error();
         }
-        if (needs_payload_binding(request_)) {
-            if (auto bound = co_await use_bound_record(); !bound) co_return std::move(bound).error();
-        }
 
         for (int round = 0; round < max_rounds; ++round) {
             if (std::exchange(waited_, false)) {
@@ -130,33 +126,6 @@ class Handler {
             identity_.scope = scope;
             identity_.id = core::make_record_id(scope, identity_.key);
             request_.info.key_hash = request_.process.log_ids.encode_record(identity_.id);
-        }
-        co_return Result<void, Next>();
-    }
-
-    /// Replaces the record ID with the one under which the request's signed payload first arrived.
-    Task<Result<void, Next>> use_bound_record() {
-        // A payload that is bound to the key of a different request could never be executed, so check the key first.
-        auto found = co_await lookup(request_, engine_.store, identity_.id);
-        if (!found) co_return store_failed(found.error());
-        if (*found && (*found)->state != core::State::tombstone) {
-            existing_ = std::make_shared<const core::Record>(std::move(**found));
-            const auto input = decision_input();
-            if (!input) co_return reject(input.error());
-            const auto action = core::decide(policy_, existing_.get(), *input);
-            const auto* rejected = std::get_if<core::Reject>(&action);
-            if (rejected != nullptr && !(input->fingerprint_matches && input->credentials_match))
-                co_return reject(rejected->kind);
-        }
-        const auto bound = co_await bind_payload(request_, engine_.store, identity_.id);
-        if (!bound) co_return store_failed(bound.error());
-        existing_.reset();
-        recomputed_.reset();
-        if (*bound != identity_.id) {
-            const auto is_retry = check_repeated_payload(request_, identity_.id, *bound);
-            if (!is_retry) co_return reject(is_retry.error());
-            identity_.id = *bound;
-            request_.info.key_hash = request_.process.log_ids.encode_record(*bound);
         }
         co_return Result<void, Next>();
     }

@@ -1,7 +1,6 @@
 """Tests the `signature` block of a route. The vendors' libraries sign the messages and verify the deliveries."""
 
 import base64
-import concurrent.futures
 import hmac
 import json
 import os
@@ -216,25 +215,6 @@ class Delivery(SignatureCase):
 
 @on_both_stores
 class CapturedMessages(SignatureCase):
-    def test_unsigned_parts_cannot_cause_another_execution(self):
-        self.start({"scope": ["route", "path"]})
-        for scheme in SCHEMES:
-            with self.subTest(scheme):
-                captured = sign(scheme)
-                first = self.send(scheme, captured)
-                self.assert_executed(first)
-                self.assert_problem(self.send(scheme, captured, path="/other"), "key-reused")
-                self.assert_replay_of(first, self.send(scheme, captured, method="PUT"))
-                self.assert_problem(self.send(scheme, captured, method="GET"), "bad-request")
-                if scheme in UNSIGNED_ID:
-                    self.assert_replay_of(first, self.send(scheme, {**captured, "webhook-id": "m2"}))
-                    del captured["webhook-id"]
-                    self.assert_replay_of(first, self.send(scheme, captured))
-                # Neither the ID m2 nor a payload that was rejected under m1 may be blocked.
-                self.assert_problem(self.send(scheme, sign(scheme, "m1", OTHER_BODY), OTHER_BODY), "key-reused")
-                self.assert_executed(self.send(scheme, sign(scheme, "m2", OTHER_BODY), OTHER_BODY))
-        self.assertEqual(self.receiver.hits(), 2 * len(SCHEMES))
-
     def test_hiding_a_key_in_the_body_does_not_cause_another_execution(self):
         self.start({"key": {"from": "json:/id"}})
         captured = sign("stripe")
@@ -243,44 +223,12 @@ class CapturedMessages(SignatureCase):
             self.send("stripe", {**captured, "Content-Encoding": coding})
         self.assertEqual(self.receiver.hits(), 1)
 
-    def test_rename_does_not_allow_another_execution(self):
-        """The record ID does not depend on the route here, but the binding of the payload does."""
-        policy = {"scope": ["path"]}
-        self.start(policy)
-        first = self.send("github", sign("github"))
-        config = self.configure(policy)
-        for change, result in (({"name": "renamed"}, "failure"), ({"id": "github"}, "success")):
-            config["routes"][SCHEMES.index("github")].update(change)
-            self.gate.reload(config, expect=result)
-            self.assert_replay_of(first, self.send("github", sign("github", "m2")))
-
-    def test_concurrent_copies_are_delivered_once(self):
-        self.start(ASYNC)
-        captured = sign("github")
-        with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            responses = list(pool.map(lambda n: self.send("github", {**captured, "webhook-id": str(n)}), range(16)))
-        self.assertEqual({response.status for response in responses}, {200})
-        self.assert_delivered("github")
-        records = self.gate.admin_request("GET", "/v1/records").json()["records"]
-        self.assertEqual(sorted(record["state"] for record in records), ["completed", "not_replayable"])
-
     def test_genuine_events_with_the_same_body_are_executed(self):
         self.start()
-        for scheme in TIMESTAMPED:
-            for age in (60, 0):
-                self.assert_executed(self.send(scheme, sign(scheme, f"m{age}", age=age)))
-        self.receiver.respond_once(UNAVAILABLE)
-        self.assertEqual(self.send("github", sign("github", "failed")).status, 503)
-        self.assert_executed(self.send("github", sign("github", "retried")))
-        self.assertTrue(self.send("github", sign("github", "failed")).replayed)
-
-    def test_message_without_timestamp_is_rejected_after_ttl(self):
-        self.start({"ttl": "1s", "lease": "1s"})
-        captured = sign("github")
-        self.assert_executed(self.send("github", captured))
-        wait_until(lambda: self.send("github", captured).status == 412, "the key expires", pause_seconds=0.1)
-        self.assert_problem(self.send("github", {**captured, "webhook-id": "m2"}), "key-expired")
-        self.assertEqual(self.receiver.hits(), 1)
+        for scheme in SCHEMES:
+            for event in ("m1", "m2"):
+                self.assert_executed(self.send(scheme, sign(scheme, event)))
+        self.assertEqual(len(self.gate.admin_request("GET", "/v1/records").json()["records"]), 2 * len(SCHEMES))
 
 
 @on_both_stores
@@ -327,7 +275,7 @@ class Check(SignatureCase):
     def test_unsafe_settings_cause_warnings(self):
         self.assertEqual(self.check({**ASYNC, "key": {"from": "json:/id"}}), (0, ""))
         for policy, signature, text in ((ASYNC, None, "without authentication"), ({"ttl": "9m"}, {}, "twice"),
-                                        ({"after_ttl": "execute"}, {}, "never expires"), ({}, {}, "no webhook-id"),
+                                        ({}, {}, "no webhook-id"),
                                         ({}, {"tolerance": "5m"}, "has no effect")):
             code, messages = self.check(policy, signature)
             self.assertEqual(code, 0, messages)

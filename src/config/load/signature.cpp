@@ -106,12 +106,6 @@ std::string signature_scheme_name(SignatureScheme scheme) { return signature_sch
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     auto& policy = resolved.policy;
     if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
-    // A signature without a timestamp never expires, so a captured message is still valid after the TTL.
-    if (route.signature && !route.signature->signs_timestamp()) {
-        const bool executes = resolved.is_explicit("after_ttl") && policy.after_ttl == core::AfterTtl::execute;
-        if (!executes && !resolved.is_explicit("tombstone")) policy.tombstone = std::chrono::days(365);
-        if (!executes && policy.tombstone.count() > 0) policy.after_ttl = core::AfterTtl::reject;
-    }
     // Without a fingerprint, an event whose ID was already used by a forged event would be acknowledged and dropped.
     if (policy.delivery == core::Delivery::async && policy.fingerprint.off && !resolved.is_explicit("fingerprint") &&
         !authenticates_senders(route, policy)) {
@@ -141,10 +135,8 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
         policy.key.from == core::preset("webhook")->key.from)
         warn("Stripe sends no webhook-id header, so a resent event is not recognized; set key.from to json:/id");
     const bool rejects_expired = policy.after_ttl == core::AfterTtl::reject;
-    if (!route.signature->signs_timestamp()) {
-        if (!rejects_expired)
-            warn("the signature never expires, so a captured event can run again after ttl; use after_ttl: reject");
-    } else if (policy.ttl + (rejects_expired ? policy.tombstone : milliseconds(0)) < 2 * route.signature->tolerance) {
+    if (route.signature->signs_timestamp() &&
+        policy.ttl + (rejects_expired ? policy.tombstone : milliseconds(0)) < 2 * route.signature->tolerance) {
         warn("a captured event can run again after ttl; set ttl to at least twice signature.tolerance");
     }
 }
