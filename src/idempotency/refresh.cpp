@@ -18,6 +18,7 @@ std::optional<std::string> created_resource(const proxy::RequestContext& request
     const auto location = stored.fields.find("Location");
     if (!location || stored.status / 100 != 2 || stored.status == 204 || stored.status == 205) return std::nullopt;
     std::vector<std::string> authorities{std::string(http::effective_host(request.head()))};
+    authorities.emplace_back(request.client.host());
     for (const auto& server : request.upstream().servers) authorities.push_back(server.authority);
     return http::local_target(*location, http::split_target(request.head().target).path, authorities);
 }
@@ -45,6 +46,7 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     }
     auto& head = response->head;
     head = http::for_client(head, proxy::http_date_now());
+    request.client.mark_if_private(head.fields);
     // If the GET matched a different route, apply that route's `response_headers` settings. The caller applies those of
     // the original request's route.
     if (&get->route != &request.route) get->edit_response(head);

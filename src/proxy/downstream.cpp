@@ -4,7 +4,6 @@
 
 #include "core/policy/grpc.hpp"
 #include "http/grpc.hpp"
-#include "http/target.hpp"
 #include "proxy/date.hpp"
 
 namespace oncegate::proxy {
@@ -16,6 +15,11 @@ bool wants_grpc_error(const http::RequestHead& head) {
     return (head.method == "POST" || head.method.empty()) && http::is_grpc(head.fields);
 }
 
+bool is_loopback(std::string_view address) {
+    static const std::vector<base::Cidr> networks{*base::Cidr::parse("127.0.0.0/8"), *base::Cidr::parse("::1")};
+    return base::contains_address(address, networks);
+}
+
 }  // namespace
 
 Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener* listener)
@@ -25,11 +29,16 @@ Downstream::Downstream(codec::ServerStream& stream, const config::Server& server
     peer_.scheme = peer.encrypted ? "https" : "http";
     // A missing address alone proves nothing, because a TCP peer that has reset the connection also has none.
     const bool is_unix_peer = peer_.address.empty() && listener != nullptr && !listener->unix_path().empty();
-    if (is_unix_peer ? server.trust_unix_peers : base::contains_address(peer_.address, server.trusted_proxies))
+    if (is_unix_peer ? server.trust_unix_peers : base::contains_address(peer_.address, server.trusted_proxies)) {
         peer_.trust = http::Peer::Trust::trusted;
+    } else if (is_unix_peer || is_loopback(peer_.address)) {
+        peer_.trust = http::Peer::Trust::host;
+    }
 }
 
-void Downstream::use_limits_of(const config::Route& route) {
+void Downstream::use_settings_of(const config::Route& route) {
+    // A local proxy may pass on the client's X-Forwarded-Host, which could select other rules of the service.
+    if (route.authorize && peer_.trust == http::Peer::Trust::host) peer_.trust = http::Peer::Trust::scheme;
     body_limit_ = route.request_body_limit.value_or(server_.limits.request_body);
     body_idle_ = route.body_idle.value_or(server_.timeouts.body_idle);
 }
@@ -54,6 +63,7 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
 void Downstream::start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers) {
     status_ = head.status;
     if (const auto code = head.fields.find("grpc-status")) grpc_status_ = base::parse_integer<unsigned>(*code);
+    if (http::take_private_mark(head.fields) && cors_ && cors_->is_inherited()) cors_->allow_origin.clear();
     if (cors_ && status_ != 101) cors_->apply(head.fields);
     if (trailers.empty()) return stream_.start_response(std::move(head), length);
     stream_.start_response(std::move(head), std::nullopt);
@@ -79,13 +89,14 @@ Task<void> Downstream::reject(Rejection rejection, const config::Route* route) {
         rejection.problem.status = rejection.response->head.status;
         rejection.response = nullptr;
     }
+    if (cors_ && !rejection.response) http::add_field_name(cors_->expose, "Link");
     auto response = rejection.response ? std::move(*rejection.response) : render(rejection.problem, route, *this);
     co_await send(std::move(response.head), response.body);
 }
 
 std::string built_in_policy_page(const Downstream& client) {
     constexpr std::string_view path = "/.well-known/idempotency";
-    const auto host = http::effective_host(client.request());
+    const auto host = client.host();
     return host.empty() ? std::string(path) : fmt::format("{}://{}{}", client.scheme(), host, path);
 }
 

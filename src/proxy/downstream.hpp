@@ -24,9 +24,12 @@ class Downstream {
     std::string address() const { return http::client_address(peer_, request_.fields, server_.trusted_proxies); }
     /// Returns the scheme that the original client used: "http" or "https".
     std::string_view scheme() const { return http::client_scheme(peer_, request_.fields, server_.trusted_proxies); }
+    /// Returns the host and optional port that the original client requested.
+    std::string_view host() const { return http::client_host(peer_, request_); }
 
-    /// Makes read() use the body limit and idle timeout of `route` instead of the server's.
-    void use_limits_of(const config::Route& route);
+    /// Makes read() use the body limit and idle timeout of `route` instead of the server's. If the route has
+    /// `authorize`, only a peer in `trusted_proxies` may report the host from then on.
+    void use_settings_of(const config::Route& route);
     /// Reads the next part of the request body (see codec::Stream::read) and enforces `limits.request_body`.
     /// If `min_bytes` is zero, returns an empty part instead of waiting.
     Task<Result<codec::BodyPart, Rejection>> read(std::size_t min_bytes = 1);
@@ -34,6 +37,10 @@ class Downstream {
     void disable_read_timeout() { body_idle_ = std::chrono::years(1); }
 
     void set_cors(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
+    /// Must be called for each upstream response before it is recorded or sent. See CorsHeaders::mark_if_private().
+    void mark_if_private(http::Fields& fields) const {
+        if (cors_) cors_->mark_if_private(fields);
+    }
     /// Sends a complete response, adding Date if it is missing. `body` must stay valid until the task ends.
     Task<void> send(http::ResponseHead head, std::string_view body, http::Fields trailers = http::Fields());
     /// Sends `rejection` in the error format of `route`, which may be null.

@@ -4,6 +4,7 @@
 #include <atomic>
 
 #include "core/record/log_id.hpp"
+#include "proxy/filters/preflight_cache.hpp"
 #include "telemetry/access_log.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
@@ -21,13 +22,15 @@ struct ProcessContext {
     std::string pseudonym;  ///< The name of this process in Via fields.
     telemetry::SpanBuffer spans{};
     telemetry::RecentRequests recent{};
+    PreflightCache preflights{};
     std::atomic<bool> draining{false};
 
     // The current usage of the resources that `server.limits` bounds.
     std::atomic<std::uint64_t> requests{0};
     std::atomic<std::uint64_t> connections{0};
     std::atomic<std::uint64_t> spooled_bytes{0};
-    std::atomic<int> excess_connections{0};  ///< Connections over the limit, accepted only to send a 503.
+    std::atomic<std::uint64_t> own_preflights{0};  ///< See send_own_preflight(). The limit is fixed.
+    std::atomic<int> excess_connections{0};        ///< Connections over the limit, accepted only to send a 503.
 };
 
 }  // namespace oncegate::proxy

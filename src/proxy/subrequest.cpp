@@ -31,7 +31,7 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
 
 Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
                                   codec::FetchLimits limits, telemetry::Timings& timings) {
-    const telemetry::ScopedTimer timer(timings, "GET");
+    const telemetry::ScopedTimer timer(timings, head.method == "GET" ? "GET" : "OPTIONS");
     auto& timing = timings.current();
     auto response = co_await fetch(request.worker_config.pool(upstream), std::move(head), "", limits, &timing.server);
     if (response) {

@@ -1,6 +1,7 @@
 #pragma once
 // Additional GET requests that the proxy makes on behalf of a client: to authorize a request (`authorize`), to find out
 // whether an earlier attempt was executed (`ask.get`), or to fetch a resource's current state (`replay.mode: refresh`).
+// proxy/filters/cors sends its OPTIONS requests in the same way.
 
 #include "proxy/request_context.hpp"
 #include "upstream/fetch.hpp"

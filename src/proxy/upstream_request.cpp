@@ -162,6 +162,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
         if (reads_client_) request_.client.stream().close_after_response();  // The body may remain unread.
+        request_.client.mark_if_private(response->fields);
         co_return std::move(*response);
     }
 }

@@ -29,11 +29,6 @@ namespace {
 using core::ProblemKind;
 using proxy::rejection;
 
-bool is_enforced(const config::Route& route, std::string_view method) {
-    return route.policy && route.policy->mode != core::Mode::off &&
-           std::ranges::count(route.enforced_methods, method) > 0;
-}
-
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
@@ -61,12 +56,13 @@ class ActiveRequest {
         const auto& request =
             context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
         info_.route = request.route.name;
-        client_.use_limits_of(request.route);
+        client_.use_settings_of(request.route);
+        report_untrusted_peer();
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, request.route);
-        if (request.route.cors) client_.set_cors(proxy::cors_fields(request.route, head_));
-        return request.route.authorize ? authorize_and_handle() : handle();
+        if (proxy::needs_own_preflight(process_, client_, request.route)) return preflight_and_handle();
+        return set_cors_and_handle();
     }
 
     /// Rejects a request that has not been passed to a route's handler. If the request matches a route, the response
@@ -75,7 +71,7 @@ class ActiveRequest {
         info_.outcome = telemetry::Outcome::rejected;
         const auto index = routes().find(head_);
         const auto* route = index && !head_.method.empty() ? &config_.routes[*index] : nullptr;
-        if (route != nullptr) client_.set_cors(proxy::cors_fields(*route, head_));
+        if (route != nullptr) client_.set_cors(proxy::cors_fields(process_, client_, *route));
         return client_.reject(std::move(error), route);
     }
 
@@ -124,6 +120,16 @@ class ActiveRequest {
         return {};
     }
 
+    void report_untrusted_peer() const {
+        if (!http::has_untrusted_report(client_.peer(), head_)) return;
+        const auto address = client_.peer().address;
+        process_.log.warn_throttled(
+            "untrusted proxy",
+            fmt::format("replaced the X-Forwarded-Proto or X-Forwarded-Host of {}; if that peer is your proxy, add it "
+                        "to server.trusted_proxies",
+                        address.empty() ? "unix" : address));
+    }
+
     /// Responds with 308, after which a client repeats the same method and body (RFC 9110, section 15.4.9).
     Task<void> redirect_to_https() {
         const auto location = http::https_location(head_, listener_.https_redirect);
@@ -131,17 +137,13 @@ class ActiveRequest {
         const auto host = http::extract_host(http::effective_host(head_));
         if (std::ranges::none_of(config_.routes, [&](const auto& route) { return route.match.matches_host(host); }))
             return reject(rejection(ProblemKind::no_route));
-        if (head_.fields.find("X-Forwarded-Proto") == "https") {
-            process_.log.warn_throttled("listener " + listener_.bind,
-                                        "redirecting a request with X-Forwarded-Proto: https; if a load balancer "
-                                        "terminates TLS, add it to server.trusted_proxies");
-        }
+        report_untrusted_peer();
         return client_.send(http::response_head(308, {{"Location", *location}}), {});
     }
 
     config::RequestDetails details() const {
         const auto length = client_.stream().declared_length();
-        return {client_.peer().trust == http::Peer::Trust::trusted,
+        return {client_.peer().trust >= http::Peer::Trust::host,
                 !length || *length > proxy::UpstreamRequest::max_inline_bytes,
                 std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now())};
     }
@@ -157,7 +159,9 @@ class ActiveRequest {
             if (const auto index = idempotency::key_status_route(config_, head_)) return *index;
             return rejection(ProblemKind::no_route);
         }
-        const auto index = routes().find(head_);
+        if (client_.stream().declared_length() == 0U)
+            announced_route_ = config::keyed_preflight_route(routes(), config_, head_);
+        const auto index = config::find_forwarding_route(routes(), config_, head_, announced_route_);
         if (index) {
             auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
             if (auto bypass = config::find_bypass(config_, routes(), *index, head_, details(), needs_form))
@@ -167,6 +171,16 @@ class ActiveRequest {
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
         return close_after(rejection(ProblemKind::bad_request,
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
+    }
+
+    Task<void> preflight_and_handle() {
+        co_await proxy::send_own_preflight(*context_);
+        co_await set_cors_and_handle();
+    }
+
+    Task<void> set_cors_and_handle() {
+        client_.set_cors(proxy::cors_fields(process_, client_, context_->route));
+        return context_->route.authorize ? authorize_and_handle() : handle();
     }
 
     Task<void> authorize_and_handle() {
@@ -229,7 +243,8 @@ class ActiveRequest {
         if (std::exchange(needs_form_method_, false)) return check_form_and_handle();
         if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
-        if (is_enforced(context_->route, head_.method))
+        if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
+        if (config::is_enforced(context_->route, head_.method))
             return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
         if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
         return body_ ? forward_buffered() : proxy::passthrough(*context_);
@@ -247,7 +262,8 @@ class ActiveRequest {
     async::Reservation admission_{process_.requests};
     async::CounterGuard in_flight_;
     std::optional<proxy::RequestContext> context_;
-    std::optional<proxy::BufferedBody> body_;  ///< Set if the body had to be read before the request was handled.
+    std::optional<proxy::BufferedBody> body_;     ///< Set if the body had to be read before the request was handled.
+    std::optional<std::size_t> announced_route_;  ///< Set for the preflight of a keyed request.
     bool is_key_status_ = false;
     bool needs_form_method_ = false;
 };

@@ -193,15 +193,10 @@ TEST_CASE("a client_cert scope rejects a client without a certificate", "[R37]")
 
 TEST_CASE("problem type URLs use the host and scheme that the client requested", "[R95]") {
     test::RefusingPort closed_port;
-    const auto fetch_problem = [&](const ProxyUnderTest& proxy) {
-        return proxy.send(get("X-Forwarded-Proto: https\r\n")).body;
-    };
-    ProxyUnderTest direct(closed_port.port());
-    CHECK(fetch_problem(direct).find("\"http://public.test/.well-known/idempotency#") != std::string::npos);
-    ProxyUnderTest behind_trusted_proxy(
-        closed_port.port(), [](config::Config& config) { config.server.trusted_proxies = {cidr("127.0.0.1")}; });
-    CHECK(fetch_problem(behind_trusted_proxy).find("\"https://public.test/.well-known/idempotency#") !=
-          std::string::npos);
+    ProxyUnderTest proxy(closed_port.port());
+    CHECK(proxy.send(get("")).body.find("\"http://public.test/.well-known/idempotency#") != std::string::npos);
+    const auto forwarded = proxy.send(get("X-Forwarded-Proto: https\r\nX-Forwarded-Host: outer.test\r\n"));
+    CHECK(forwarded.body.find("\"https://outer.test/.well-known/idempotency#") != std::string::npos);
 }
 
 }  // namespace forwarding_test

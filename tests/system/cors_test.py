@@ -226,6 +226,148 @@ class Responses(CorsCase):
         self.assert_readable_by(rejected, SHOP)
 
 
+KEY = "0b0e7f0c-5c0b-4c57-9a3e-2f6f1d8a7b11"
+EVIL = "https://evil.example"
+
+
+def application(origins=(SHOP, BACK_OFFICE), shares_with=None):
+    """Returns an upstream step that allows `origins` with credentials, and refuses a preflight with any header but
+    Content-Type. `shares_with` replaces `origins` for responses other than those to a preflight."""
+    def respond(request):
+        origin, is_preflight = request.get("Origin"), request.method == "OPTIONS"
+        allowed = origins if is_preflight or shares_with is None else shares_with
+        fields = [(ALLOW_HEADERS[0], origin), (ALLOW_HEADERS[3], "true")] if origin in allowed else []
+        if not is_preflight:
+            return response_bytes(201, b"{}", [*fields, ("Access-Control-Expose-Headers", "X-Order")])
+        if request.get("Access-Control-Request-Headers") not in (None, "content-type"):
+            return response_bytes(403)
+        return response_bytes(204, b"", [*fields, (ALLOW_HEADERS[2], "content-type"), (ALLOW_HEADERS[4], "600")])
+
+    return respond
+
+
+class WithoutCorsSection(CorsCase):
+    def preflight(self, proxy, origin=SHOP, headers="content-type,idempotency-key", target="/pay"):
+        return proxy.request("OPTIONS", target, preflight_headers(origin, headers=headers))
+
+    def post(self, proxy, origin=SHOP, key=KEY, body=b"{}", fields=()):
+        return proxy.post(key, body, fields=[("Origin", origin), *fields])
+
+    def assert_allows(self, response, origin, credentials="true"):
+        self.assertEqual((response.get(ALLOW_HEADERS[0]), response.get(ALLOW_HEADERS[3])),
+                         (origin, credentials if origin else None), response.raw)
+
+    def methods(self, upstream):
+        return [request.method for request in upstream.requests]
+
+    def test_key_headers_are_allowed_for_the_origins_of_the_application(self):
+        """[R100] The application refuses a preflight that lists a header that it does not know."""
+        sources = {"any": ["header:Idempotency-Key", "header:X-Request-Key"]}
+        _, proxy = self.setup_pair(application(), policy={"key": {"from": sources}})
+        for requested, allowed in (("content-type,idempotency-key", "idempotency-key"),
+                                   ("X-Request-Key", "X-Request-Key")):
+            response = self.preflight(proxy, headers=requested)
+            self.assert_allows(response, SHOP)
+            self.assertEqual(split_list(response.get(ALLOW_HEADERS[2])), ["content-type", allowed])
+            self.assertIn("Access-Control-Request-Headers", split_list(response.get("Vary")))
+        for origin in (EVIL, "null"):
+            response = self.preflight(proxy, origin)
+            self.assert_allows(response, None)
+            self.assertEqual(response.get(ALLOW_HEADERS[2]), "content-type")
+        self.assertEqual(self.preflight(proxy, headers="idempotency-key,x-requested-with").status, 403)
+
+    def test_errors_are_readable_on_an_instance_that_has_not_seen_the_preflight(self):
+        """[R100] The proxy sends one preflight for each origin, without the client's credentials."""
+        upstream, proxy = self.setup_pair(application())
+        secrets = [("Cookie", "session=secret"), ("Authorization", "Bearer secret"), ("X-Api-Key", "secret")]
+        self.assertEqual(self.post(proxy, fields=secrets).status, 201)
+        self.assertEqual(self.methods(upstream), ["OPTIONS", "POST"])
+        self.assertNotRegex(upstream.requests[0].raw.decode(), "secret|" + KEY)
+        errors = {"key-reused": self.post(proxy, body=b"[]", fields=secrets), "key-invalid": self.post(proxy, key=""),
+                  "key-missing": proxy.request("POST", "/pay", [("Origin", SHOP)], b"{}")}
+        upstream.respond_once(CLOSE)
+        errors["upstream-failed"] = self.post(proxy, key="lost")
+        errors["outcome-unknown"] = self.post(proxy, key="lost")
+        for fragment, response in errors.items():
+            self.assert_problem(response, fragment)
+            self.assert_allows(response, SHOP)
+            self.assertIn("Origin", split_list(response.get("Vary")))
+            self.assertIn("Retry-After", split_list(response.get("Access-Control-Expose-Headers")))
+        self.assertEqual(self.methods(upstream).count("OPTIONS"), 1)
+        for origin in (EVIL, "null"):
+            self.assert_allows(self.post(proxy, origin, key=""), None)
+
+    def test_wildcard_is_never_combined_with_credentials(self):
+        """[R100]"""
+        _, proxy = self.setup_pair(response_bytes(200, b"", [(ALLOW_HEADERS[0], "*"), (ALLOW_HEADERS[3], "true")]))
+        self.assert_allows(self.post(proxy, key=""), "*", None)
+
+    def test_preflight_error_grants_nothing(self):
+        """[R100] A browser ignores the CORS headers of a preflight response whose status is not 2xx."""
+        _, proxy = self.setup_pair(response_bytes(401, b"", [(ALLOW_HEADERS[0], SHOP)]))
+        self.assertIsNone(self.preflight(proxy).get(ALLOW_HEADERS[2]))
+        self.assert_allows(self.post(proxy, key=""), None)
+
+    def test_replay_follows_the_origin_of_the_retry(self):
+        """[R100]"""
+        _, proxy = self.setup_pair(application())
+        for number, first_fields in enumerate(([("Origin", SHOP)], [("Origin", EVIL)], [])):
+            key = KEY[:-1] + str(number)
+            first = proxy.post(key, b"{}", fields=first_fields)
+            self.assert_replay_of(first, proxy.post(key, b"{}", fields=first_fields))
+            for origin, allowed in ((BACK_OFFICE, BACK_OFFICE), (EVIL, None), (SHOP, SHOP)):
+                replay = self.post(proxy, origin, key)
+                self.assertTrue(replay.replayed)
+                self.assert_allows(replay, allowed)
+            self.assertLessEqual({"X-Order", "Idempotent-Replayed"},
+                                 set(split_list(replay.get("Access-Control-Expose-Headers"))))
+
+    def test_replay_does_not_reveal_a_response_that_the_application_withheld(self):
+        """[R100] The application allows every preflight, and checks the origin only in the actual request."""
+        _, proxy = self.setup_pair(application((SHOP, EVIL, BACK_OFFICE), shares_with=(SHOP,)))
+        for origin in (EVIL, EVIL, BACK_OFFICE):
+            response = self.post(proxy, origin)
+            self.assertEqual(response.status, 201)
+            self.assert_allows(response, None)
+            self.assertNotIn(b"oncegate", response.raw.lower())
+
+    def test_last_preflight_response_applies_while_the_application_is_down(self):
+        """[R100] It applies only to the same origin and URL."""
+        upstream, proxy = self.setup_pair(application())
+        self.preflight(proxy)
+        upstream.stop()
+        response = self.preflight(proxy)
+        self.assert_allows(response, SHOP)
+        self.assertEqual((response.status, response.get(ALLOW_HEADERS[2])), (204, "content-type, idempotency-key"))
+        self.assert_allows(error := self.post(proxy), SHOP)
+        self.assertEqual(error.status, 502)
+        for unknown in (self.preflight(proxy, BACK_OFFICE), self.preflight(proxy, target="/pay/other"),
+                        self.post(proxy, BACK_OFFICE)):
+            self.assertEqual(unknown.status, 502)
+            self.assert_allows(unknown, None)
+
+    def test_other_requests_cause_no_preflight(self):
+        """[R100] These are requests from the same origin, without an origin, and without a key."""
+        upstream, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
+        responses = [self.post(proxy, "http://api.example.com", "a"), proxy.post("b"),
+                     self.post(proxy, key="c", fields=[("Sec-Fetch-Site", "same-origin")]),
+                     proxy.request("POST", "/pay", [("Origin", SHOP)], b"{}")]
+        self.assertEqual(self.methods(upstream), ["POST"] * 4)
+        self.assertEqual({response.get("Access-Control-Expose-Headers") for response in responses}, {"X-Order"})
+
+    def test_preflight_needs_no_route_of_its_own_unless_the_route_authorizes(self):
+        """[R100] No request reaches a protected upstream without authorization."""
+        upstream, service = self.upstream(application()), self.upstream(response_bytes(403))
+        config = self.config(upstream)
+        del config["routes"][1]
+        proxy = self.proxy(config)
+        self.assert_allows(self.preflight(proxy), SHOP)
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{service.port}/"}
+        proxy.reload(config)
+        self.assertEqual((self.preflight(proxy).status, self.post(proxy, BACK_OFFICE).status), (404, 403))
+        self.assertEqual(upstream.hits(), 1)
+
+
 def keyed_request(key):
     return (
         f"POST /pay HTTP/1.1\r\nHost: api.example.com\r\nIdempotency-Key: {key}\r\nContent-Type: application/json\r\n"

@@ -5,8 +5,10 @@ import os
 import unittest
 
 from harness.cases import SystemCase
-from harness.client import keyed
+from harness.client import Connection, keyed
 from harness.http import response_bytes
+from harness.ports import free_port
+from harness.programs import run
 from harness.proxy import run_command
 from harness.upstream import CLOSE
 
@@ -117,14 +119,13 @@ class TrustedProxies(SystemCase):
         self.assertEqual(request.get("X-Forwarded-For"), "192.0.2.1, 127.0.0.1")
         self.assertEqual(request.get("X-Forwarded-Proto"), "https")
 
-    def test_forwarding_headers_from_untrusted_peer_are_ignored(self):
-        """[R38] The proxy uses the address and scheme of the connection instead."""
+    def test_client_address_from_untrusted_peer_is_ignored(self):
+        """[R38] The proxy uses the address of the connection instead, even for a loopback peer."""
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"scope": ["route", "client_ip"]}))
         self.assertFalse(self.post_from(proxy, "192.0.2.1").replayed)
         self.assertTrue(self.post_from(proxy, "192.0.2.2").replayed)
         self.assertEqual({entry["client"] for entry in proxy.access_log(2)}, {"127.0.0.1"})
-        self.assertEqual(upstream.wait_for(1).get("X-Forwarded-Proto"), "http")
 
     def test_problem_urls_use_forwarded_scheme(self):
         """[R95] Links to the policy page use the scheme and host of the original client request."""
@@ -135,6 +136,83 @@ class TrustedProxies(SystemCase):
         self.assertTrue(rejected.json()["type"].startswith("https://api.example.com/.well-known/idempotency#"))
         page = proxy.request("GET", "/.well-known/idempotency", [*fields, ("Accept", "application/json")])
         self.assertIn("https://api.example.com/", json.dumps(page.json()))
+
+
+PUBLIC = [("X-Forwarded-Proto", "https"), ("X-Forwarded-Host", "shop.example:8443"), ("X-Forwarded-Port", "8443"),
+          ("X-Forwarded-Ssl", "on"), ("X-Forwarded-Scheme", "https"), ("X-Forwarded-Prefix", "/shop")]
+
+
+class SchemeAndHost(SystemCase):
+    def start(self, **route):
+        """Adds a listener with the PROXY protocol, on which a test can choose its address, and a Unix socket."""
+        self.app, self.relay_port, self.socket_path = self.upstream(), free_port(), f"{self.directory}/proxy.sock"
+        listeners = [{"bind": f"127.0.0.1:{self.relay_port}", "proxy_protocol": True},
+                     {"bind": f"unix:{self.socket_path}"}]
+        config = self.config(self.app, server={"listeners": listeners, "trusted_proxies": ["198.51.100.1"]})
+        config["routes"][1].update(route)
+        return self.proxy(config)
+
+    def send_from(self, address, fields):
+        """Sends a GET request from `address`, and returns the request that the upstream receives."""
+        header = f"PROXY TCP6 {address} ::1 1 2\r\n" if ":" in address else f"PROXY TCP4 {address} 127.0.0.1 1 2\r\n"
+        with Connection(self.relay_port) as client:
+            client.send(header.encode())
+            self.assertEqual(client.request("GET", "/", fields).status, 201)
+        return self.app.requests[-1]
+
+    def assert_unchanged(self, request, fields):
+        self.assertEqual([(name, request.get(name)) for name, _ in fields], fields)
+
+    def test_values_of_local_and_trusted_peers_pass_unchanged(self):
+        """[R134] The proxy adds no Forwarded header, which some frameworks would prefer to the peer's headers."""
+        proxy = self.start()
+        proxy.request("GET", "/", PUBLIC)
+        run("curl", "-s", "--unix-socket", self.socket_path, "http://inner/",
+            *(f"-H{name}: {value}" for name, value in PUBLIC))
+        for address in ("127.8.9.10", "::1", "::ffff:127.0.0.1", "198.51.100.1"):
+            self.send_from(address, PUBLIC)
+        self.assertEqual(self.app.hits(), 6)
+        for request in self.app.requests:
+            self.assert_unchanged(request, [*PUBLIC, ("Forwarded", None)])
+        self.assertNotIn("trusted_proxies", proxy.stderr_text())
+
+    def test_added_values_agree_with_those_of_a_local_peer(self):
+        """[R134] Gunicorn, for example, rejects a request whose scheme headers contradict each other."""
+        self.start()
+        for field in (("X-Forwarded-Ssl", "on"), ("X-Forwarded-Scheme", "https"), ("X-Forwarded-Protocol", "ssl")):
+            self.assert_unchanged(self.send_from("::1", [field]), [field, ("X-Forwarded-Proto", "https")])
+        element = "for=192.0.2.1;host=shop.example;proto=https"
+        self.assert_unchanged(self.send_from("127.0.0.1", [("Forwarded", element)]), [
+            ("Forwarded", element + ", for=127.0.0.1;proto=https"), ("X-Forwarded-Proto", "https"),
+            ("X-Forwarded-Host", None)])
+
+    def test_values_of_a_remote_peer_are_replaced_with_a_warning(self):
+        """[R134] The connection comes from loopback, but its PROXY header names a remote client."""
+        proxy = self.start()
+        self.send_from("192.0.2.1", [("X-Forwarded-Proto", "http"), ("X-Forwarded-Host", "api.example.com")])
+        self.assertNotIn("trusted_proxies", proxy.stderr_text())
+        for _ in range(40):
+            request = self.send_from("192.0.2.1", PUBLIC)
+        self.assert_unchanged(request, [
+            ("X-Forwarded-Proto", "http"), ("X-Forwarded-Host", "api.example.com"), ("X-Forwarded-Ssl", None),
+            ("X-Forwarded-Scheme", None), ("Forwarded", "for=192.0.2.1;host=api.example.com;proto=http")])
+        self.assertRegex(proxy.stderr_text(), r"X-Forwarded-Proto.*192\.0\.2\.1.*server\.trusted_proxies")
+        self.assertLess(proxy.stderr_text().count("trusted_proxies"), 20)
+
+    def test_authorization_uses_the_host_of_trusted_proxies_only(self):
+        """nginx forwards a client's X-Forwarded-Host by default, and the service may select its rules by that host."""
+        service = self.upstream(response_bytes(200))
+        proxy = self.start(authorize={"url": f"http://127.0.0.1:{service.port}/"})
+        for address, host in (("127.0.0.1", "api.example.com"), ("198.51.100.1", "shop.example:8443")):
+            self.assertEqual(self.send_from(address, PUBLIC).get("X-Forwarded-Host"), host)
+            self.assert_unchanged(service.requests[-1], [("X-Forwarded-Host", host), ("X-Forwarded-Proto", "https"),
+                                                         ("X-Original-URL", f"https://{host}/")])
+        self.assertRegex(proxy.stderr_text(), r"127\.0\.0\.1.*server\.trusted_proxies")
+
+    def test_refresh_accepts_a_location_with_the_forwarded_host(self):
+        upstream, proxy = self.setup_pair(response_bytes(200, b"current"), policy={"replay": {"mode": "refresh"}})
+        upstream.respond_once(response_bytes(201, b"created", [("Location", "https://shop.example:8443/items/1")]))
+        self.assertEqual([proxy.post("k", fields=PUBLIC).body for _ in range(2)], [b"created", b"current"])
 
 
 if __name__ == "__main__":

@@ -163,13 +163,14 @@ class Listeners(GatewayCase):
 
     def test_redirect_trusts_only_trusted_proxies(self):
         port = free_port()
-        config = self.config(self.upstream(),
-                             server={"listeners": [{"bind": f"127.0.0.1:{port}", "https_redirect": True}]})
+        listener = {"bind": f"127.0.0.1:{port}", "https_redirect": True, "proxy_protocol": True}
+        config = self.config(self.upstream(), server={"listeners": [listener]})
         config["routes"] = [{"name": "api", "match": {"host": "api.example.com"}, "upstream": "app"}]
         proxy = self.proxy(config)
 
-        def get(scheme, host="api.example.com:80"):
+        def get(scheme, host="api.example.com:80", peer="192.0.2.1"):
             with Connection(port) as client:
+                client.send(f"PROXY TCP4 {peer} 127.0.0.1 1 2\r\n".encode())
                 fields = [("X-Forwarded-Proto", scheme), ("X-Forwarded-Host", "evil.example")]
                 client.send(request_bytes("GET", "//evil.example/", fields, host=host))
                 response = client.receive()
@@ -177,7 +178,9 @@ class Listeners(GatewayCase):
 
         self.assertEqual(get("https"), (308, "https://api.example.com//evil.example/"))
         self.assertEqual(get("http", "evil.example"), (404, None))
-        config["server"]["trusted_proxies"] = ["127.0.0.1"]
+        self.assertEqual(get("https", peer="127.0.0.1")[0], 201)
+        self.assertEqual(get("http", peer="127.0.0.1"), (308, "https://api.example.com//evil.example/"))
+        config["server"]["trusted_proxies"] = ["192.0.2.1"]
         proxy.reload(config)
         self.assertEqual((get("https")[0], get("http")[0]), (201, 308))
 

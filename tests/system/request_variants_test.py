@@ -13,6 +13,7 @@ import yaml
 from harness.cases import SystemCase, on_both_stores
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
+from harness.ports import free_port
 from harness.programs import NodeServer
 from harness.proxy import run_command
 
@@ -116,14 +117,18 @@ class Variants(RoutesCase):
                 result = run_command("check", "-c", proxy.config_path)
                 self.assertIn("skips authorize", result.stdout + result.stderr)
 
-    def test_forwarded_host_counts_only_from_a_trusted_proxy(self):
+    def test_forwarded_host_counts_if_the_upstream_receives_it(self):
         proxy = self.start(protected(host=HOST, path="/pay", exact="host"))
         fields = [("X-Forwarded-Host", f"{HOST}:443")]
-        self.assertEqual(send(proxy, "/pay", host="other", fields=fields).status, 201)
-        self.assertEqual(self.app.requests[0].get("X-Forwarded-Host"), "other")
-        self.settings["server"]["trusted_proxies"] = ["127.0.0.1/32"]
-        proxy.reload(self.settings)
         self.assert_rejected(send(proxy, "/pay", host="other", fields=fields), HOST)
+        port = free_port()
+        self.settings["server"]["listeners"] = [{"bind": f"127.0.0.1:{port}", "proxy_protocol": True}]
+        proxy.stop()
+        self.proxy(self.settings)
+        with Connection(port) as remote:
+            remote.send(b"PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\n" + request_bytes("POST", "/pay", fields, b"", "other"))
+            self.assertEqual(remote.receive().status, 201)
+        self.assertEqual(self.app.requests[0].get("X-Forwarded-Host"), "other")
 
     def test_form_field_cannot_select_a_protected_handler(self):
         proxy = self.start({"match": {"path": "/order", "methods": ["DELETE"]}, "authorize": self.authorization(403)})

@@ -163,7 +163,7 @@ constexpr Definition server[] = {
     {"listeners", list(mapping(listener), "list"), required, "The sockets that accept client connections."},
     {"threads", integer(0, 1024), value("0"), "The number of worker threads."},
     {"trusted_proxies", list(with_keywords(text(), "unix"), "list of IP addresses, networks or {}"), value("[]"),
-     "The proxies whose forwarding headers determine the client address."},
+     "The proxies whose forwarding headers determine the client address, scheme and host."},
     {"limits", mapping(server_limits), none, "Limits on the size and number of requests."},
     {"timeouts", mapping(server_timeouts), none, "Timeouts for client connections and for shutdown."},
 };

@@ -5,7 +5,9 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include "base/text/ascii.hpp"
+#include "http/authority.hpp"
 #include "http/routing/forwarded.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::http {
 
@@ -71,23 +73,56 @@ std::string follow_forwarded(const Fields& fields, const std::vector<base::Cidr>
     return (*elements)[index].proto;
 }
 
+std::string_view first_element(std::string_view list) { return base::trim_ows(list.substr(0, list.find(','))); }
+
+bool is_any_of(std::string_view text, std::initializer_list<std::string_view> choices) {
+    return std::ranges::any_of(choices, [&](std::string_view choice) { return base::iequals(text, choice); });
+}
+
 }  // namespace
 
 std::string client_address(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted) {
     std::string client(peer.address);
-    if (peer.trust == Peer::Trust::none) return client;
+    if (peer.trust != Peer::Trust::trusted) return client;
     if (!follow_forwarded_for(fields, trusted, client)) follow_forwarded(fields, trusted, client);
     return client;
 }
 
+std::optional<std::string_view> reported_scheme(const FieldView& field) {
+    if (!is_any_of(field.name, {"X-Forwarded-Proto", "X-Forwarded-Protocol", "X-Forwarded-Scheme", "X-Forwarded-Ssl"}))
+        return std::nullopt;
+    // Traefik reports a WebSocket handshake as ws or wss.
+    if (is_any_of(first_element(field.value), {"https", "wss", "ssl", "on"})) return "https";
+    if (is_any_of(first_element(field.value), {"http", "ws", "off"})) return "http";
+    return std::nullopt;
+}
+
 std::string_view client_scheme(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted) {
     if (peer.scheme == "https" || peer.trust == Peer::Trust::none) return peer.scheme;
-    const auto is_https = [](std::string_view scheme) { return base::iequals(scheme, "https"); };
-    if (const auto proto = fields.find("X-Forwarded-Proto")) {
-        return is_https(base::trim_ows(proto->substr(0, proto->find(',')))) ? "https" : "http";
+    if (const auto proto = fields.find("X-Forwarded-Proto"))
+        return reported_scheme({"X-Forwarded-Proto", *proto}).value_or("http");
+    for (const auto field : fields) {
+        if (const auto scheme = reported_scheme(field)) return *scheme;
     }
     std::string client;
-    return is_https(follow_forwarded(fields, trusted, client)) ? "https" : "http";
+    return base::iequals(follow_forwarded(fields, trusted, client), "https") ? "https" : "http";
+}
+
+std::optional<std::string_view> reported_host(std::string_view value) {
+    const auto host = first_element(value);
+    return is_host_and_port(host, PortRule::optional) ? std::optional(host) : std::nullopt;
+}
+
+std::string_view client_host(const Peer& peer, const RequestHead& head) {
+    const auto host = reported_host(head.fields.find("X-Forwarded-Host").value_or(""));
+    return host && peer.trust >= Peer::Trust::host ? *host : effective_host(head);
+}
+
+bool has_untrusted_report(const Peer& peer, const RequestHead& head) {
+    if (peer.trust >= Peer::Trust::host) return false;
+    const Peer trusted{peer.address, peer.scheme, Peer::Trust::host};
+    return client_scheme(trusted, head.fields, {}) != client_scheme(peer, head.fields, {}) ||
+           !base::iequals(client_host(trusted, head), client_host(peer, head));
 }
 
 std::string certificate_identity(std::string_view subject, const std::vector<std::string>& names,

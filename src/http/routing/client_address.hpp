@@ -1,6 +1,6 @@
 #pragma once
-// Determines the client's address, scheme and certificate identity. Forwarding headers are used only if they were
-// sent by a proxy in `trusted_proxies`.
+// Determines the client's address, scheme, host and certificate identity. Forwarding headers are used only as far as
+// the peer is trusted.
 
 #include <cstdint>
 #include <optional>
@@ -17,8 +17,14 @@ namespace oncegate::http {
 struct Peer {
     std::string_view address;          ///< IP address without port or brackets; empty for a unix socket
     std::string_view scheme = "http";  ///< the listener's scheme, "http" or "https"
-    enum class Trust : std::uint8_t { none, trusted };
-    Trust trust = Trust::none;  ///< whether the peer is a trusted proxy
+    /// What the peer may report about the client's request. Each level includes the preceding ones.
+    enum class Trust : std::uint8_t {
+        none,
+        scheme,
+        host,     ///< The level of a loopback or Unix socket peer.
+        trusted,  ///< Also the client address. The level of a peer in `trusted_proxies`.
+    };
+    Trust trust = Trust::none;
 };
 
 /// Returns the client's canonical IP address, for the access log and `scope: client_ip`.
@@ -32,9 +38,22 @@ struct Peer {
 /// X-Forwarded-For from incoming requests.
 std::string client_address(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted);
 
-/// Returns "https" if the listener uses TLS or a trusted peer reports an HTTPS client, and "http" otherwise. Uses the
-/// first element of X-Forwarded-Proto or, if that header is absent, `proto` from the client's Forwarded element.
+/// Returns "http" or "https" if `field` is X-Forwarded-Proto or an equivalent, such as X-Forwarded-Ssl, and its first
+/// element is valid. Otherwise returns nullopt.
+std::optional<std::string_view> reported_scheme(const FieldView& field);
+
+/// Returns "https" if the listener uses TLS or a peer with Trust::scheme reports an HTTPS client, and "http" otherwise.
+/// Uses X-Forwarded-Proto, or else an equivalent header, or else `proto` from the client's Forwarded element.
 std::string_view client_scheme(const Peer& peer, const Fields& fields, const std::vector<base::Cidr>& trusted);
+
+/// Returns the first element of an X-Forwarded-Host value, or nullopt if it is not a host with an optional port.
+std::optional<std::string_view> reported_host(std::string_view value);
+
+/// Returns reported_host() if the peer has Trust::host, and otherwise the request's host. It points into `head`.
+std::string_view client_host(const Peer& peer, const RequestHead& head);
+
+/// Returns true if the peer reports a scheme or host that is replaced with another because the peer is not trusted.
+bool has_untrusted_report(const Peer& peer, const RequestHead& head);
 
 /// Returns the identity of a verified certificate for `scope: client_cert`. To keep the identity stable across
 /// certificate renewals, the first available of these values is used:

@@ -11,6 +11,7 @@ namespace {
 constexpr std::string_view allow_origin_field = "Access-Control-Allow-Origin";
 constexpr std::string_view allow_credentials_field = "Access-Control-Allow-Credentials";
 constexpr std::string_view expose_field = "Access-Control-Expose-Headers";
+constexpr std::string_view private_mark = "Oncegate-Cors-Private";
 
 bool list_contains(std::string_view list, std::string_view name) {
     bool found = false;
@@ -97,12 +98,35 @@ std::optional<std::string> allowed_origin(const std::vector<std::string>& allowe
 }
 
 void CorsHeaders::apply(Fields& fields) const {
-    for (const auto name : {allow_origin_field, allow_credentials_field, expose_field}) fields.remove(name);
+    if (is_inherited() && allow_origin.empty() && !fields.contains(allow_origin_field)) return;
     vary_by_origin(fields);
-    if (allow_origin.empty()) return;
-    fields.add(allow_origin_field, allow_origin);
-    if (credentials == Credentials::included) fields.add(allow_credentials_field, "true");
-    if (!expose.empty()) fields.add(expose_field, expose);
+    if (!is_inherited()) fields.remove(expose_field);
+    if (!is_inherited() || inherited_headers(fields, origin).is_denied) {
+        for (const auto name : {allow_origin_field, allow_credentials_field}) fields.remove(name);
+        if (allow_origin.empty()) return;
+        fields.add(allow_origin_field, allow_origin);
+        if (credentials == Credentials::included) fields.add(allow_credentials_field, "true");
+    }
+    extend_list(fields, expose_field, expose);
+}
+
+void CorsHeaders::mark_if_private(Fields& fields) const {
+    if (is_inherited() && !is_denied && inherited_headers(fields, origin).is_denied) fields.add(private_mark, "?1");
+}
+
+bool take_private_mark(Fields& fields) { return fields.contains(private_mark) && fields.remove(private_mark) > 0; }
+
+CorsHeaders inherited_headers(const Fields& fields, std::string_view origin) {
+    CorsHeaders headers;
+    headers.origin = origin;
+    const auto allowed = fields.combined(allow_origin_field).value_or("");
+    headers.is_denied = allowed != "*" && allowed != origin;
+    if (headers.is_denied) return headers;
+    headers.allow_origin = allowed;
+    if (allowed != "*" && fields.combined(allow_credentials_field) == "true")
+        headers.credentials = Credentials::included;
+    headers.expose = fields.combined(expose_field).value_or("");
+    return headers;
 }
 
 Fields PreflightResponse::fields() const {
@@ -121,6 +145,12 @@ Fields PreflightResponse::fields() const {
 void add_field_name(std::string& list, std::string_view name) {
     if (name.empty() || list_contains(list, name)) return;
     list.append(list.empty() ? "" : ", ").append(name);
+}
+
+void extend_list(Fields& fields, std::string_view field, std::string_view names) {
+    auto list = fields.combined(field).value_or("");
+    for_each_element(names, [&](std::string_view name) { add_field_name(list, name); });
+    if (!list.empty()) fields.set(field, list);
 }
 
 }  // namespace oncegate::http

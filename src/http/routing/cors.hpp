@@ -35,11 +35,28 @@ struct CorsHeaders {
     std::string allow_origin;  ///< Access-Control-Allow-Origin value; empty if Origin is missing or not allowed
     Credentials credentials = Credentials::omitted;
     std::string expose;  ///< comma-separated names of the response headers that browser scripts may read
+    /// The request's Origin if these headers come from the upstream's preflight response, or empty if they come from
+    /// the configuration.
+    std::string origin = {};
+    bool is_denied = false;  ///< The upstream has refused `origin`, as opposed to not having responded.
 
-    /// Adds the CORS headers to a response and appends Origin to Vary. Existing headers of the same names are removed,
-    /// because the route's configuration takes precedence over the upstream.
+    bool is_inherited() const { return !origin.empty(); }
+
+    /// Adds the CORS headers to a response and appends Origin to Vary. Configured headers replace those of the
+    /// upstream. Inherited headers only extend the exposed names if the response already allows `origin`.
     void apply(Fields& fields) const;
+
+    /// Marks an upstream response that does not allow `origin` although the preflight response may. The mark is
+    /// recorded with the response, so that a page cannot read the replay of a response that the upstream withheld from
+    /// it.
+    void mark_if_private(Fields& fields) const;
 };
+
+/// Removes the mark of CorsHeaders::mark_if_private(), and returns true if it was present.
+bool take_private_mark(Fields& fields);
+
+/// Returns what a response with `fields` grants to `origin` (Fetch standard, "CORS check"), as inherited headers.
+CorsHeaders inherited_headers(const Fields& fields, std::string_view origin);
 
 /// The headers of a preflight response. The Access-Control-* headers are omitted if the origin is not allowed.
 struct PreflightResponse {
@@ -53,5 +70,8 @@ struct PreflightResponse {
 
 /// Appends `name` to a comma-separated list unless it is already present. The comparison is case-insensitive.
 void add_field_name(std::string& list, std::string_view name);
+
+/// Adds the comma-separated `names` to the list in the header `field`, unless they are already present.
+void extend_list(Fields& fields, std::string_view field, std::string_view names);
 
 }  // namespace oncegate::http

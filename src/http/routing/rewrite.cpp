@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "http/authority.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/connection_options.hpp"
 #include "http/routing/forwarded.hpp"
@@ -95,10 +94,6 @@ std::string decrement_max_forwards(std::string_view value) {
     return std::to_string(hops == 0 ? 0 : hops - 1);
 }
 
-bool is_http_scheme(std::string_view text) { return base::iequals(text, "http") || base::iequals(text, "https"); }
-
-std::string_view first_element(std::string_view list) { return base::trim_ows(list.substr(0, list.find(','))); }
-
 /// Records where a comma-separated header such as X-Forwarded-For occurs in a request. After the other headers are
 /// copied, the proxy merges those occurrences into one line and appends its own element.
 struct ListField {
@@ -139,8 +134,7 @@ class UpstreamFields {
         : received_(received),
           peer_(peer),
           rule_(rule),
-          original_host_(effective_host(received)),
-          host_(rule.host.value_or(original_host_)),
+          host_(rule.host.value_or(effective_host(received))),
           out_(out) {}
 
     void copy() {
@@ -164,20 +158,32 @@ class UpstreamFields {
         forwarded_for_.join_into(text, received_.fields, FieldId::x_forwarded_for);
         text += peer_.address.empty() ? std::string_view("unknown") : peer_.address;
         out_.add("X-Forwarded-For", text);
-        if (!preserve_proto_.value_or(false)) out_.add("X-Forwarded-Proto", peer_.scheme);
-        if (!preserve_host_.value_or(false) && !original_host_.empty()) out_.add("X-Forwarded-Host", original_host_);
-        // Drop a malformed Forwarded header, because an unclosed quote would corrupt the element appended below.
-        text.clear();
-        if (forwarded_.lines > 0 && parse_forwarded(received_.fields)) {
-            forwarded_.join_into(text, received_.fields, FieldId::forwarded);
-        }
-        append_forwarded(text, peer_.address, original_host_, peer_.scheme);
-        out_.add("Forwarded", text);
+        add_scheme_and_host(text);
         add_upgrade();
     }
 
  private:
-    bool trusted() const { return peer_.trust == Peer::Trust::trusted; }
+    /// Adds the X-Forwarded-Proto, X-Forwarded-Host and Forwarded values. Frameworks differ in which header they
+    /// prefer, so none of the values may contradict what a trusted peer has reported in another.
+    void add_scheme_and_host(std::string& text) {
+        const auto scheme = client_scheme(peer_, received_.fields, {});
+        const auto elements = forwarded_.lines > 0 ? parse_forwarded(received_.fields) : std::nullopt;
+        const bool has_host = preserve_host_.value_or(false);
+        // The host in Forwarded is not copied. A peer that sets only X-Forwarded-* passes that header on unchecked.
+        const bool defers_to_forwarded = !has_host && !rule_.host && peer_.trust >= Peer::Trust::host && elements &&
+                                         std::ranges::any_of(*elements, &ForwardedElement::has_host);
+        const auto host = defers_to_forwarded ? std::string_view() : client_host(peer_, received_);
+        if (!preserve_proto_.value_or(false)) out_.add("X-Forwarded-Proto", scheme);
+        if (!has_host && !host.empty()) out_.add("X-Forwarded-Host", host);
+        // Rack and Spring would prefer a new Forwarded header to the address, port and prefix that the peer has sent.
+        const bool has_reports = forwarded_for_.lines > 0 || preserve_proto_.has_value() || preserve_host_.has_value();
+        if (peer_.trust != Peer::Trust::none && has_reports && !elements) return;
+        // A malformed Forwarded header is dropped, because an unclosed quote would corrupt the new element.
+        text.clear();
+        if (elements) forwarded_.join_into(text, received_.fields, FieldId::forwarded);
+        append_forwarded(text, peer_.address, host, scheme);
+        out_.add("Forwarded", text);
+    }
 
     void reserve() {
         std::size_t bytes = added_bytes;
@@ -194,14 +200,14 @@ class UpstreamFields {
             return out_.add(field.name, decrement_max_forwards(field.value));
         }
         if (id == FieldId::x_forwarded_proto) {
-            if (!preserve_proto_) preserve_proto_ = trusted() && is_http_scheme(first_element(field.value));
+            if (!preserve_proto_) preserve_proto_ = peer_.trust != Peer::Trust::none && reported_scheme(field);
             if (!*preserve_proto_) return;
         }
         if (id == FieldId::x_forwarded_host) {
-            if (!preserve_host_)
-                preserve_host_ = trusted() && is_host_and_port(first_element(field.value), PortRule::optional);
+            if (!preserve_host_) preserve_host_ = peer_.trust >= Peer::Trust::host && reported_host(field.value);
             if (!*preserve_host_) return;
         }
+        if (peer_.trust == Peer::Trust::none && reported_scheme(field).value_or(peer_.scheme) != peer_.scheme) return;
         out_.add(field.name, field.value);
     }
 
@@ -219,7 +225,6 @@ class UpstreamFields {
     const RequestHead& received_;
     const Peer& peer_;
     const ForwardingRule& rule_;
-    const std::string_view original_host_;
     const std::string_view host_;
     Fields& out_;
     bool host_written_ = false;

@@ -30,9 +30,11 @@ struct ForwardingRule {
 /// - Idempotency-Attempt, -Token and -Recovery-Point are removed, because only the proxy may set them.
 /// - Listing Idempotency-Key, Host, Cache-Control, Via, Forwarded or X-Forwarded-* in Connection has no effect.
 /// - An element is appended to Via, X-Forwarded-For and Forwarded, whether or not the peer is trusted. The last two are
-///   each merged into one line. A peer without an address appears as `unknown`.
-/// - X-Forwarded-Proto and X-Forwarded-Host are preserved if the peer is trusted and their first element is valid.
-///   Otherwise they are set to the listener's scheme and the requested host.
+///   each merged into one line. A peer without an address appears as `unknown`. Forwarded is not added if a peer with
+///   any trust uses only X-Forwarded-*.
+/// - X-Forwarded-Proto and X-Forwarded-Host are preserved if the peer may report them and their first element is valid.
+///   Otherwise they are set to client_scheme() and client_host(). If the peer has no trust, equivalents of
+///   X-Forwarded-Proto that name another scheme are removed.
 /// - Expect is removed, because the proxy handles it.
 /// - Max-Forwards is decremented for OPTIONS and TRACE (RFC 9110, section 7.6.2).
 /// - An absolute-form target becomes origin-form, and its authority replaces Host (RFC 9112, section 3.2.2).

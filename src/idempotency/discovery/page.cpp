@@ -52,7 +52,7 @@ double parse_weight(std::string_view parameters) {
 
 /// Each response has its own example key, so that one reader does not receive the response to another's example.
 std::string html_with_example(const proxy::Downstream& client, const config::Config& config) {
-    const auto host = http::effective_host(client.request());
+    const auto host = client.host();
     const auto example =
         example_command(config, client.scheme(), host.empty() ? "localhost" : host, telemetry::random_hex(16));
     return policy_page_html(config, example);
@@ -90,7 +90,8 @@ Task<void> send_policy_page(proxy::Downstream& client, const config::Config& con
     head.reason = "OK";
     head.fields.add("Content-Type", as_json ? "application/json" : "text/html; charset=utf-8");
     head.fields.add("Cache-Control", as_json ? "max-age=60" : "private, max-age=60");
-    head.fields.add("Vary", "Accept");
+    head.fields.add("Vary",
+                    client.request().fields.contains("X-Forwarded-Host") ? "Accept, X-Forwarded-Host" : "Accept");
     head.fields.add("X-Content-Type-Options", "nosniff");
     if (!as_json) head.fields.add("Content-Security-Policy", content_security_policy);
     const auto body =

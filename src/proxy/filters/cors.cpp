@@ -1,8 +1,24 @@
 #include "proxy/filters/cors.hpp"
 
+#include "async/reservation.hpp"
+#include "async/with_timeout.hpp"
+#include "config/coverage.hpp"
+#include "config/preflight.hpp"
+#include "http/field_list.hpp"
+#include "http/routing/header_edits.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
+#include "proxy/subrequest.hpp"
+#include "proxy/upstream_request.hpp"
+
 namespace oncegate::proxy {
 
 namespace {
+
+constexpr std::string_view requested_headers_field = "Access-Control-Request-Headers";
+constexpr std::uint64_t max_own_preflights = 32;
+constexpr codec::Timeout own_preflight_timeout{2000};
+constexpr std::size_t max_preflight_body = 1U << 20;
 
 http::Credentials credentials_mode(const config::Cors& cors) {
     return cors.allow_credentials ? http::Credentials::included : http::Credentials::omitted;
@@ -18,7 +34,9 @@ std::string exposed_headers(const config::Route& route) {
         http::add_field_name(names, "Idempotency-Refreshed");
         http::add_field_name(names, "Idempotency-Suspected");
     }
-    for (const auto name : {"Retry-After", "Link", "Location", "WWW-Authenticate"}) http::add_field_name(names, name);
+    http::add_field_name(names, "Retry-After");
+    if (!route.cors) return names;
+    for (const auto name : {"Link", "Location", "WWW-Authenticate"}) http::add_field_name(names, name);
     for (const auto& name : route.cors->expose_headers) http::add_field_name(names, name);
     return names;
 }
@@ -49,10 +67,7 @@ std::string allowed_headers(const config::Route& route) {
     return names;
 }
 
-}  // namespace
-
-std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head) {
-    if (!route.cors) return std::nullopt;
+http::CorsHeaders configured_headers(const config::Route& route, const http::RequestHead& head) {
     http::CorsHeaders headers;
     headers.credentials = credentials_mode(*route.cors);
     const auto origin = http::request_origin(head);
@@ -63,9 +78,162 @@ std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const h
     return headers;
 }
 
+/// Returns the Origin of a request whose CORS headers depend on the upstream's preflight response.
+std::optional<std::string_view> foreign_origin(const Downstream& client, const config::Route& route) {
+    const auto& head = client.request();
+    const auto origin = http::request_origin(head);
+    if (!origin || !config::inherits_cors(route, head) || head.fields.find("Sec-Fetch-Site") == "same-origin" ||
+        *origin == std::string(client.scheme()).append("://").append(client.host()))
+        return std::nullopt;
+    return origin;
+}
+
+/// Returns the same key for a request on `route` and for its preflight. Like a browser's, it covers the whole URL.
+base::Digest cache_key(const Downstream& client, const config::Route& route) {
+    const auto& head = client.request();
+    base::Sha256 hash;
+    hash.update_prefixed(route.name);
+    hash.update_prefixed(http::preflight_method(head).value_or(head.method));
+    hash.update_prefixed(http::effective_host(head));
+    hash.update_prefixed(head.target);
+    for (const auto* name : {"Origin", "X-Forwarded-Host"})
+        hash.update_prefixed(head.fields.combined(name).value_or(""));
+    return hash.finish();
+}
+
+bool is_unavailable(const SubrequestResult& response) {
+    return !response || response->head.status >= 500 || response->head.status == 429;
+}
+
+bool allows_origin(const http::ResponseHead& response, const http::RequestHead& request) {
+    return response.status / 100 == 2 &&
+           !http::inherited_headers(response.fields, http::request_origin(request).value_or("")).is_denied;
+}
+
+/// Converts the head of a request to that of its preflight. Like a browser's preflight, it has no credentials.
+void convert_to_preflight(http::RequestHead& head, std::string_view method) {
+    head.method = "OPTIONS";
+    head.fields.remove_if([](const http::FieldView& field) {
+        return !http::reported_scheme(field) &&
+               std::ranges::none_of(std::array{"Host", "Origin", "User-Agent", "Via", "Forwarded", "X-Forwarded-For",
+                                               "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix"},
+                                    [&](std::string_view name) { return base::iequals(field.name, name); });
+    });
+    head.fields.add("Access-Control-Request-Method", method);
+}
+
+/// Returns the route that would forward the browser's preflight for the request. Returns nullopt if there is none or
+/// the preflight would need authorization, so that the proxy reaches nothing that the client cannot reach.
+std::optional<std::size_t> own_preflight_route(const RequestContext& request) {
+    auto head = request.head();
+    convert_to_preflight(head, request.head().method);
+    const auto& routes = request.snapshot().routes();
+    const auto index = config::find_forwarding_route(routes, request.config(), head, request.route_index);
+    if (!index) return std::nullopt;
+    const auto& route = request.config().routes[*index];
+    const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
+    if (route.authorize || route.signature || config::find_bypass(request.config(), routes, *index, head, details))
+        return std::nullopt;
+    return *index;
+}
+
+/// Sends a preflight to the route's upstream, and applies the route's header settings to the response.
+Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead head, telemetry::Timings& timings) {
+    const codec::FetchLimits limits{request.server().timeouts.write_idle, request.response_timeout(),
+                                    max_preflight_body};
+    auto response = co_await subrequest(request, request.route.upstream, std::move(head), limits, timings);
+    if (response) {
+        response->head = http::for_client(response->head, {});
+        request.edit_response(response->head);
+    }
+    co_return response;
+}
+
+/// Removes the key headers from Access-Control-Request-Headers, and returns their names.
+std::string take_key_headers(http::Fields& fields, const core::KeyRule& rule) {
+    std::string keys;
+    std::string others;
+    const auto names = fields.combined(requested_headers_field).value_or("");
+    http::for_each_element(names, [&](std::string_view name) {
+        // Some libraries accept only the format of browsers, which has no spaces.
+        if (config::is_key_header(rule, name)) return http::add_field_name(keys, name);
+        others.append(others.empty() ? "" : ",").append(name);
+    });
+    fields.remove(requested_headers_field);
+    if (!others.empty()) fields.add(requested_headers_field, others);
+    return keys;
+}
+
+Rejection preflight_failed(const RequestContext& request, const upstream::FetchError& error) {
+    log_upstream_failure(request, request.route.upstream, error.kind, error.message);
+    if (!error.kind) return rejection(core::ProblemKind::upstream_unreachable);
+    const bool is_timeout = error.kind == codec::StreamError::Kind::timeout;
+    return rejection(is_timeout ? core::ProblemKind::upstream_timeout : core::ProblemKind::upstream_failed);
+}
+
+}  // namespace
+
+std::optional<http::CorsHeaders> cors_fields(ProcessContext& process, const Downstream& client,
+                                             const config::Route& route) {
+    if (route.cors) return configured_headers(route, client.request());
+    const auto origin = foreign_origin(client, route);
+    if (!origin) return std::nullopt;
+    const auto known = process.preflights.find(cache_key(client, route));
+    auto headers = http::inherited_headers(known.value_or(http::Fields()), *origin);
+    headers.is_denied = headers.is_denied && known;
+    headers.expose.append(", ").append(exposed_headers(route));
+    return headers;
+}
+
+bool needs_own_preflight(ProcessContext& process, const Downstream& client, const config::Route& route) {
+    return foreign_origin(client, route) && !process.preflights.is_fresh(cache_key(client, route));
+}
+
+Task<void> send_own_preflight(const RequestContext& request) {
+    const auto index = own_preflight_route(request);
+    async::Reservation slot(request.process.own_preflights);
+    if (!index || !slot.grow_to(1, max_own_preflights)) co_return;
+    const RequestContext preflight{request.process, request.worker_config, request.client, request.info, *index};
+    auto head = preflight.upstream_head();
+    convert_to_preflight(head, request.head().method);
+    http::apply(preflight.route.request_headers, head.fields);
+    telemetry::Timings timings;
+    auto sending = exchange(preflight, std::move(head), timings);
+    const auto response = co_await async::with_timeout(own_preflight_timeout, std::move(sending));
+
+    auto& cache = request.process.preflights;
+    const auto key = cache_key(request.client, request.route);
+    if (!response || is_unavailable(*response)) co_return cache.postpone(key);
+    cache.store(key, allows_origin((*response)->head, request.head()) ? (*response)->head.fields : http::Fields());
+}
+
+Task<void> forward_preflight(RequestContext& request, const config::Route& announced) {
+    auto head = request.upstream_head();
+    const auto key_headers = take_key_headers(head.fields, announced.policy->key);
+    auto response = co_await exchange(request, std::move(head), request.info.upstream);
+
+    auto& cache = request.process.preflights;
+    const auto key = cache_key(request.client, announced);
+    if (is_unavailable(response)) {
+        // The browser then sends its request, and the page can read the replay or the error.
+        if (auto known = cache.find(key); known && !known->empty())
+            response = codec::BufferedResponse{http::response_head(204, std::move(*known)), {}};
+        if (!response) co_return co_await request.reject(preflight_failed(request, response.error()));
+    } else if (allows_origin(response->head, request.head())) {
+        cache.store(key, response->head.fields);
+    } else {
+        cache.erase(key);  // The refusal may concern only a header, so it says nothing about other requests.
+    }
+    if (allows_origin(response->head, request.head())) {
+        http::extend_list(response->head.fields, "Access-Control-Allow-Headers", key_headers);
+        http::extend_list(response->head.fields, "Vary", "Origin, Access-Control-Request-Headers");
+    }
+    co_await request.client.send(std::move(response->head), response->body);
+}
+
 Task<void> respond_to_preflight(Downstream& client, const config::Route& route) {
     http::PreflightResponse response;
-    response.cors = *cors_fields(route, client.request());
+    response.cors = configured_headers(route, client.request());
     response.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
     response.headers = allowed_headers(route);
     response.max_age_s = std::chrono::floor<std::chrono::seconds>(route.cors->max_age).count();

@@ -1,21 +1,33 @@
 #pragma once
-// Implements a route's `cors` block. The proxy responds to preflight requests itself, without calling the authorization
-// service or the store. The CORS headers that it adds to other responses are not stored, so a replayed response gets
-// headers that match the Origin of the retry.
+// Decides which origins may send keyed requests and read their responses. A route's `cors` block is the authority if
+// there is one, and the upstream's preflight response otherwise. The headers that the proxy adds to a response are not
+// stored, so a replay gets headers that match the Origin of the retry.
 
 #include <optional>
 
-#include "async/task.hpp"
-#include "config/config.hpp"
-#include "http/routing/cors.hpp"
-#include "proxy/downstream.hpp"
+#include "proxy/request_context.hpp"
 
 namespace oncegate::proxy {
 
-/// Returns the CORS response headers for the request's origin, or nullopt if the route has no `cors` block.
-std::optional<http::CorsHeaders> cors_fields(const config::Route& route, const http::RequestHead& head);
+/// Returns the CORS response headers for the request's origin, or nullopt if the proxy must not change any. Without a
+/// `cors` block, the result depends on the cached preflight response.
+std::optional<http::CorsHeaders> cors_fields(ProcessContext& process, const Downstream& client,
+                                             const config::Route& route);
 
 /// Sends a 204 response to a preflight request. The route must have a `cors` block.
 Task<void> respond_to_preflight(Downstream& client, const config::Route& route);
+
+/// Forwards the preflight of a keyed request on the route `announced`, which has no `cors` block. The upstream is not
+/// asked about the key headers; they are allowed if it allows the origin. While the upstream is unavailable, its last
+/// response is used.
+Task<void> forward_preflight(RequestContext& request, const config::Route& announced);
+
+/// Returns true if cors_fields() depends on a preflight response that is not cached. The browser may have sent its
+/// preflight to another instance, or none at all.
+bool needs_own_preflight(ProcessContext& process, const Downstream& client, const config::Route& route);
+
+/// Sends a preflight for the request to the upstream and caches the result. The duration and the number of concurrent
+/// calls are limited. A failure affects only the CORS headers of the response.
+Task<void> send_own_preflight(const RequestContext& request);
 
 }  // namespace oncegate::proxy
