@@ -85,14 +85,14 @@ install_dependencies() {
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
         python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django python3-flask \
-        zstd
+        python3-django-cors-headers zstd
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
     if [ "$tier" = full ]; then install_missing libhttp-parser-dev default-jdk-headless libjetty9-java; fi
     install_postgresql
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
         haproxy:haproxy varnishd:varnish go:golang-go
     install_unstarted redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
-    if [ "$tier" = full ]; then install_unstarted patroni python3-etcd; fi
+    if [ "$tier" = full ]; then install_unstarted patroni python3-etcd caddy; fi
     install_programs promtool:promtool  # a separate package since Debian 13
     # Ubuntu provides Chromium only as a snap.
     if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi

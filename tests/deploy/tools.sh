@@ -2,8 +2,8 @@
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
-deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd actionlint)
-deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1)
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd actionlint traefik)
+deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3)
 
 # Prints the tools that are not on PATH, each after a space.
 missing_deploy_tools() {

@@ -12,7 +12,7 @@ from harness.programs import Haproxy, Nginx, NodeServer, Varnish
 from harness.upstream import CLOSE, RESET, Gate
 from harness.waiting import wait_until
 
-GATEWAYS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy", "gateways")
+GATEWAYS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy", "gateways", "behind")
 NO_ATTEMPT = ("Proxy-Status", "inner; error=connection_refused; attempts=0")
 
 

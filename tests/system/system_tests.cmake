@@ -13,6 +13,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         jwks scope_limit body_rate threads gateway proxy_command
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         http2_peers http2_hostile http2_conformance http2_upstream
+        browser front_proxies
         init equivalent_requests incident grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
         citus)
@@ -58,6 +59,7 @@ if(NOT ONCEGATE_SANITIZE)
   oncegate_python_test("system: application_servers" system system/application_servers_test.py FULL)
   oncegate_python_test("system: all routers" system system/routers_test.py --long FULL)
   oncegate_python_test("system: all route_identity cases" system system/route_identity_test.py --long FULL)
+  oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
       FULL)

@@ -137,9 +137,9 @@ class Nginx(ConfiguredServer):
 class Gunicorn(ConfiguredServer):
     """Runs a WSGI application from the folder `apps`. `application` has the form MODULE:NAME."""
 
-    def __init__(self, application):
+    def __init__(self, application, *options):
         super().__init__()
-        self._start(sys.executable, "-B", "-m", "gunicorn", "--chdir", APPS, "-b", f"127.0.0.1:{self.port}",
+        self._start(sys.executable, "-B", "-m", "gunicorn", "--chdir", APPS, "-b", f"127.0.0.1:{self.port}", *options,
                     application)
 
 
@@ -150,6 +150,27 @@ class Haproxy(ConfiguredServer):
         super().__init__()
         path = self._write(f"{directory}/haproxy-{self.port}.cfg", HAPROXY_DEFAULTS + content + "\n")
         self._start(find_program("haproxy"), "-db", "-f", path)
+
+
+class Caddy(ConfiguredServer):
+    """Runs Caddy on loopback with the sites in `content`. `{port}` in `content` is replaced with a free port."""
+
+    def __init__(self, directory, content):
+        super().__init__()
+        options = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\ngrace_period 1ms\n}\n"
+        path = self._write(f"{directory}/Caddyfile", options + content)
+        self._start("env", f"XDG_CONFIG_HOME={directory}", f"XDG_DATA_HOME={directory}", "caddy", "run", "--config",
+                    path)
+
+
+class Traefik(ConfiguredServer):
+    """Runs Traefik with one entry point and the dynamic configuration `content`, which it loads after startup."""
+
+    def __init__(self, directory, content):
+        super().__init__()
+        path = self._write(f"{directory}/routes.toml", content)
+        self._start("traefik", f"--entryPoints.web.address=127.0.0.1:{self.port}", f"--providers.file.filename={path}",
+                    "--entryPoints.web.transport.lifeCycle.graceTimeOut=1ms", "--global.checkNewVersion=false")
 
 
 class Varnish(ConfiguredServer):
