@@ -34,6 +34,9 @@ Downstream::Downstream(codec::ServerStream& stream, const config::Server& server
     } else if (is_unix_peer || is_loopback(peer_.address)) {
         peer_.trust = http::Peer::Trust::host;
     }
+    // A response that is recorded in the background must also be marked if the upstream withholds it from the page.
+    if (const auto origin = listener == nullptr ? http::request_origin(request_) : std::nullopt)
+        cors_.emplace().origin = *origin;
 }
 
 void Downstream::use_settings_of(const config::Route& route) {

@@ -14,7 +14,7 @@ from harness.client import keyed
 from harness.http import response_bytes
 from harness.processes import spawn
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 SHOP, BACK_OFFICE = "https://shop.example", "http://localhost:3000"
 ALLOW_HEADERS = ("Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",
@@ -330,6 +330,41 @@ class WithoutCorsSection(CorsCase):
             self.assertEqual(response.status, 201)
             self.assert_allows(response, None)
             self.assertNotIn(b"oncegate", response.raw.lower())
+
+    def test_late_response_is_readable_only_if_the_application_shared_it(self):
+        """[R100] The page can read the 504 in both cases."""
+        respond = application((SHOP, EVIL), shares_with=(SHOP,))
+        upstream, proxy = self.setup_pair(respond, upstreams={"app": {"timeouts": {"response": "500ms"}}})
+        for key, origin, allowed in (("a", SHOP, SHOP), ("b", EVIL, None)):
+            wait_until(lambda: self.preflight(proxy, origin).status == 204, "a preflight succeeds in time")
+            upstream.respond_once(gate := Gate(), respond)
+            self.assert_problem(timeout := self.post(proxy, origin, key), "upstream-timeout")
+            self.assert_allows(timeout, origin)
+            gate.set()
+            wait_until(lambda: self.post(proxy, origin, key).replayed, "the late response is recorded")
+            self.assert_allows(self.post(proxy, origin, key), allowed)
+
+    def test_overload_error_uses_the_cached_preflight_response(self):
+        """[R100] A request that exceeds a limit causes no preflight."""
+        upstream, proxy = self.setup_pair(application(), server={"threads": 1, "limits": {"in_flight": 1}})
+        self.preflight(proxy)
+        proxy.access_log(1)
+        upstream.respond_once(Gate())
+        with proxy.connect() as first:
+            first.send(keyed_request("k"))
+            upstream.wait_for(2)
+            for origin, allowed in ((SHOP, SHOP), (BACK_OFFICE, None)):
+                self.assert_problem(response := self.post(proxy, origin), "overloaded")
+                self.assert_allows(response, allowed)
+        self.assertEqual(upstream.hits(), 2)
+
+    def test_request_proceeds_if_the_preflight_stalls(self):
+        """[R100] The application's own CORS headers still reach the page."""
+        upstream, proxy = self.setup_pair(application())
+        upstream.respond_once(Gate())
+        response = self.post(proxy)
+        self.assertEqual((response.status, self.methods(upstream)), (201, ["OPTIONS", "POST"]))
+        self.assert_allows(response, SHOP)
 
     def test_last_preflight_response_applies_while_the_application_is_down(self):
         """[R100] It applies only to the same origin and URL."""

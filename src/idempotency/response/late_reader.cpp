@@ -61,6 +61,7 @@ class LateReader {
             if (!head || head->status == 101) co_return false;
             if (head->status >= 200) received = std::move(*head);
         }
+        if (received) client_.mark_if_private(received->fields);
         for (;;) {
             const auto part = co_await source.read(window_, 1);
             if (!part) co_return false;
