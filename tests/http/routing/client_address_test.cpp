@@ -136,7 +136,8 @@ TEST_CASE("the client scheme is determined by the listener or a trusted proxy", 
     CHECK(scheme({{"X-Forwarded-Proto", "https"}}) == "https");
     CHECK(scheme({{"X-Forwarded-Proto", "HTTPS, http"}}) == "https");
     CHECK(scheme({{"X-Forwarded-Proto", "http, https"}}) == "http");
-    CHECK(scheme({{"X-Forwarded-Proto", "wss"}}) == "http");
+    CHECK(scheme({{"X-Forwarded-Proto", "wss"}}) == "https");
+    CHECK(scheme({{"X-Forwarded-Proto", "gopher"}}) == "http");
     CHECK(scheme({{"X-Forwarded-Proto", "http"}, {"Forwarded", "for=1.1.1.1;proto=https"}}) == "http");
     CHECK(scheme({{"Forwarded", "for=198.51.100.1;proto=https"}}) == "https");
     CHECK(scheme({{"Forwarded", "for=198.51.100.1;proto=https, for=10.0.0.2;proto=http"}}) == "https");
