@@ -86,11 +86,11 @@ groups:
           runbook: deploy/docs/how-to/operations.md#unprotected-requests
 
       - alert: OncegateUpstreamServerDown
-        expr: min by (upstream, server) (oncegate_upstream_server_up) == 0
+        expr: min by (upstream, server, address) (oncegate_upstream_server_up) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Server {{ $labels.server }} of upstream {{ $labels.upstream }} is unhealthy or ejected"
+          summary: "Upstream {{ $labels.upstream }}: {{ $labels.server }} {{ $labels.address }} is unhealthy or ejected"
           runbook: deploy/docs/how-to/operations.md#upstream-failures
 
       - alert: OncegateUpstreamFailing

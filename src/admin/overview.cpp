@@ -117,8 +117,11 @@ json::array upstream_health_json(const Metrics::View& view) {
     json::array upstreams;
     for (const auto& [name, upstream] : view.upstreams) {
         json::array servers;
-        for (const auto& [names, up] : view.servers_up) {
-            if (names.first == name) servers.push_back(json::object{{"address", names.second}, {"up", up}});
+        for (const auto& [peer, up] : view.servers_up) {
+            if (peer.upstream != name) continue;
+            json::object server{{"address", peer.server}, {"up", up}};
+            if (!peer.address.empty()) server["ip"] = peer.address;
+            servers.push_back(std::move(server));
         }
         if (servers.empty()) continue;  // A reload has removed the upstream.
         TrafficSample::Buckets durations{};

@@ -12,6 +12,7 @@
 #include <list>
 #include <mutex>
 #include <optional>
+#include <system_error>
 #include <thread>
 #include <unordered_map>
 #include <utility>
@@ -46,12 +47,6 @@ Resolver::Addresses unique(const Resolver::Addresses& resolved) {
         if (!contains(addresses, unmap_v4(address))) addresses.push_back(unmap_v4(address));
     }
     return addresses;
-}
-
-bool same_set(const Resolver::Addresses& left, const Resolver::Addresses& right) {
-    return left.size() == right.size() && std::all_of(left.begin(), left.end(), [&](const asio::ip::address& address) {
-               return contains(right, address);
-           });
 }
 
 std::optional<asio::ip::address> parse_literal(const std::string& host) {
@@ -118,7 +113,7 @@ class SystemLookup {
     SystemLookup& operator=(const SystemLookup&) = delete;
 
     void operator()(const std::string& host, Resolver::Callback callback) const {
-        auto query = [host, callback = std::move(callback), executor = executor_, liveness = liveness_]() mutable {
+        auto query = [host, callback, executor = executor_, liveness = liveness_]() mutable {
             error_code error;
             auto addresses = resolve_blocking(host, error);
             auto notify = [callback = std::move(callback), error, addresses = std::move(addresses)]() mutable {
@@ -127,7 +122,11 @@ class SystemLookup {
             const std::lock_guard lock(liveness->mutex);
             if (liveness->alive) asio::post(executor, std::move(notify));
         };
-        std::thread(std::move(query)).detach();
+        try {
+            std::thread(std::move(query)).detach();
+        } catch (const std::system_error&) {  // At the limit of threads, only this lookup fails.
+            asio::post(executor_, [callback = std::move(callback)] { callback(asio::error::try_again, {}); });
+        }
     }
 
  private:
@@ -162,11 +161,9 @@ struct Resolver::Name {
         clock::time_point until;
     };
 
-    /// Returns the addresses in round-robin order, with those marked unreachable at the end.
-    Addresses rotated(clock::time_point now) {
-        Addresses ordered = cached.addresses_;
-        const auto first = static_cast<std::ptrdiff_t>(rotation++ % ordered.size());
-        std::rotate(ordered.begin(), ordered.begin() + first, ordered.end());
+    /// Returns the addresses, with those marked unreachable at the end.
+    Addresses by_preference(clock::time_point now) {
+        Addresses ordered = addresses;
         std::erase_if(unreachable, [&](const Unreachable& entry) { return entry.until <= now; });
         std::stable_partition(ordered.begin(), ordered.end(), [&](const asio::ip::address& address) {
             return std::none_of(unreachable.begin(), unreachable.end(),
@@ -175,13 +172,11 @@ struct Resolver::Name {
         return ordered;
     }
 
-    bool usable(clock::time_point now) const {
-        return !cached.addresses_.empty() && now < cached.resolved_at_ + max_stale_age;
-    }
+    bool usable(clock::time_point now) const { return !addresses.empty() && now < resolved_at + max_stale_age; }
 
-    CacheEntry cached;
+    Addresses addresses;
+    clock::time_point resolved_at;
     bool pending = false;  ///< A lookup is in progress.
-    std::size_t rotation = 0;
     std::vector<Unreachable> unreachable;
     std::list<Waiter*> waiters;
 };
@@ -195,7 +190,6 @@ struct Resolver::State {
 
     static void query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
         name.pending = true;
-        name.cached.queried_at_ = clock::now();
         self->lookup(host, [self, &name](error_code error, const Addresses& addresses) {
             on_resolved(name, error, unique(addresses));
         });
@@ -205,9 +199,8 @@ struct Resolver::State {
         name.pending = false;
         if (!error && addresses.empty()) error = asio::error::host_not_found;
         if (!error) {
-            if (!same_set(addresses, name.cached.addresses_)) ++name.cached.version_;
-            name.cached.addresses_ = std::move(addresses);
-            name.cached.resolved_at_ = clock::now();
+            name.addresses = std::move(addresses);
+            name.resolved_at = clock::now();
         }
         for (Waiter* waiter : name.waiters) waiter->set(error);
     }
@@ -226,10 +219,7 @@ Resolver::~Resolver() {
     state_->lookup = nullptr;
 }
 
-bool Resolver::CacheEntry::has_address(const std::string& address) const {
-    const auto parsed = parse_literal(address);
-    return parsed && contains(addresses_, unmap_v4(*parsed));
-}
+bool is_ip_literal(const std::string& host) { return parse_literal(host).has_value(); }
 
 Task<ResolveResult> Resolver::resolve(std::string host, milliseconds max_wait) {
     if (const auto address = parse_literal(host)) co_return ResolveResult(Addresses{*address});
@@ -238,13 +228,13 @@ Task<ResolveResult> Resolver::resolve(std::string host, milliseconds max_wait) {
     Name& name = state->names[host];
     const auto now = clock::now();
     const bool usable = name.usable(now);
-    if (usable && now < name.cached.resolved_at_ + state->ttl) co_return ResolveResult(name.rotated(now));
+    if (usable && now < name.resolved_at + state->ttl) co_return ResolveResult(name.by_preference(now));
     if (!name.pending) State::query(state, host, name);
     Waiter waiter(state->executor);
     const WaiterGuard guard(name.waiters, waiter);
     const milliseconds timeout = usable ? max_wait / 2 : max_wait;
     const auto result = co_await waiter.get_within(timeout);
-    if (usable || (result && !*result)) co_return ResolveResult(name.rotated(now));
+    if (usable || (result && !*result)) co_return ResolveResult(name.by_preference(now));
     co_return ResolveResult(result ? *result : error_code(asio::error::timed_out));
 }
 
@@ -254,16 +244,6 @@ void Resolver::mark_unreachable(const std::string& host, const asio::ip::address
     auto& unreachable = entry_it->second.unreachable;
     std::erase_if(unreachable, [&](const Name::Unreachable& entry) { return entry.address == address; });
     unreachable.push_back({address, clock::now() + unreachable_ttl});
-}
-
-const Resolver::CacheEntry* Resolver::cache_entry(const std::string& host) {
-    if (parse_literal(host)) return nullptr;
-    return &state_->names[host].cached;
-}
-
-void Resolver::refresh(const std::string& host) {
-    Name& name = state_->names[host];
-    if (!name.pending) State::query(state_, host, name);
 }
 
 }  // namespace oncegate::net

@@ -5,7 +5,6 @@
 
 #include <boost/asio/ip/address.hpp>
 #include <chrono>
-#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -17,6 +16,9 @@
 
 namespace oncegate::net {
 
+/// Returns true if `host` is an IPv4 or IPv6 address, and not a name.
+bool is_ip_literal(const std::string& host);
+
 /// Resolves host names and caches the results. Use it only on the executor's thread.
 class Resolver {
  public:
@@ -26,44 +28,19 @@ class Resolver {
     /// A function that starts a lookup. It must invoke `callback` later on the executor, never synchronously.
     using Lookup = std::function<void(const std::string& host, Callback callback)>;
 
-    /// The cached result for one name. Pointers to it are valid for the lifetime of the resolver.
-    class CacheEntry {
-     public:
-        /// Returns a number that increases whenever the set of addresses changes. It is 0 before the first result.
-        std::uint64_t version() const { return version_; }
-        /// Returns the start time of the last lookup, successful or not, or the clock's epoch if there was none.
-        clock::time_point queried_at() const { return queried_at_; }
-        /// Returns true if the last successful lookup returned `address`.
-        bool has_address(const std::string& address) const;
-
-     private:
-        friend class Resolver;
-        std::uint64_t version_ = 0;
-        clock::time_point queried_at_{};
-        clock::time_point resolved_at_{};
-        Addresses addresses_;
-    };
-
     /// Results are cached for `ttl`. If `lookup` is empty, the system resolver is used on a separate thread.
     explicit Resolver(Executor executor, milliseconds ttl = milliseconds(5'000), Lookup lookup = {});
     ~Resolver();
     Resolver(const Resolver&) = delete;
     Resolver& operator=(const Resolver&) = delete;
 
-    /// Returns at least one address. Each call rotates the list to spread the load, and addresses that are marked
-    /// unreachable come last. After `max_wait` the call fails with timed_out, but the lookup continues and its result
-    /// is cached. If a lookup fails or takes more than half of `max_wait`, a stale result that is less than ten minutes
-    /// old is returned instead.
+    /// Returns at least one address. Addresses that are marked unreachable come last. After `max_wait` the call fails
+    /// with timed_out, but the lookup continues and its result is cached. If a lookup fails or takes more than half of
+    /// `max_wait`, a stale result that is less than ten minutes old is returned instead.
     Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds max_wait);
 
     /// Moves `address` to the end of the results for ten seconds. Call this after a failed connection attempt.
     void mark_unreachable(const std::string& host, const asio::ip::address& address);
-
-    /// Returns the cache entry for `host`, or null if `host` is an IP literal.
-    const CacheEntry* cache_entry(const std::string& host);
-
-    /// Starts a background lookup unless one is in progress. If the lookup fails, the cached addresses are retained.
-    void refresh(const std::string& host);
 
  private:
     struct Name;

@@ -250,19 +250,18 @@ std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const 
     std::vector<upstream::HealthCheckOptions> checks;
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
         const auto& upstream = config_.upstreams[i];
-        if (!upstream.health) continue;
-        upstream::HealthCheckOptions check;
+        auto& check = checks.emplace_back();
         check.servers = upstream.servers;
         check.health = upstreams_[i].health;
         check.tls = upstreams_[i].tls;
         check.tls_server_name = upstream.tls.server_name;
         check.protocol = upstream.protocol;
+        if (!upstream.health) continue;
         check.path = upstream.health->path;
         check.interval = upstream.health->interval;
         check.timeout = upstream.timeouts.connect + upstream.timeouts.response;
         check.unhealthy_after = upstream.health->unhealthy_after;
         check.healthy_after = upstream.health->healthy_after;
-        checks.push_back(std::move(check));
     }
     return checks;
 }

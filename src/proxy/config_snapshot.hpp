@@ -81,7 +81,7 @@ class ConfigSnapshot {
     const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
     /// Returns the HMAC keys of a route that has a `signature` block. The list is not empty.
     const std::vector<std::string>& signature_secrets(std::size_t route) const { return signature_secrets_[route]; }
-    /// Returns the options for each upstream that has active health checks.
+    /// Returns the options of the health checker for each upstream.
     std::vector<upstream::HealthCheckOptions> health_checks() const;
     /// Returns the listener's TLS context, or null if it does not use TLS.
     const std::shared_ptr<const net::TlsServer>& listener_tls(std::size_t listener) const {

@@ -63,7 +63,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     auto& pool = request_.worker_config.pool(request_.route.upstream);
     auto reuse = reuse_;
     if (connection_) {
-        const auto& server = connection_->server().authority;
+        const auto server = connection_->peer_name();
         const auto* reason = was_refused_ ? "refused the stream" : "closed the connection before the request was sent";
         const bool is_graceful = std::exchange(was_refused_, false);
         if (!connection_->reused() && !is_graceful) connection_->report_failure();
@@ -94,7 +94,8 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     handoff_result_ = co_await upstream::hand_off(*connection_, handoff_, timeouts);
     if (handoff_result_ != HandoffResult::not_accepted) co_return Result<void, core::Failure>();
     connection_->report_failure();
-    co_return fail_unsent(fmt::format("{}: the server did not accept the connection in time", server.authority));
+    co_return fail_unsent(
+        fmt::format("{}: the server did not accept the connection in time", connection_->peer_name()));
 }
 
 bool UpstreamRequest::needs_new_connection() {
@@ -272,8 +273,7 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
 
 core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
     if (!cancelled_by_client_ && !request_.process.draining) {
-        auto message =
-            fmt::format("{}: {}", connection_->server().authority, codec::describe_response_error(error.kind));
+        auto message = fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind));
         if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
         log_upstream_failure(request_, request_.route.upstream, error.kind, message);

@@ -6,7 +6,6 @@
 #include <tuple>
 
 #include <fmt/ranges.h>
-#include <set>
 #include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
@@ -71,14 +70,6 @@ FileStamps read_stamps(const config::Config& config) {
     return stamps;
 }
 
-std::set<std::pair<std::string, std::string>> server_labels(const config::Config& config) {
-    std::set<std::pair<std::string, std::string>> labels;
-    for (const auto& upstream : config.upstreams) {
-        for (const auto& server : upstream.servers) labels.emplace(upstream.name, telemetry::server_name(server));
-    }
-    return labels;
-}
-
 /// Takes `provider` by value, because a reload can destroy the snapshot during the fetch.
 Task<void> refresh_provider(proxy::RemoteKeys provider, std::chrono::milliseconds max_age, telemetry::Metrics& metrics,
                             telemetry::Logger& log) {
@@ -141,14 +132,9 @@ Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::s
 }
 
 Result<void, Error> ConfigReloader::apply(config::Config next, std::shared_ptr<proxy::RouteGates> gates) {
-    const auto previous = snapshot_;
     if (auto result = replace_snapshot(std::move(next), std::move(gates)); !result) return result;
     on_change_();
     update_health_checks();
-    const auto servers = server_labels(snapshot_->config());
-    for (const auto& [upstream, server] : server_labels(previous->config())) {
-        if (!servers.contains({upstream, server})) metrics_.remove_server(upstream, server);
-    }
     return {};
 }
 

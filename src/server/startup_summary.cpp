@@ -7,7 +7,7 @@
 
 #include "config/format.hpp"
 #include "net/listener.hpp"
-#include "telemetry/health_reporter.hpp"
+#include "upstream/health.hpp"
 
 namespace oncegate::server {
 
@@ -22,7 +22,7 @@ std::string route_summary(const config::Config& config, const config::Route& rou
                        policy.mode == core::Mode::shadow ? "in shadow mode, not protecting" : "protecting",
                        fmt::join(route.enforced_methods, ", "), route.match.host,
                        route.match.path.value_or(http::PathPattern()).text(),
-                       config::comma_separated(config.upstreams[route.upstream].servers, telemetry::server_name),
+                       config::comma_separated(config.upstreams[route.upstream].servers, upstream::server_name),
                        route.name, policy.key.required == core::KeyRule::Required::yes ? "required" : "optional",
                        config::yaml_text(policy.key.from));
 }

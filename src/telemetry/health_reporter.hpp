@@ -12,23 +12,20 @@
 
 namespace oncegate::telemetry {
 
-/// Returns the name of a server in logs and metrics, such as "payments:9000" or "unix:/run/app.sock".
-std::string server_name(const base::Endpoint& server);
-
 /// Reports the health changes of one upstream's servers. The logger and the metrics must outlive it. Thread-safe.
 class HealthReporter final : public upstream::HealthObserver {
  public:
     HealthReporter(const config::Upstream& upstream, Metrics& metrics, Logger& log);
 
-    void server_changed(std::size_t server, upstream::ServerChange change, std::string_view reason) override;
+    void server_changed(const upstream::Peer& peer, upstream::ServerChange change, std::string_view reason) override;
 
-    /// Stops reporting. Called when a reload changes or removes the upstream, so that requests that still use the old
-    /// configuration do not publish outdated health changes.
+    /// Removes the upstream's gauges and stops reporting. Called when a reload changes or removes the upstream, so that
+    /// requests that still use the old configuration do not publish outdated health changes.
     void detach();
 
  private:
     std::string upstream_;
-    std::vector<std::string> servers_;  ///< Server names in configuration order.
+    std::vector<base::Endpoint> servers_;
     Metrics& metrics_;
     Logger& log_;
     std::mutex mutex_;  ///< Held while reporting, so that no report is made after detach() returns.

@@ -82,14 +82,19 @@ void Metrics::set_records(const std::optional<store::RecordCounts>& counts) {
     records_ = counts;
 }
 
-void Metrics::set_server_up(const std::string& upstream, const std::string& server, bool up) {
+void Metrics::set_server_up(const PeerLabels& peer, bool up) {
     const std::lock_guard lock(mutex_);
-    servers_up_[{upstream, server}] = up;
+    servers_up_[peer] = up;
 }
 
-void Metrics::remove_server(const std::string& upstream, const std::string& server) {
+void Metrics::remove_server(const PeerLabels& peer) {
     const std::lock_guard lock(mutex_);
-    servers_up_.erase({upstream, server});
+    servers_up_.erase(peer);
+}
+
+void Metrics::remove_servers(const std::string& upstream) {
+    const std::lock_guard lock(mutex_);
+    std::erase_if(servers_up_, [&](const auto& entry) { return entry.first.upstream == upstream; });
 }
 
 void Metrics::operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) {
@@ -150,9 +155,9 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
         scrape.counters("upstream_failures_total", "Failed upstream connections and requests", "kind", failure_names,
                         upstream.failures.values, labels);
     }
-    for (const auto& [names, up] : servers_up_) {
+    for (const auto& [peer, up] : servers_up_) {
         scrape.gauge("upstream_server_up", "1 if the server receives requests, 0 if it is down or ejected", up,
-                     {{"upstream", names.first}, {"server", names.second}});
+                     {{"upstream", peer.upstream}, {"server", peer.server}, {"address", peer.address}});
     }
 }
 

@@ -70,12 +70,19 @@ class Metrics final : public store::StoreObserver {
         ByLabel<Failure::malformed> failures;
     };
 
+    struct PeerLabels {
+        std::string upstream;
+        std::string server;
+        std::string address;  ///< the IP address, if the server's name was resolved to separate peers
+        friend auto operator<=>(const PeerLabels&, const PeerLabels&) = default;
+    };
+
     /// The metrics that the console shows.
     struct View {
         std::string_view version;
         const std::map<std::string, Route>& routes;
         const std::map<std::string, Upstream>& upstreams;
-        const std::map<std::pair<std::string, std::string>, bool>& servers_up;  ///< by upstream and server
+        const std::map<PeerLabels, bool>& servers_up;
         const std::optional<store::RecordCounts>& records;
         const DurationHistogram& claims;  ///< the duration of the store operation that every new key needs
         std::uint64_t store_errors;
@@ -102,8 +109,9 @@ class Metrics final : public store::StoreObserver {
 
     /// Sets the `oncegate_records` gauges, which count records by state. If `counts` is nullopt, they are not exported.
     void set_records(const std::optional<store::RecordCounts>& counts);
-    void set_server_up(const std::string& upstream, const std::string& server, bool up);
-    void remove_server(const std::string& upstream, const std::string& server);
+    void set_server_up(const PeerLabels& peer, bool up);
+    void remove_server(const PeerLabels& peer);
+    void remove_servers(const std::string& upstream);
 
     void operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) override;
     void operation_waited(std::chrono::nanoseconds queued) override { queue_time_.observe(queued); }
@@ -159,7 +167,7 @@ class Metrics final : public store::StoreObserver {
     mutable std::mutex mutex_;  ///< guards the next four members
     std::map<std::string, Route> routes_;
     std::map<std::string, Upstream> upstreams_;
-    std::map<std::pair<std::string, std::string>, bool> servers_up_;
+    std::map<PeerLabels, bool> servers_up_;
     std::optional<store::RecordCounts> records_;
     Route& unmatched_;
 };

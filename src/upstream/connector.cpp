@@ -117,9 +117,10 @@ Connector::Connector(Executor executor, ConnectorOptions options)
       options_(std::move(options)),
       resolver_(std::move(executor), std::chrono::milliseconds(5'000), options_.lookup) {}
 
-Task<Connector::ConnectResult> Connector::open_tcp(const base::Endpoint& server, std::chrono::milliseconds timeout) {
+Task<Connector::ConnectResult> Connector::open_tcp(const std::string& host, std::uint16_t port,
+                                                   std::chrono::milliseconds timeout) {
     const auto deadline = clock::now() + timeout;
-    const auto addresses = co_await resolver_.resolve(server.host, timeout);
+    const auto addresses = co_await resolver_.resolve(host, timeout);
     if (!addresses) {
         const bool is_timeout = addresses.error() == asio::error::timed_out;
         co_return ConnectError{is_timeout ? ConnectError::Kind::timed_out : ConnectError::Kind::unresolved,
@@ -133,9 +134,9 @@ Task<Connector::ConnectResult> Connector::open_tcp(const base::Endpoint& server,
         const auto remaining = static_cast<clock::rep>(addresses->size() - index);
         const auto attempt_timeout = std::max<clock::duration>((deadline - now) / remaining, min_attempt_timeout);
         const auto& address = (*addresses)[index];
-        error = co_await socket.connect(tcp::endpoint(address, server.port), std::min(deadline, now + attempt_timeout));
+        error = co_await socket.connect(tcp::endpoint(address, port), std::min(deadline, now + attempt_timeout));
         if (!error) co_return net::make_socket_stream(socket.release());
-        if (!to_connect_error(error).is_local()) resolver_.mark_unreachable(server.host, address);
+        if (!to_connect_error(error).is_local()) resolver_.mark_unreachable(host, address);
     }
     co_return to_connect_error(error);
 }
@@ -163,11 +164,12 @@ Task<Connector::ConnectResult> Connector::open_unix(const std::string& path, std
 }
 
 Task<Connector::ConnectResult> Connector::connect(const base::Endpoint& server, std::chrono::milliseconds timeout,
-                                                  base::Protocol protocol) {
+                                                  base::Protocol protocol, std::string address) {
     const auto deadline = clock::now() + timeout;
     ConnectResult transport = ConnectError();
     if (server.unix_path.empty()) {
-        transport = co_await open_tcp(server, timeout);
+        if (address.empty()) address = server.host;
+        transport = co_await open_tcp(address, server.port, timeout);
     } else {
         transport = co_await open_unix(server.unix_path, timeout);
     }

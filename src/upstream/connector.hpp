@@ -39,17 +39,17 @@ class Connector {
 
     /// Connects to `server`. `timeout` covers the DNS lookup, all connection attempts and the TLS handshake. The
     /// remaining time is divided among the untried addresses, so one unresponsive address cannot use all of it.
-    /// `protocol` selects what a TLS handshake offers through ALPN.
+    /// `protocol` selects what a TLS handshake offers through ALPN. If `address` is not empty, it replaces the DNS
+    /// lookup, and TLS still uses the server's name.
     Task<Result<std::unique_ptr<net::Stream>, ConnectError>> connect(const base::Endpoint& server,
                                                                      std::chrono::milliseconds timeout,
-                                                                     base::Protocol protocol = base::Protocol::http1);
-
-    net::Resolver& resolver() { return resolver_; }
+                                                                     base::Protocol protocol = base::Protocol::http1,
+                                                                     std::string address = {});
 
  private:
     using clock = std::chrono::steady_clock;
     using ConnectResult = Result<std::unique_ptr<net::Stream>, ConnectError>;
-    Task<ConnectResult> open_tcp(const base::Endpoint& server, std::chrono::milliseconds timeout);
+    Task<ConnectResult> open_tcp(const std::string& host, std::uint16_t port, std::chrono::milliseconds timeout);
     Task<ConnectResult> open_unix(const std::string& path, std::chrono::milliseconds timeout);
 
     Executor executor_;

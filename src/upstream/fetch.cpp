@@ -13,22 +13,22 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
     for (int stream_retries = 2;;) {
         auto connection = co_await pool.acquire(Reuse::any, purpose);
         if (!connection) co_return FetchError{std::nullopt, connection.error().text};
-        const auto& authority = connection->server().authority;
+        const auto& peer = connection->peer_name();
         if (server != nullptr) *server = &connection->server();
-        if (!has_host) head.fields.set("Host", authority);
+        if (!has_host) head.fields.set("Host", connection->server().authority);
 
         auto response = co_await codec::fetch(connection->request(), head, body, limits);
         if (response) {
             connection->report_success();
             if (response->too_large)
-                co_return FetchError{Kind::malformed, fmt::format("{}: the response is too large", authority)};
+                co_return FetchError{Kind::malformed, fmt::format("{}: the response is too large", peer)};
             std::move(*connection).finish();
             co_return std::move(*response);
         }
         const auto kind = response.error().kind;
         if (kind == Kind::closed && (connection->is_http2() ? stream_retries-- > 0 : connection->reused())) continue;
         connection->report_failure();
-        co_return FetchError{kind, fmt::format("{}: {}", authority, codec::describe_response_error(kind))};
+        co_return FetchError{kind, fmt::format("{}: {}", peer, codec::describe_response_error(kind))};
     }
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// The health of an upstream's servers, based on active checks (upstream/health_checker) and on request failures. The
-// pools of all threads share one Health object per upstream. This module does no I/O.
+// The addresses of an upstream's servers and their health, based on upstream/health_checker and on request failures.
+// The pools of all threads share one Health object per upstream. This module does no I/O.
 
 #include <atomic>
 #include <chrono>
@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <memory>
 #include <mutex>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -15,7 +16,45 @@
 
 namespace oncegate::upstream {
 
+/// The unit of load balancing and health: one address of a server. A server without known addresses is one peer, whose
+/// name is resolved for each connection. Thread-safe.
+class Peer {
+ public:
+    Peer(std::size_t server, std::string address) : server_(server), address_(std::move(address)) {}
+
+    /// Returns the index of the server in the configuration.
+    std::size_t server() const { return server_; }
+    /// Returns the IP address that DNS supplied, or an empty string if the peer is the whole server.
+    const std::string& address() const { return address_; }
+    /// Returns true if the peer no longer belongs to the upstream. Its requests in progress continue.
+    bool is_removed() const { return removed_.load(std::memory_order_relaxed); }
+    /// Returns how often the peer was marked down or ejected. Pools close their idle connections when this changes.
+    std::uint64_t down_count() const { return down_count_.load(std::memory_order_relaxed); }
+    /// Returns the number of requests that all threads have in progress on the peer.
+    std::atomic<int>& active_requests() { return active_requests_; }
+
+ private:
+    friend class Health;
+    std::size_t server_;
+    std::string address_;
+    std::atomic<int> active_requests_ = 0;
+    std::atomic<bool> removed_ = false;
+    std::atomic<bool> down_ = false;
+    std::atomic<std::chrono::steady_clock::rep> ejected_until_ = 0;  ///< 0 if the peer is not ejected.
+    std::atomic<unsigned> failures_ = 0;                             ///< Consecutive failures.
+    std::atomic<std::uint64_t> down_count_ = 0;
+    bool half_open_ = false;  ///< A trial request has been admitted. Guarded by the mutex of Health.
+    unsigned ejections_ = 0;  ///< Ejections since the last response. Guarded by the mutex of Health.
+};
+
+/// Returns the name of a server in logs and metrics, such as "payments:9000" or "unix:/run/app.sock".
+std::string server_name(const base::Endpoint& server);
+/// Returns the name of a peer of `server` in logs, such as "payments:9000 (10.0.0.5)".
+std::string peer_name(const base::Endpoint& server, const Peer& peer);
+
 enum class ServerChange : std::uint8_t {
+    added,      ///< The peer is new. This is not reported for the initial peers.
+    removed,    ///< No further change is reported for the peer.
     went_down,  ///< Active health checks marked the server down.
     came_up,    ///< Active health checks marked the server up.
     ejected,    ///< The server reached the limit of consecutive request failures.
@@ -27,68 +66,58 @@ enum class ServerChange : std::uint8_t {
 class HealthObserver {
  public:
     virtual ~HealthObserver() = default;
-    /// Reports a change of the server at index `server` in the configuration. Calls are serialized but can come from
-    /// any thread. The function must not block or call back into Health.
-    virtual void server_changed(std::size_t server, ServerChange change, std::string_view reason) = 0;
+    /// Reports a change of `peer`. Calls are serialized but can come from any thread. The function must not block or
+    /// call back into Health.
+    virtual void server_changed(const Peer& peer, ServerChange change, std::string_view reason) = 0;
 };
 
-/// Tracks which servers of an upstream can receive requests. Thread-safe. For a healthy server, the calls on the
+/// Tracks which peers of an upstream can receive requests. Thread-safe. For a healthy peer, the calls on the
 /// request path take no lock and need only relaxed atomic loads.
 class Health {
  public:
     using clock = std::chrono::steady_clock;
     enum class Status : std::uint8_t { up, down };
 
-    /// All servers are initially healthy. `observer` may be null.
+    /// Each server is initially one healthy peer. `observer` may be null.
     Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer = nullptr);
 
-    /// Returns true if the server is neither marked down nor ejected (temporarily excluded after failed requests). When
-    /// an ejection expires, the server is usable until admit() lets one trial request through to test it.
-    bool usable(std::size_t server, clock::time_point now) const;
+    /// Returns the current peers, ordered by server and address. Each server has at least one.
+    std::vector<std::shared_ptr<Peer>> peers() const;
+    /// Gives `server` one peer for each of `addresses`, or a single peer if there are none. A peer whose address
+    /// remains keeps its state, and a new peer is healthy.
+    void set_addresses(std::size_t server, std::vector<std::string> addresses);
+    /// Returns a number that increases when a peer is added, removed, marked down or ejected.
+    std::uint64_t version() const { return version_.load(std::memory_order_acquire); }
+
+    /// Returns true if the peer is neither marked down nor ejected (temporarily excluded after failed requests). When
+    /// an ejection expires, the peer is usable until admit() lets one trial request through to test it.
+    bool usable(const Peer& peer, clock::time_point now) const;
 
     /// Like usable(), but for a caller that is about to send a request. After an ejection expires, only one trial
     /// request is admitted. If its result is not reported within `Ejection::time`, another trial is admitted.
-    bool admit(std::size_t server, clock::time_point now);
+    bool admit(Peer& peer, clock::time_point now);
 
-    /// Records that the server sent a response head with any status. Resets the failure count and ends any ejection.
-    void report_success(std::size_t server);
+    /// Records that the peer sent a response head with any status. Resets the failure count and ends any ejection.
+    void report_success(Peer& peer);
 
     /// Records a connect error, TLS error, disconnect or timeout before the response head. After `Ejection::failures`
-    /// consecutive failures, the server is ejected for `Ejection::time`. Each failed trial request doubles that time,
-    /// up to a factor of 10. If an upstream has only one server, that server is never ejected.
-    void report_failure(std::size_t server, clock::time_point now);
+    /// consecutive failures, the peer is ejected for `Ejection::time`. Each failed trial request doubles that time,
+    /// up to a factor of 10. The only peer of an upstream is never ejected.
+    void report_failure(Peer& peer, clock::time_point now);
 
     /// Records the status that active health checks have determined.
-    void set_status(std::size_t server, Status status, std::string_view reason);
-    Status status(std::size_t server) const;
-
-    /// Returns how often the server was marked down or ejected. Pools close their idle connections when this changes.
-    std::uint64_t down_count(std::size_t server) const;
-    /// Returns the sum of the down counts of all servers.
-    std::uint64_t down_count() const { return down_count_.load(std::memory_order_acquire); }
-
-    /// Returns the number of requests that all threads have in progress on the server.
-    std::atomic<int>& active_requests(std::size_t server) { return servers_[server].active_requests; }
-    std::size_t servers() const { return servers_.size(); }
+    void set_status(Peer& peer, Status status, std::string_view reason);
+    Status status(const Peer& peer) const;
 
  private:
-    struct Server {
-        std::atomic<int> active_requests = 0;
-        std::atomic<bool> down = false;
-        std::atomic<clock::rep> ejected_until = 0;  ///< The end of the ejection, or 0 if the server is not ejected.
-        std::atomic<unsigned> failures = 0;         ///< Consecutive failures.
-        std::atomic<std::uint64_t> down_count = 0;
-        bool half_open = false;  ///< A trial request has been admitted. Guarded by `mutex_`.
-        unsigned ejections = 0;  ///< Ejections since the last response. Guarded by `mutex_`.
-    };
-    void count_outage(Server& server);
-    void notify(const Server& server, ServerChange change, std::string_view reason);
+    void count_outage(Peer& peer);
+    void notify(const Peer& peer, ServerChange change, std::string_view reason = {});
 
-    std::vector<Server> servers_;
+    std::vector<std::shared_ptr<Peer>> peers_;
     base::Ejection ejection_;
     std::unique_ptr<HealthObserver> observer_;
-    std::mutex mutex_;  ///< Serializes all health changes.
-    std::atomic<std::uint64_t> down_count_ = 0;
+    mutable std::mutex mutex_;  ///< Guards `peers_` and serializes all health changes.
+    std::atomic<std::uint64_t> version_ = 0;
 };
 
 }  // namespace oncegate::upstream

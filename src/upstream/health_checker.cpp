@@ -5,10 +5,12 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <random>
+#include <set>
 #include <utility>
 
 #include "async/task_set.hpp"
 #include "async/with_timeout.hpp"
+#include "base/text/ascii.hpp"
 #include "codec/fetch.hpp"
 #include "codec/http1/client_connection.hpp"
 #include "codec/http2/client_connection.hpp"
@@ -22,9 +24,12 @@ using clock = std::chrono::steady_clock;
 
 using CheckResult = Result<void, Error>;
 
-Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server, const HealthCheckOptions& options,
+constexpr std::chrono::seconds max_lookup_time{30};
+
+Task<CheckResult> check_once(Connector& connector, const Peer& peer, const HealthCheckOptions& options,
                              std::chrono::milliseconds timeout) {
-    auto stream = co_await connector.connect(server, timeout, options.protocol);
+    const base::Endpoint& server = options.servers[peer.server()];
+    auto stream = co_await connector.connect(server, timeout, options.protocol, peer.address());
     if (!stream) co_return Error{stream.error().text()};
     net::BufferedStream connection(std::move(*stream));
     http::RequestHead head{"GET", options.path, http::HttpVersion::http11, {}};
@@ -51,22 +56,22 @@ Task<CheckResult> check_once(Connector& connector, const base::Endpoint& server,
 /// Counts consecutive successes or failures and updates the server's status when a threshold is reached.
 class CheckHistory {
  public:
-    CheckHistory(const HealthCheckOptions& options, std::size_t server) : options_(options), server_(server) {}
+    CheckHistory(const HealthCheckOptions& options, Peer& peer) : options_(options), peer_(peer) {}
 
     void record(const CheckResult& result) {
         const bool healthy = result.has_value();
         consecutive_ = healthy == healthy_ ? consecutive_ + 1 : 1;
         healthy_ = healthy;
         if (healthy && consecutive_ >= options_.healthy_after) {
-            options_.health->set_status(server_, Health::Status::up, "health checks passed");
+            options_.health->set_status(peer_, Health::Status::up, "health checks passed");
         } else if (!healthy && consecutive_ >= options_.unhealthy_after) {
-            options_.health->set_status(server_, Health::Status::down, result.error().message);
+            options_.health->set_status(peer_, Health::Status::down, result.error().message);
         }
     }
 
  private:
     const HealthCheckOptions& options_;
-    std::size_t server_;
+    Peer& peer_;
     bool healthy_ = true;
     unsigned consecutive_ = 0;
 };
@@ -78,36 +83,87 @@ std::chrono::milliseconds initial_delay(std::chrono::milliseconds interval) {
         std::uniform_int_distribution<std::chrono::milliseconds::rep>(0, interval.count() / 8)(seed));
 }
 
-Task<void> check_server(const HealthCheckOptions& options, Connector& connector, std::size_t index) {
-    const base::Endpoint& server = options.servers[index];
-    const std::chrono::milliseconds timeout = std::min(options.timeout, options.interval);
-    Timer timer(co_await asio::this_coro::executor, initial_delay(options.interval));
-    CheckHistory history(options, index);
-    for (;;) {
-        co_await timer.async_wait(as_result);
-        timer.expires_after(options.interval);
-        const auto result = co_await async::with_timeout(timeout, check_once(connector, server, options, timeout));
-        const auto cancellation = co_await asio::this_coro::cancellation_state;
-        // A cancelled check must not count as a failure.
-        if (cancellation.cancelled() != asio::cancellation_type::none) co_return;
-        history.record(result.value_or(Error{"the response timed out"}));
-    }
+/// Returns the addresses that become separate peers. A name for both 127.0.0.1 and ::1 stays one peer, because it is
+/// one program, which often listens on only one of them.
+std::vector<std::string> peer_addresses(const net::Resolver::Addresses& resolved) {
+    std::vector<std::string> addresses;
+    for (const auto& address : resolved) addresses.push_back(address.to_string());
+    std::ranges::sort(addresses);
+    if (addresses == std::vector<std::string>{"127.0.0.1", "::1"}) addresses.clear();
+    return addresses;
 }
+
+/// Runs the lookups and checks of one upstream in `tasks`, which must be empty before this object is destroyed.
+class Checker {
+ public:
+    Checker(const Executor& executor, const HealthCheckOptions& options, async::TaskSet& tasks)
+        : executor_(executor), options_(options), tasks_(tasks) {}
+
+    void start() {
+        for (std::size_t index = 0; index < options_.servers.size(); ++index) {
+            const auto& server = options_.servers[index];
+            if (server.unix_path.empty() && !net::is_ip_literal(server.host) &&
+                !base::iequals(server.host, "localhost"))
+                tasks_.spawn(follow_name(index));
+        }
+        check_new_peers();
+    }
+
+ private:
+    Task<void> follow_name(std::size_t server) {
+        net::Resolver resolver(executor_, std::chrono::milliseconds(0), options_.lookup);
+        Timer timer(executor_);
+        for (;;) {
+            const auto resolved = co_await resolver.resolve(options_.servers[server].host, max_lookup_time);
+            const auto cancellation = co_await asio::this_coro::cancellation_state;
+            if (cancellation.cancelled() != asio::cancellation_type::none) co_return;
+            // Without addresses, each request resolves the name and reports the error.
+            options_.health->set_addresses(server, peer_addresses(resolved ? *resolved : net::Resolver::Addresses()));
+            check_new_peers();
+            timer.expires_after(options_.dns_interval);
+            co_await timer.async_wait(as_result);
+        }
+    }
+
+    void check_new_peers() {
+        if (options_.path.empty()) return;
+        for (const auto& peer : options_.health->peers()) {
+            if (checked_.insert(peer.get()).second) tasks_.spawn(check_peer(peer));
+        }
+    }
+
+    Task<void> check_peer(std::shared_ptr<Peer> peer) {
+        const std::chrono::milliseconds timeout = std::min(options_.timeout, options_.interval);
+        Timer timer(executor_, initial_delay(options_.interval));
+        CheckHistory history(options_, *peer);
+        for (;;) {
+            co_await timer.async_wait(as_result);
+            if (peer->is_removed()) break;
+            timer.expires_after(options_.interval);
+            const auto result = co_await async::with_timeout(timeout, check_once(connector_, *peer, options_, timeout));
+            const auto cancellation = co_await asio::this_coro::cancellation_state;
+            // A cancelled check must not count as a failure.
+            if (cancellation.cancelled() != asio::cancellation_type::none) break;
+            history.record(result.value_or(Error{"the response timed out"}));
+        }
+        checked_.erase(peer.get());
+    }
+
+    Executor executor_;
+    const HealthCheckOptions& options_;
+    async::TaskSet& tasks_;
+    Connector connector_{executor_, {options_.tls, options_.tls_server_name, options_.lookup}};
+    std::set<const Peer*> checked_;
+};
 
 }  // namespace
 
 Task<void> check_health(HealthCheckOptions options) {
     const auto executor = co_await asio::this_coro::executor;
-    ConnectorOptions connector_options;
-    connector_options.tls = options.tls;
-    connector_options.tls_server_name = options.tls_server_name;
-    connector_options.lookup = options.lookup;
-    Connector connector(executor, std::move(connector_options));
-
     std::exception_ptr check_error;
     async::TaskSet checks(executor, [&](const std::exception_ptr& error) { check_error = error; });
-    for (std::size_t server = 0; server < options.servers.size(); ++server)
-        checks.spawn(check_server(options, connector, server));
+    Checker checker(executor, options, checks);
+    checker.start();
     // The checks reference local variables, so they must finish before this coroutine does.
     std::exception_ptr cancelled;
     try {

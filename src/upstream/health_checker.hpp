@@ -1,6 +1,6 @@
 #pragma once
-// Active health checks. A checker periodically sends a request to each server of an upstream and reports the results
-// to Health. The process runs one checker per upstream, regardless of the number of threads.
+// Keeps Health up to date. A checker periodically resolves the names of an upstream's servers and, if active health
+// checks are enabled, sends a request to each peer. The process runs one checker per upstream, for all threads.
 
 #include <memory>
 #include <string>
@@ -20,15 +20,16 @@ struct HealthCheckOptions {
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
     base::Protocol protocol = base::Protocol::http1;
-    std::string path;                           ///< A path with an optional query, such as "/healthz".
-    std::chrono::milliseconds interval{5'000};  ///< The time between the starts of consecutive checks.
-    std::chrono::milliseconds timeout{5'000};   ///< The timeout for a whole check, capped at `interval`.
-    unsigned unhealthy_after = 3;               ///< Consecutive failures that mark a server down.
-    unsigned healthy_after = 2;                 ///< Consecutive successes that mark a server up.
-    net::Resolver::Lookup lookup;               ///< If empty, the system resolver is used.
+    std::string path;                               ///< A path with an optional query. If empty, no requests are sent.
+    std::chrono::milliseconds interval{5'000};      ///< The time between the starts of consecutive checks.
+    std::chrono::milliseconds timeout{5'000};       ///< The timeout for a whole check, capped at `interval`.
+    unsigned unhealthy_after = 3;                   ///< Consecutive failures that mark a server down.
+    unsigned healthy_after = 2;                     ///< Consecutive successes that mark a server up.
+    net::Resolver::Lookup lookup;                   ///< If empty, the system resolver is used.
+    std::chrono::milliseconds dns_interval{5'000};  ///< The time between the lookups of a name.
 };
 
-/// Checks each server independently until the task is cancelled, then waits for pending checks to stop. A check
+/// Checks each name and peer independently until the task is cancelled, then waits for pending checks to stop. A check
 /// succeeds if `GET path` returns a well-formed 2xx or 3xx response.
 Task<void> check_health(HealthCheckOptions options);
 

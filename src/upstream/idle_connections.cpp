@@ -5,20 +5,22 @@
 
 namespace oncegate::upstream {
 
-IdleConnections::IdleConnections(const Executor& executor, std::size_t servers)
-    : servers_(servers), timer_(executor), self_(std::make_shared<IdleConnections*>(this)) {}
+IdleConnections::IdleConnections(const Executor& executor)
+    : timer_(executor), self_(std::make_shared<IdleConnections*>(this)) {}
 
 IdleConnections::~IdleConnections() = default;
 
-void IdleConnections::put(std::size_t server, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
+void IdleConnections::put(const Peer& peer, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
                           clock::time_point expires_at) {
-    servers_[server].push_back(Entry{std::move(connection), now, expires_at});
+    peers_[&peer].push_back(Entry{std::move(connection), now, expires_at});
     ++size_;
     if (expires_at < next_sweep_) arm(expires_at);
 }
 
-std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, clock::time_point now, Reuse reuse) {
-    Entries& entries = servers_[server];
+std::unique_ptr<net::BufferedStream> IdleConnections::take(const Peer& peer, clock::time_point now, Reuse reuse) {
+    const auto found = peers_.find(&peer);
+    if (found == peers_.end()) return nullptr;
+    Entries& entries = found->second;
     while (!entries.empty() && reuse != Reuse::none) {
         const bool usable = now < entries.back().expires_at && entries.back().connection->stream().is_idle();
         if (usable && reuse == Reuse::recent_local && !is_local(*entries.back().connection)) break;
@@ -36,8 +38,8 @@ std::unique_ptr<net::BufferedStream> IdleConnections::take(std::size_t server, c
 
 void IdleConnections::close_oldest() {
     Entries* oldest = nullptr;
-    for (auto& entries : servers_) {
-        // Each server's list is ordered by the time its connections became idle, so the first entry is its oldest.
+    for (auto& [peer, entries] : peers_) {
+        // Each peer's list is ordered by the time its connections became idle, so the first entry is its oldest.
         if (!entries.empty() && (oldest == nullptr || entries.front().released_at < oldest->front().released_at))
             oldest = &entries;
     }
@@ -47,12 +49,13 @@ void IdleConnections::close_oldest() {
     --size_;
 }
 
-void IdleConnections::close_server(std::size_t server) {
-    close_entries(server, [](const Entry&) { return true; });
+void IdleConnections::close_peer(const Peer& peer) {
+    close_entries(peers_[&peer], [](const Entry&) { return true; });
+    peers_.erase(&peer);
 }
 
 void IdleConnections::close_all() {
-    for (std::size_t server = 0; server < servers_.size(); ++server) close_server(server);
+    for (auto& [peer, entries] : peers_) close_entries(entries, [](const Entry&) { return true; });
     next_sweep_ = clock::time_point::max();
     timer_.cancel();
 }
@@ -72,9 +75,9 @@ void IdleConnections::sweep() {
     const auto now = clock::now();
     if (now < next_sweep_) return;  // The timer was rearmed after this handler was queued.
     auto next = clock::time_point::max();
-    for (std::size_t server = 0; server < servers_.size(); ++server) {
-        close_entries(server, [&](const Entry& entry) { return entry.expires_at <= now; });
-        for (const auto& entry : servers_[server]) next = std::min(next, entry.expires_at);
+    for (auto& [peer, entries] : peers_) {
+        close_entries(entries, [&](const Entry& entry) { return entry.expires_at <= now; });
+        for (const auto& entry : entries) next = std::min(next, entry.expires_at);
     }
     next_sweep_ = clock::time_point::max();
     if (next != clock::time_point::max()) arm(next);

@@ -1,9 +1,10 @@
 #pragma once
-// The idle connections of one pool, grouped by server. A connection is checked before reuse, and a single timer closes
+// The idle connections of one pool, grouped by peer. A connection is checked before reuse, and a single timer closes
 // expired connections.
 
 #include <chrono>
 #include <cstddef>
+#include <map>
 #include <memory>
 #include <vector>
 
@@ -11,6 +12,8 @@
 #include "net/buffered_stream.hpp"
 
 namespace oncegate::upstream {
+
+class Peer;
 
 /// A server can close an idle connection at any time, and Go's net/http does so even after it has read the first byte
 /// of a request. A keyed request therefore uses only a connection that is well within the usual idle timeouts.
@@ -34,29 +37,24 @@ class IdleConnections {
  public:
     using clock = std::chrono::steady_clock;
 
-    IdleConnections(const Executor& executor, std::size_t servers);
+    explicit IdleConnections(const Executor& executor);
     ~IdleConnections();
     IdleConnections(const IdleConnections&) = delete;
     IdleConnections& operator=(const IdleConnections&) = delete;
 
     /// Stores `connection` until `expires_at`. Reuse is last in, first out, which lets surplus connections expire.
-    void put(std::size_t server, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
+    void put(const Peer& peer, std::unique_ptr<net::BufferedStream> connection, clock::time_point now,
              clock::time_point expires_at);
 
     /// Removes and returns the newest usable connection, or null. Closes any unusable connections that it skips.
-    std::unique_ptr<net::BufferedStream> take(std::size_t server, clock::time_point now, Reuse reuse);
+    std::unique_ptr<net::BufferedStream> take(const Peer& peer, clock::time_point now, Reuse reuse);
 
     std::size_t size() const { return size_; }
 
     void close_oldest();
     void close_all();
-    void close_server(std::size_t server);
-
-    /// Closes the connections to `server` for which `should_close(net::BufferedStream&)` returns true.
-    template <class Predicate>
-    void close_if(std::size_t server, Predicate should_close) {
-        close_entries(server, [&](const Entry& entry) { return should_close(*entry.connection); });
-    }
+    /// Closes the connections to `peer`. Call this before the peer is destroyed.
+    void close_peer(const Peer& peer);
 
  private:
     struct Entry {
@@ -67,8 +65,8 @@ class IdleConnections {
     using Entries = std::vector<Entry>;
 
     template <class Predicate>
-    void close_entries(std::size_t server, Predicate should_close) {
-        size_ -= std::erase_if(servers_[server], [&](const Entry& entry) {
+    void close_entries(Entries& entries, Predicate should_close) {
+        size_ -= std::erase_if(entries, [&](const Entry& entry) {
             if (!should_close(entry)) return false;
             entry.connection->stream().close();
             return true;
@@ -77,7 +75,7 @@ class IdleConnections {
     void arm(clock::time_point time);
     void sweep();
 
-    std::vector<Entries> servers_;
+    std::map<const Peer*, Entries> peers_;
     std::size_t size_ = 0;
     Timer timer_;
     clock::time_point next_sweep_ = clock::time_point::max();  ///< The maximum value if the timer is not armed.

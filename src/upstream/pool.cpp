@@ -34,10 +34,6 @@ AcquireError::Kind to_acquire_error_kind(ConnectError::Kind kind) {
     std::abort();
 }
 
-std::string display_name(const base::Endpoint& server) {
-    return server.unix_path.empty() ? server.authority : fmt::format("unix:{}", server.unix_path);
-}
-
 AcquireError exhausted() {
     return {AcquireError::Kind::exhausted, {}, "the connection pool is exhausted; consider raising max_connections"};
 }
@@ -75,7 +71,8 @@ bool AcquireError::may_be_restart() const {
            cause == net::tls_truncated();
 }
 
-struct Pool::State {
+/// The state that one pool keeps for a peer. After the peer is removed, it lasts until the last request ends.
+struct PoolPeer {
     /// An attempt to open an HTTP/2 connection.
     struct Connecting {
         async::Event finished;
@@ -86,49 +83,37 @@ struct Pool::State {
         Http2Connections open;
         std::weak_ptr<Connecting> connecting;  ///< The latest attempt.
     };
-    struct Server {
-        Http2Group& group(Purpose purpose) { return http2.at(static_cast<std::size_t>(purpose)); }
+    PoolPeer(std::shared_ptr<Peer> peer, const base::Endpoint& endpoint) : shared(std::move(peer)), server(endpoint) {}
+    Http2Group& group(Purpose purpose) { return http2.at(static_cast<std::size_t>(purpose)); }
 
-        base::Endpoint address;
-        const net::Resolver::CacheEntry* dns = nullptr;  ///< Null for an IP literal or a unix socket.
-        std::uint64_t dns_version_seen = 0;  ///< The DNS version that idle connections were checked against.
-        std::uint64_t down_count_seen = 0;
-        HandoffWaits handoff_waits;
-        std::array<Http2Group, 4> http2;  ///< Indexed by Purpose.
-        bool may_use_http2 = true;        ///< False if the last negotiation selected HTTP/1.1.
-        /// The stream limit of the latest HTTP/2 connection.
-        std::size_t max_streams = codec::http2::max_client_streams;
-        clock::time_point busy_until;  ///< A new connection may take until this time, if that is beyond `connect`.
-    };
+    std::shared_ptr<Peer> shared;
+    const base::Endpoint& server;
+    std::string name = peer_name(server, *shared);
+    std::uint64_t down_count_seen = 0;
+    HandoffWaits handoff_waits;
+    std::array<Http2Group, 4> http2;  ///< Indexed by Purpose.
+    bool may_use_http2 = true;        ///< False if the last negotiation selected HTTP/1.1.
+    /// The stream limit of the latest HTTP/2 connection.
+    std::size_t max_streams = codec::http2::max_client_streams;
+    clock::time_point busy_until;  ///< A new connection may take until this time, if that is beyond `connect`.
+};
+
+struct Pool::State {
     State(Executor io_executor, PoolOptions pool_options)
         : executor(std::move(io_executor)),
           options(std::move(pool_options)),
-          connector(executor, connector_options()),
-          idle(executor, options.servers.size()),
+          connector(executor, {options.tls, options.tls_server_name, options.lookup}),
+          idle(executor),
           permits(executor, options.max_connections) {
         if (!options.health) options.health = std::make_shared<Health>(options.servers.size(), base::Ejection{0});
-        for (const auto& address : options.servers) {
-            Server server;
-            server.address = address;
-            if (address.unix_path.empty()) server.dns = connector.resolver().cache_entry(address.host);
-            servers.push_back(std::move(server));
-        }
-    }
-
-    ConnectorOptions connector_options() const {
-        ConnectorOptions result;
-        result.tls = options.tls;
-        result.tls_server_name = options.tls_server_name;
-        result.lookup = options.lookup;
-        return result;
     }
 
     base::Protocol protocol_for(Purpose purpose) const {
         const bool needs_http1 = purpose == Purpose::upgrade && options.protocol == base::Protocol::automatic;
         return needs_http1 ? base::Protocol::http1 : options.protocol;
     }
-    bool expects_http2(const Server& server, Purpose purpose) const {
-        return protocol_for(purpose) != base::Protocol::http1 && server.may_use_http2;
+    bool expects_http2(const PoolPeer& peer, Purpose purpose) const {
+        return protocol_for(purpose) != base::Protocol::http1 && peer.may_use_http2;
     }
     codec::http2::StreamRules stream_rules(Purpose purpose) const {
         using codec::http2::Start;
@@ -136,100 +121,89 @@ struct Pool::State {
         return {purpose == Purpose::keyed ? options.max_keyed_streams : 1, Start::immediate};
     }
 
-    int load(std::size_t server) const { return options.health->active_requests(server); }
-    /// Returns the server that is `offset` positions after the round-robin cursor.
-    std::size_t round_robin_index(std::size_t offset) const { return (next_server + offset) % servers.size(); }
+    int load(std::size_t index) const { return peers[index]->shared->active_requests(); }
+    /// Returns the peer that is `offset` positions after the round-robin cursor.
+    std::size_t round_robin_index(std::size_t offset) const { return (next_peer + offset) % peers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
     std::vector<std::size_t> by_preference() const;
-
-    void close_unhealthy();
-    void refresh_dns(std::size_t server, clock::time_point now);
+    void update_peers();
 
     Executor executor;
     PoolOptions options;
     Connector connector;
     IdleConnections idle;
     async::Semaphore permits;  ///< One permit for each connection that is in use or being established.
-    std::vector<Server> servers;
-    std::size_t next_server = 0;  ///< The round-robin cursor.
-    std::uint64_t down_count_seen = 0;
+    std::vector<std::shared_ptr<PoolPeer>> peers;
+    std::size_t next_peer = 0;  ///< The round-robin cursor.
+    std::optional<std::uint64_t> version_seen;
     std::optional<clock::time_point> unreachable_since;
     /// The number of running close_after_server() tasks, which can outlive the pool.
     std::shared_ptr<std::size_t> closing = std::make_shared<std::size_t>(0);
     bool is_shut_down = false;
 };
 
-/// Returns the server to try first, or nullopt if no server is usable.
+/// Returns the peer to try first, or nullopt if no peer is usable.
 std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
     std::optional<std::size_t> best;
-    for (std::size_t offset = 0; offset < servers.size(); ++offset) {
-        const std::size_t server = round_robin_index(offset);
-        if (!options.health->usable(server, now)) continue;
-        if (options.balance == base::Balance::round_robin) return server;
-        if (!best || load(server) < load(*best)) best = server;
+    for (std::size_t offset = 0; offset < peers.size(); ++offset) {
+        const std::size_t index = round_robin_index(offset);
+        if (!options.health->usable(*peers[index]->shared, now)) continue;
+        if (options.balance == base::Balance::round_robin) return index;
+        if (!best || load(index) < load(*best)) best = index;
     }
     return best;
 }
 
 std::vector<std::size_t> Pool::State::by_preference() const {
-    std::vector<std::size_t> order(servers.size());
+    std::vector<std::size_t> order(peers.size());
     for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = round_robin_index(offset);
     if (options.balance == base::Balance::least_requests) {
         // Other threads change the counts, so the sort needs a copy.
         std::vector<int> loads;
-        for (std::size_t server = 0; server < servers.size(); ++server) loads.push_back(load(server));
-        std::ranges::stable_sort(order, {}, [&](std::size_t server) { return loads[server]; });
+        for (std::size_t index = 0; index < peers.size(); ++index) loads.push_back(load(index));
+        std::ranges::stable_sort(order, {}, [&](std::size_t index) { return loads[index]; });
     }
     return order;
 }
 
-/// Closes the idle connections of servers that were marked down or ejected since the last call.
-void Pool::State::close_unhealthy() {
-    if (options.health->down_count() == down_count_seen) return;
-    down_count_seen = options.health->down_count();
-    for (std::size_t server = 0; server < servers.size(); ++server) {
-        const auto down_count = options.health->down_count(server);
-        if (std::exchange(servers[server].down_count_seen, down_count) == down_count) continue;
-        idle.close_server(server);
-        for (auto& group : servers[server].http2) group.open.clear();
+/// Adopts the current peers, and closes the idle connections of those that were removed, marked down or ejected.
+void Pool::State::update_peers() {
+    const auto version = options.health->version();
+    if (std::exchange(version_seen, version) == version) return;
+    std::vector<std::shared_ptr<PoolPeer>> current;
+    for (const auto& shared : options.health->peers()) {
+        const auto known = std::ranges::find(peers, shared, [](const auto& peer) { return peer->shared; });
+        current.push_back(known != peers.end() ? *known
+                                               : std::make_shared<PoolPeer>(shared, options.servers[shared->server()]));
+        if (known == peers.end()) current.back()->down_count_seen = shared->down_count();
+    }
+    for (const auto& peer : std::exchange(peers, std::move(current))) {
+        const auto down_count = peer->shared->down_count();
+        if (std::exchange(peer->down_count_seen, down_count) == down_count && !peer->shared->is_removed()) continue;
+        idle.close_peer(*peer->shared);
+        for (auto& group : peer->http2) group.open.clear();
     }
 }
 
-/// Starts a DNS refresh if one is due, and closes idle connections to addresses that were removed from DNS.
-void Pool::State::refresh_dns(std::size_t index, clock::time_point now) {
-    Server& server = servers[index];
-    if (server.dns == nullptr) return;
-    if (now - server.dns->queried_at() > options.dns_refresh_interval && !is_shut_down)
-        connector.resolver().refresh(server.address.host);
-    if (server.dns->version() == server.dns_version_seen) return;
-    server.dns_version_seen = server.dns->version();
-    idle.close_if(index, [&](net::BufferedStream& connection) {
-        return !server.dns->has_address(connection.stream().peer_address());
-    });
-    for (auto& group : server.http2)
-        group.open.remove_if(
-            [&](const auto& connection) { return !server.dns->has_address(connection.peer_address()); });
-}
-
-/// Opens a connection to the server of `acquired`, and gives `acquired` that connection or a stream on it.
+/// Opens a connection to the peer of `acquired`, and gives `acquired` that connection or a stream on it.
 Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpose purpose) {
     State& state = *state_;
-    auto& server = state.servers[acquired.index_];
+    auto& peer = *acquired.peer_;
     while (state.idle.size() > 0 && in_use() + state.idle.size() > capacity()) state.idle.close_oldest();
     const auto protocol = state.protocol_for(purpose);
     const auto start = clock::now();
-    const auto timeout = std::max(state.options.connect, std::chrono::ceil<codec::Timeout>(server.busy_until - start));
+    const auto timeout = std::max(state.options.connect, std::chrono::ceil<codec::Timeout>(peer.busy_until - start));
     const auto deadline = start + timeout;
-    auto stream = co_await state.connector.connect(server.address, timeout, protocol);
+    auto stream = co_await state.connector.connect(peer.server, timeout, protocol, peer.shared->address());
     if (!stream) {
         const auto error = stream.error();
         if (!error.is_local()) acquired.report_failure();
         co_return AcquireError{to_acquire_error_kind(error.kind), error.cause,
-                               fmt::format("{}: {}", display_name(server.address), error.text())};
+                               fmt::format("{}: {}", peer.name, error.text())};
     }
     net::BufferedStream connection(std::move(*stream), async::CounterGuard(state.options.open));
     const bool is_http2 = protocol == base::Protocol::http2 || connection.stream().negotiated_http2();
-    if (protocol != base::Protocol::http1) server.may_use_http2 = is_http2;
+    if (protocol != base::Protocol::http1) peer.may_use_http2 = is_http2;
     if (!is_http2) {
         acquired.connection_.reset(new net::BufferedStream(std::move(connection)));
         co_return Result<void, AcquireError>();
@@ -238,16 +212,15 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
     const auto rules = state.stream_rules(purpose);
     auto opened =
         co_await codec::http2::ClientConnection::open(std::move(connection), rules, remaining, state.options.idle);
-    if (opened) server.max_streams = opened->max_streams();
+    if (opened) peer.max_streams = opened->max_streams();
     if (opened) acquired.http2_stream_ = opened->open_stream();
     if (!acquired.is_http2()) {
         acquired.report_failure();
         const auto* reason = opened ? "the server accepts no HTTP/2 streams"
                                     : "the HTTP/2 handshake failed; check that the server supports HTTP/2";
-        co_return AcquireError{
-            AcquireError::Kind::refused, {}, fmt::format("{}: {}", display_name(server.address), reason)};
+        co_return AcquireError{AcquireError::Kind::refused, {}, fmt::format("{}: {}", peer.name, reason)};
     }
-    if (!state.is_shut_down) server.group(purpose).open.add(std::move(opened));
+    if (!state.is_shut_down) peer.group(purpose).open.add(std::move(opened));
     co_return Result<void, AcquireError>();
 }
 
@@ -255,14 +228,14 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
 /// connection each.
 Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquired, Purpose purpose) {
     State& state = *state_;
-    auto& server = state.servers[acquired.index_];
-    if (!state.expects_http2(server, purpose)) co_return co_await connect(acquired, purpose);
-    auto& group = server.group(purpose);
+    auto& peer = *acquired.peer_;
+    if (!state.expects_http2(peer, purpose)) co_return co_await connect(acquired, purpose);
+    auto& group = peer.group(purpose);
     // The second round is for the requests that joined before the server's stream limit was known.
-    for (int round = 0; round < 2 && server.may_use_http2; ++round) {
+    for (int round = 0; round < 2 && peer.may_use_http2; ++round) {
         const auto other = group.connecting.lock();
         if (!other || other->finished.is_set() ||
-            other->requests >= std::min(state.stream_rules(purpose).limit, server.max_streams))
+            other->requests >= std::min(state.stream_rules(purpose).limit, peer.max_streams))
             break;
         ++other->requests;
         Timer timer(state.executor, state.options.connect);
@@ -272,11 +245,11 @@ Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquire
         acquired.reused_ = acquired.is_http2();
         if (acquired.reused_) co_return Result<void, AcquireError>();
     }
-    const auto own = std::make_shared<State::Connecting>();
+    const auto own = std::make_shared<PoolPeer::Connecting>();
     group.connecting = own;
     // The other requests must also continue if this one is cancelled.
     struct Finish {
-        State::Connecting& attempt;
+        PoolPeer::Connecting& attempt;
         ~Finish() { attempt.finished.set(); }
     } const finish{*own};
     const auto result = co_await connect(acquired, purpose);
@@ -289,20 +262,20 @@ Task<void> Pool::confirm_stream(PooledConnection& acquired, Purpose purpose) {
     using Ping = codec::http2::RequestStream::Ping;
     const auto result = co_await acquired.http2_stream_->ping();
     if (result == Ping::acknowledged) co_return;
-    auto& server = state_->servers[acquired.index_];
+    auto& peer = *acquired.peer_;
     if (result == Ping::unanswered) {
         if (state_->options.warn) {
             state_->options.warn(fmt::format(
                 "{}: no response to an HTTP/2 PING within {} ms; no further requests are sent on this connection",
-                display_name(server.address), codec::http2::ping_timeout.count()));
+                peer.name, codec::http2::ping_timeout.count()));
         }
-        // The server may only be busy. Without another server, a request waits as long as it would for a response.
-        if (state_->servers.size() == 1) server.busy_until = clock::now() + state_->options.response;
+        // The server may only be busy. Without another peer, a request waits as long as it would for a response.
+        if (state_->peers.size() == 1) peer.busy_until = clock::now() + state_->options.response;
         // The other silent connections have probably failed too, and each would delay a request.
-        for (auto& group : server.http2)
+        for (auto& group : peer.http2)
             group.open.remove_if([](const auto& connection) { return connection.is_silent(); });
     }
-    acquired.http2_stream_ = server.group(purpose).open.open_stream();
+    acquired.http2_stream_ = peer.group(purpose).open.open_stream();
     acquired.reused_ = acquired.is_http2();
 }
 
@@ -311,19 +284,18 @@ Pool::Pool(Executor executor, PoolOptions options)
 
 Pool::~Pool() = default;
 
-PooledConnection Pool::check_out(std::size_t server, clock::time_point now, Reuse reuse, Purpose purpose) {
-    state_->refresh_dns(server, now);
+PooledConnection Pool::check_out(const std::shared_ptr<PoolPeer>& peer, clock::time_point now, Reuse reuse,
+                                 Purpose purpose) {
     PooledConnection acquired;
     acquired.pool_ = this;
-    acquired.active_ = async::CounterGuard(&state_->options.health->active_requests(server));
-    if (auto& selected = state_->servers[server]; state_->expects_http2(selected, purpose)) {
-        acquired.http2_stream_ = selected.group(purpose).open.open_any_stream();
+    acquired.peer_ = peer;
+    acquired.active_ = {peer->shared.get(), PooledConnection::EndRequest{peer}};
+    ++peer->shared->active_requests();
+    if (state_->expects_http2(*peer, purpose)) {
+        acquired.http2_stream_ = peer->group(purpose).open.open_any_stream();
     } else {
-        acquired.connection_.reset(state_->idle.take(server, now, reuse).release());
+        acquired.connection_.reset(state_->idle.take(*peer->shared, now, reuse).release());
     }
-    acquired.server_ = &state_->servers[server].address;
-    acquired.index_ = server;
-    acquired.dns_version_ = state_->servers[server].dns_version_seen;
     acquired.reused_ = acquired.connection_ != nullptr || acquired.is_http2();
     return acquired;
 }
@@ -333,12 +305,12 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) 
     if (state.idle.size() == 0 && state.options.protocol == base::Protocol::http1) return std::nullopt;
     if (in_use() >= capacity()) return std::nullopt;
     const auto now = async::coarse_now();
-    state.close_unhealthy();
-    const std::size_t server = state.preferred(now).value_or(state.round_robin_index(0));
-    auto acquired = check_out(server, now, reuse, purpose);
+    state.update_peers();
+    const std::size_t index = state.preferred(now).value_or(state.round_robin_index(0));
+    auto acquired = check_out(state.peers[index], now, reuse, purpose);
     if (!acquired.reused_ || acquired.needs_ping()) return std::nullopt;
-    state.options.health->admit(server, now);
-    state.next_server = server + 1;
+    state.options.health->admit(*state.peers[index]->shared, now);
+    state.next_peer = index + 1;
     acquired.permit_ = state.permits.try_acquire();
     return acquired;
 }
@@ -348,18 +320,22 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     State& state = *state_;
     auto permit = co_await state.permits.acquire(state.options.connect);
     if (!permit) co_return exhausted();
-    state.close_unhealthy();
+    state.update_peers();
 
     AcquireError error;
     const auto order = state.by_preference();
+    const auto peers = state.peers;  // The list can change during an attempt.
+    // A name can have many addresses that all time out, so the limit depends only on the number of servers.
+    const auto give_up = clock::now() + state.options.connect * (state.options.servers.size() + 2);
     std::size_t tried = 0;
-    // The first pass tries only healthy servers. If there are none, the second pass tries all servers, because the
-    // request would otherwise be certain to fail.
+    // The first pass tries only healthy peers. If there are none, the second pass tries all peers, because the request
+    // would otherwise be certain to fail.
     for (int pass = 0; pass < 2 && tried == 0; ++pass) {
-        for (const std::size_t server : order) {
-            if (pass == 0 && !state.options.health->admit(server, clock::now())) continue;
-            if (tried++ == 0) state.next_server = server + 1;
-            auto acquired = check_out(server, clock::now(), reuse, purpose);
+        for (const std::size_t index : order) {
+            if (tried >= state.options.servers.size() && clock::now() >= give_up) break;
+            if (pass == 0 && !state.options.health->admit(*peers[index]->shared, clock::now())) continue;
+            if (tried++ == 0) state.next_peer = index + 1;
+            auto acquired = check_out(peers[index], clock::now(), reuse, purpose);
             if (acquired.needs_ping()) co_await confirm_stream(acquired, purpose);
             if (!acquired.reused_) {
                 const auto connected = co_await connect_or_join(acquired, purpose);
@@ -389,18 +365,20 @@ async::Semaphore& Pool::permits() { return state_->permits; }
 void Pool::shut_down() {
     state_->is_shut_down = true;
     state_->idle.close_all();
-    for (auto& server : state_->servers)
-        for (auto& group : server.http2) group.open.clear();
+    for (const auto& peer : state_->peers)
+        for (auto& group : peer->http2) group.open.clear();
 }
 
 void PooledConnection::Close::operator()(net::BufferedStream* connection) const {
     std::unique_ptr<net::BufferedStream>(connection)->stream().close();
 }
 
-void PooledConnection::report_success() { pool_->state_->options.health->report_success(index_); }
-void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(index_, clock::now()); }
+const base::Endpoint& PooledConnection::server() const { return peer_->server; }
+const std::string& PooledConnection::peer_name() const { return peer_->name; }
+HandoffWaits& PooledConnection::handoff_waits() { return peer_->handoff_waits; }
 
-HandoffWaits& PooledConnection::handoff_waits() { return pool_->state_->servers[index_].handoff_waits; }
+void PooledConnection::report_success() { pool_->state_->options.health->report_success(*peer_->shared); }
+void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(*peer_->shared, clock::now()); }
 
 void PooledConnection::finish() && {
     if (!closes_) {
@@ -428,17 +406,14 @@ void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) 
             idle_timeout, std::clamp(*server_idle, idle_margin, max_server_idle) - idle_margin);
 
     auto& idle = *self.connection_;
-    const auto* dns = state.servers[self.index_].dns;
-    const bool address_removed =
-        dns != nullptr && dns->version() != self.dns_version_ && !dns->has_address(idle.stream().peer_address());
+    const Peer& peer = *self.peer_->shared;
     // Do not pool a connection that has unread bytes, because they would be read as the response to the next request,
     // which may come from another client.
-    if (state.is_shut_down || idle_timeout.count() <= 0 || address_removed || !idle.buffered().empty()) return;
+    if (state.is_shut_down || idle_timeout.count() <= 0 || peer.is_removed() || !idle.buffered().empty()) return;
     idle.stream().no_deadline();
     idle.trim();
     const auto now = async::coarse_now();
-    state.idle.put(self.index_, std::unique_ptr<net::BufferedStream>(self.connection_.release()), now,
-                   now + idle_timeout);
+    state.idle.put(peer, std::unique_ptr<net::BufferedStream>(self.connection_.release()), now, now + idle_timeout);
 }
 
 }  // namespace oncegate::upstream

@@ -1,6 +1,6 @@
 #pragma once
-// A per-thread connection pool that balances requests across the servers of one upstream. If a connection attempt
-// fails, the pool tries the next server. It never moves a request to another server after sending has started.
+// A per-thread connection pool that balances requests across the peers of one upstream (see upstream/health). If a
+// connection attempt fails, the pool tries the next peer. It never moves a request after sending has started.
 
 #include <atomic>
 #include <chrono>
@@ -34,12 +34,11 @@ struct PoolOptions {
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
     std::chrono::milliseconds connect{2'000};
-    std::chrono::milliseconds response{0};   ///< Limits the wait for a server that did not acknowledge a PING.
-    std::chrono::milliseconds idle{60'000};  ///< The idle timeout of a pooled connection.
-    std::size_t max_connections = 256;       ///< This thread's share of the limit. It counts HTTP/2 streams too.
-    std::atomic<int>* open = nullptr;        ///< An optional gauge of open connections, including idle ones.
-    net::Resolver::Lookup lookup;            ///< If empty, the system resolver is used.
-    std::chrono::milliseconds dns_refresh_interval{10'000};  ///< The interval between background DNS lookups.
+    std::chrono::milliseconds response{0};       ///< Limits the wait for a server that did not acknowledge a PING.
+    std::chrono::milliseconds idle{60'000};      ///< The idle timeout of a pooled connection.
+    std::size_t max_connections = 256;           ///< This thread's share of the limit. It counts HTTP/2 streams too.
+    std::atomic<int>* open = nullptr;            ///< An optional gauge of open connections, including idle ones.
+    net::Resolver::Lookup lookup;                ///< If empty, the system resolver is used.
     std::function<void(std::string_view)> warn;  ///< Optional. Logs a failure that the pool has recovered from.
 };
 
@@ -61,6 +60,7 @@ struct HandoffWaits {
 };
 
 class Pool;
+struct PoolPeer;
 
 /// An HTTP/1.1 connection or an HTTP/2 stream in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
@@ -77,7 +77,10 @@ class PooledConnection {
         return *request_;
     }
     net::BufferedStream& connection() { return *connection_; }
-    const base::Endpoint& server() const { return *server_; }
+    /// Returns the configured server. The reference is valid for the lifetime of the pool.
+    const base::Endpoint& server() const;
+    /// Returns the server and its address for log messages.
+    const std::string& peer_name() const;
     bool reused() const { return reused_; }
     HandoffWaits& handoff_waits();
     /// Makes finish() close the connection. The request should not have `Connection: close`, because some servers, such
@@ -90,7 +93,7 @@ class PooledConnection {
     void report_failure();
     /// Removes this request from the server's active request count, which `least_requests` load balancing uses.
     /// Releasing or closing the connection also removes it.
-    void end_active_request() { active_ = {}; }
+    void end_active_request() { active_.reset(); }
 
     /// Returns the connection to the pool if the request is complete and the connection is reusable.
     void finish() &&;
@@ -103,27 +106,30 @@ class PooledConnection {
     struct Close {
         void operator()(net::BufferedStream* connection) const;
     };
+    /// Owns the peer, because a move assignment replaces `peer_` before it ends the previous request.
+    struct EndRequest {
+        std::shared_ptr<PoolPeer> owner;
+        void operator()(Peer* peer) const { --peer->active_requests(); }
+    };
     PooledConnection() = default;
     bool needs_ping() const { return is_http2() && http2_stream_->needs_ping(); }
 
     Pool* pool_ = nullptr;
+    std::shared_ptr<PoolPeer> peer_;
     async::Semaphore::Permit permit_;
-    async::CounterGuard active_;
+    std::unique_ptr<Peer, EndRequest> active_;
     std::unique_ptr<net::BufferedStream, Close> connection_;
     std::unique_ptr<codec::http1::ClientRequest> request_;
     std::unique_ptr<codec::http2::RequestStream> http2_stream_;
-    const base::Endpoint* server_ = nullptr;
-    std::size_t index_ = 0;
-    std::uint64_t dns_version_ = 0;  ///< The version of the DNS result that supplied the address.
     bool reused_ = false;
     bool closes_ = false;
 };
 
-/// Selects a server for each request and provides a new or reused connection to it.
+/// Selects a peer for each request and provides a new or reused connection to it.
 /// Not thread-safe. The pool must outlive its PooledConnections and pending acquire() calls.
 ///
-/// The pool skips servers that are down or ejected, and closes their idle connections on the next acquisition. If no
-/// server is healthy, it tries all of them, because the request would otherwise be certain to fail.
+/// The pool skips peers that are down, ejected or removed, and closes their idle connections on the next acquisition.
+/// If no peer is healthy, it tries all of them, because the request would otherwise be certain to fail.
 class Pool {
  public:
     Pool(Executor executor, PoolOptions options);
@@ -131,11 +137,11 @@ class Pool {
     Pool(const Pool&) = delete;
     Pool& operator=(const Pool&) = delete;
 
-    /// Returns a reusable idle connection to the selected server, or nullopt. This fast path needs no coroutine, so
+    /// Returns a reusable idle connection to the selected peer, or nullopt. This fast path needs no coroutine, so
     /// callers should try it before acquire(). `reuse` applies only to HTTP/1.1.
     std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
-    /// Returns an idle connection or opens a new one. Each server is tried once with the `connect` timeout. If all
+    /// Returns an idle connection or opens a new one. Each peer is tried once with the `connect` timeout. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
     Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
@@ -154,9 +160,9 @@ class Pool {
  private:
     friend class PooledConnection;
     struct State;
-    /// Returns a handle for `server`. It holds an idle connection if there is one; otherwise, the caller must connect.
-    PooledConnection check_out(std::size_t server, std::chrono::steady_clock::time_point now, Reuse reuse,
-                               Purpose purpose);
+    /// Returns a handle for `peer`. It holds an idle connection if there is one; otherwise, the caller must connect.
+    PooledConnection check_out(const std::shared_ptr<PoolPeer>& peer, std::chrono::steady_clock::time_point now,
+                               Reuse reuse, Purpose purpose);
     Task<void> confirm_stream(PooledConnection& acquired, Purpose purpose);
     Task<Result<void, AcquireError>> connect_or_join(PooledConnection& acquired, Purpose purpose);
     Task<Result<void, AcquireError>> connect(PooledConnection& acquired, Purpose purpose);

@@ -35,8 +35,6 @@ TEST_CASE("an IP literal is resolved without a lookup") {
     Resolver resolver(io.get_executor(), 5s, dns.lookup());
     CHECK(text(run(io, resolver.resolve("127.0.0.1", 0ms))) == "127.0.0.1");
     CHECK(text(run(io, resolver.resolve("::1", 0ms))) == "::1");
-    CHECK(resolver.cache_entry("127.0.0.1") == nullptr);
-    CHECK(resolver.cache_entry("::1") == nullptr);
     CHECK(dns.lookup_count() == 0);
 }
 
@@ -101,24 +99,15 @@ TEST_CASE("a resolver can be destroyed during a lookup") {
     io.run();
 }
 
-TEST_CASE("resolved addresses rotate on each call") {
-    asio::io_context io;
-    FakeDns dns(io, {"127.0.0.1", "127.0.0.2", "127.0.0.3"});
-    Resolver resolver(io.get_executor(), 1h, dns.lookup());
-    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2 127.0.0.3");
-    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.2 127.0.0.3 127.0.0.1");
-    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.3 127.0.0.1 127.0.0.2");
-}
-
 TEST_CASE("an address that is marked unreachable is returned last") {
     asio::io_context io;
     FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
     Resolver resolver(io.get_executor(), 1h, dns.lookup());
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
-    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.2"));
-    for (int i = 0; i < 3; ++i) CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
-    // The addresses are still returned if all of them are marked unreachable.
     resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.1"));
+    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.2 127.0.0.1");
+    // The addresses are still returned if all of them are marked unreachable.
+    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.2"));
     CHECK(text(run(io, resolver.resolve("app", 10s))).size() == std::string("127.0.0.1 127.0.0.2").size());
 }
 
@@ -129,64 +118,20 @@ TEST_CASE("duplicate and IPv4-mapped addresses are deduplicated") {
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
 }
 
-TEST_CASE("the cache entry version changes only when the set of addresses changes") {
-    asio::io_context io;
-    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
-    Resolver resolver(io.get_executor(), 0ms, dns.lookup());
-    const auto* entry = resolver.cache_entry("app");
-    REQUIRE(entry != nullptr);
-    CHECK(entry->version() == 0);
-    run(io, resolver.resolve("app", 10s));
-    const auto first = entry->version();
-    CHECK(first != 0);
-    CHECK(entry->has_address("127.0.0.2"));
-    CHECK_FALSE(entry->has_address("127.0.0.3"));
-
-    dns.set_addresses({"127.0.0.2", "127.0.0.1"});
-    run(io, resolver.resolve("app", 10s));
-    CHECK(entry->version() == first);
-
-    dns.set_addresses({"127.0.0.1", "127.0.0.3"});
-    run(io, resolver.resolve("app", 10s));
-    CHECK(entry->version() != first);
-    CHECK_FALSE(entry->has_address("127.0.0.2"));
-    CHECK(entry->has_address("127.0.0.3"));
-}
-
 TEST_CASE("a stale result is used if a lookup fails or times out") {
     asio::io_context io;
     FakeDns dns(io, {"127.0.0.1"});
     Resolver resolver(io.get_executor(), 0ms, dns.lookup());
     run(io, resolver.resolve("app", 10s));
-    const auto version = resolver.cache_entry("app")->version();
 
     dns.set_addresses({});
     CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1");
     dns.pause();
     CHECK(text(run(io, resolver.resolve("app", 20ms))) == "127.0.0.1");
-    CHECK(resolver.cache_entry("app")->version() == version);
 
     Resolver fresh(io.get_executor(), 0ms, dns.lookup());
     dns.resume();
     CHECK(text(run(io, fresh.resolve("app", 10s))) == "failed");
-}
-
-TEST_CASE("refresh() updates the DNS cache in the background") {
-    asio::io_context io;
-    FakeDns dns(io, {"127.0.0.1"});
-    Resolver resolver(io.get_executor(), 1h, dns.lookup());
-    run(io, resolver.resolve("app", 10s));
-    dns.set_addresses({"127.0.0.2"});
-    dns.pause();
-    const auto queried_at = resolver.cache_entry("app")->queried_at();
-    resolver.refresh("app");
-    resolver.refresh("app");
-    CHECK(dns.lookup_count() == 2);
-    CHECK(resolver.cache_entry("app")->queried_at() >= queried_at);
-    CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.1");
-    dns.resume();
-    test::run_until(io, [&] { return resolver.cache_entry("app")->has_address("127.0.0.2"); });
-    CHECK(text(run(io, resolver.resolve("app", 0ms))) == "127.0.0.2");
 }
 
 }  // namespace resolver_test

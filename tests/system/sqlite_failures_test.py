@@ -1,6 +1,5 @@
 """Tests SQLite store failures: a second process, a full disk, a deleted file and a corrupt write-ahead log."""
 
-import ctypes
 import os
 import random
 import shutil
@@ -11,6 +10,7 @@ import unittest
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
+from harness.mounts import LIBC, enter_mount_namespace
 from harness.proxy import run_command
 from harness.upstream import Gate
 from harness.waiting import wait_until
@@ -18,22 +18,6 @@ from harness.waiting import wait_until
 BODY = b'{"amount":100}'
 SHORT_TIMEOUT = {"timeout": "500ms"}
 EXIT_STARTUP_ERROR = 2
-CLONE_NEWNS, CLONE_NEWUSER, MS_REC, MS_PRIVATE = 0x20000, 0x10000000, 0x4000, 0x40000
-LIBC = ctypes.CDLL(None, use_errno=True)
-
-
-def enter_mount_namespace():
-    """Moves this process into a private mount namespace. Returns False if that is not permitted."""
-    user, group = os.getuid(), os.getgid()
-    if LIBC.unshare(CLONE_NEWNS) != 0:
-        if LIBC.unshare(CLONE_NEWNS | CLONE_NEWUSER) != 0:
-            return False
-        for name, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
-            with open(f"/proc/self/{name}", "w", encoding="ascii") as file:
-                file.write(text)
-    return LIBC.mount(None, b"/", None, MS_REC | MS_PRIVATE, None) == 0
-
-
 CAN_MOUNT = enter_mount_namespace()
 
 

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "support/catch.hpp"
-#include "support/net/fake_dns.hpp"
+#include "support/net/health_recorder.hpp"
 #include "support/net/listening_socket.hpp"
 #include "support/net/ping_peer.hpp"
 #include "support/net/scripted_peer.hpp"
@@ -20,7 +20,6 @@ namespace asio = boost::asio;
 using namespace std::chrono_literals;
 using base::Ejection;
 using base::Endpoint;
-using test::FakeDns;
 using test::ListeningSocket;
 using test::loopback_upstream;
 using test::ping;
@@ -61,16 +60,15 @@ std::uint16_t ping_next_server(asio::io_context& io, Pool& pool) {
 
 /// Two servers that listen on the same port of different loopback addresses. "app.test" initially maps to the first.
 struct TwoAddresses {
-    explicit TwoAddresses(asio::io_context& io) : dns(io, {"127.0.0.2"}) {
+    TwoAddresses() {
         options.servers.push_back({"app.test", first.port(), "app.test", {}, {}});
-        options.lookup = dns.lookup();
-        options.dns_refresh_interval = -1min;  // Refresh on every acquisition.
+        options.health = make_health(1, {1, 1h});
+        options.health->set_addresses(0, {"127.0.0.2"});
         options.connect = 5s;
     }
 
     ListeningSocket first = ListeningSocket::tcp("127.0.0.2", 0);
     ListeningSocket second = ListeningSocket::tcp("127.0.0.3", first.port());
-    FakeDns dns;
     upstream::PoolOptions options;
 };
 
@@ -122,11 +120,11 @@ TEST_CASE("least_requests counts the requests of all connection pools that share
         SECTION("the connection is closed") {}
         SECTION("the request ends before the connection is closed") {
             slow->end_active_request();
-            CHECK(options.health->active_requests(0) == 0);
+            CHECK(test::peer(*options.health, 0).active_requests() == 0);
         }
     }
-    CHECK(options.health->active_requests(0) == 0);
-    CHECK(options.health->active_requests(1) == 0);
+    CHECK(test::peer(*options.health, 0).active_requests() == 0);
+    CHECK(test::peer(*options.health, 1).active_requests() == 0);
     CHECK(ping_next_server(io, second) == a.port());
 }
 
@@ -167,13 +165,13 @@ TEST_CASE("a server that is down is skipped and its idle connections are closed"
     for (int i = 0; i < 3; ++i) ping_next_server(io, pool);
     CHECK(pool.idle() == 3);
 
-    options.health->set_status(0, Status::down, "status 503");
+    options.health->set_status(test::peer(*options.health, 0), Status::down, "status 503");
     std::vector<std::uint16_t> served;
     for (int i = 0; i < 4; ++i) served.push_back(ping_next_server(io, pool));
     CHECK(served == std::vector<std::uint16_t>{b.port(), c.port(), b.port(), c.port()});
     CHECK(pool.idle() == 2);
 
-    options.health->set_status(0, Status::up, "healthy");
+    options.health->set_status(test::peer(*options.health, 0), Status::up, "healthy");
     CHECK(ping_next_server(io, pool) == a.port());
     CHECK(a.connections() == 2);
 }
@@ -185,7 +183,8 @@ TEST_CASE("all servers are tried if every server is down") {
     asio::io_context io;
     auto options = loopback_upstream({a.port(), refusing.port(), b.port()});
     options.health = make_health(3, {1, 1h});
-    for (std::size_t server = 0; server < 3; ++server) options.health->set_status(server, Status::down, "status 503");
+    for (std::size_t server = 0; server < 3; ++server)
+        options.health->set_status(test::peer(*options.health, server), Status::down, "status 503");
     Pool pool(io.get_executor(), options);
     CHECK(ping_next_server(io, pool) == a.port());
     CHECK(ping_next_server(io, pool) == b.port());  // The next server is `refusing`, so the pool falls back to b.
@@ -207,10 +206,10 @@ TEST_CASE("a server is ejected after connect failures and retried when the eject
 
     REQUIRE(std::rename(socket.path().c_str(), moved_path.c_str()) == 0);
     CHECK(ping_next_server(io, pool) == healthy.port());
-    CHECK(options.health->down_count(0) == 0);
+    CHECK(test::peer(*options.health, 0).down_count() == 0);
     CHECK(ping_next_server(io, pool) == healthy.port());
     CHECK(ping_next_server(io, pool) == healthy.port());
-    CHECK(options.health->down_count(0) == 1);
+    CHECK(test::peer(*options.health, 0).down_count() == 1);
 
     // The socket is restored, but the server is still ejected.
     REQUIRE(std::rename(moved_path.c_str(), socket.path().c_str()) == 0);
@@ -218,8 +217,8 @@ TEST_CASE("a server is ejected after connect failures and retried when the eject
 
     // The ejection ends after a minute. The pool uses the real clock, so a backdated failure replaces the wait.
     const auto now = Health::clock::now();
-    REQUIRE(options.health->admit(0, now + 1min));
-    options.health->report_failure(0, now - 3min);
+    REQUIRE(options.health->admit(test::peer(*options.health, 0), now + 1min));
+    options.health->report_failure(test::peer(*options.health, 0), now - 3min);
 
     // The server gets one trial request. Other requests still go to the healthy server.
     auto half_open = run(io, pool.acquire());
@@ -255,9 +254,9 @@ TEST_CASE("consecutive request failures eject a server") {
     }
     CHECK(ping_next_server(io, pool) == b.port());
     fail_request_to_a();
-    CHECK(options.health->down_count(0) == 0);
+    CHECK(test::peer(*options.health, 0).down_count() == 0);
     fail_request_to_a();
-    CHECK(options.health->down_count(0) == 1);
+    CHECK(test::peer(*options.health, 0).down_count() == 1);
     for (int i = 0; i < 3; ++i) CHECK(ping_next_server(io, pool) == b.port());
 }
 
@@ -274,7 +273,7 @@ TEST_CASE("the only server of an upstream is tried despite repeated failures") {
         CHECK(result.error().text ==
               "127.0.0.1:" + std::to_string(refusing.port()) + ": cannot connect: Connection refused");
     }
-    CHECK(options.health->down_count() == 0);
+    CHECK(options.health->version() == 0);
 }
 
 TEST_CASE("unix socket connections are pooled, and a missing socket is reported") {
@@ -329,7 +328,7 @@ TEST_CASE("https connections are pooled, and a handshake error fails over to the
         std::move(*acquired).release();
     }
     CHECK(healthy.handshakes() == 1);
-    CHECK(options.health->down_count(0) == 1);
+    CHECK(test::peer(*options.health, 0).down_count() == 1);
 
     options.servers.pop_back();
     options.health = nullptr;
@@ -340,92 +339,58 @@ TEST_CASE("https connections are pooled, and a handshake error fails over to the
     CHECK(result.error().text.find(": the TLS handshake failed: ") != std::string::npos);
 }
 
-TEST_CASE("idle connections to an address that was removed from DNS are closed") {
+TEST_CASE("requests alternate between the addresses of a name, also on idle connections") {
     asio::io_context io;
-    TwoAddresses app(io);
+    TwoAddresses app;
+    app.options.health->set_addresses(0, {"127.0.0.2", "127.0.0.3"});
     Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.acquire());
-    CHECK(peer_address(first) == "127.0.0.2");
-    std::move(*first).release();
-
-    app.dns.set_addresses({"127.0.0.3"});
-    {
-        auto before = pool.try_acquire();  // Starts a background lookup.
-        REQUIRE(before.has_value());
-        CHECK(before->connection().stream().peer_address() == "127.0.0.2");
-        std::move(*before).release();
+    for (int i = 0; i < 6; ++i) {
+        auto acquired = run(io, pool.acquire());
+        REQUIRE(peer_address(acquired) == (i % 2 == 0 ? "127.0.0.2" : "127.0.0.3"));
+        CHECK(acquired->reused() == (i >= 2));
+        std::move(*acquired).release();
     }
-    CHECK(pool.idle() == 1);
-    io.restart();
-    io.poll();
+}
+
+TEST_CASE("an unresponsive address is ejected, and its request moves to the next address", "[R61]") {
+    asio::io_context io;
+    const test::SilentPort silent;
+    const auto other = ListeningSocket::tcp("127.0.0.2", silent.port());
+    TwoAddresses app;
+    app.options.servers[0].port = silent.port();
+    app.options.connect = 300ms;
+    app.options.health->set_addresses(0, {"127.0.0.1", "127.0.0.2"});
+    Pool pool(io.get_executor(), app.options);
+    auto acquired = run(io, pool.acquire());
+    CHECK(peer_address(acquired) == "127.0.0.2");
+    CHECK_FALSE(app.options.health->usable(test::peer(*app.options.health, 0), Health::clock::now()));
+    CHECK(app.options.health->usable(test::peer(*app.options.health, 1), Health::clock::now()));
+}
+
+TEST_CASE("an address that was removed from DNS is freed when its last request ends") {
+    asio::io_context io;
+    TwoAddresses app;
+    Pool pool(io.get_executor(), app.options);
+    auto active = run(io, pool.acquire());
+    auto idle = run(io, pool.acquire());
+    REQUIRE(peer_address(idle) == "127.0.0.2");
+    std::move(*idle).release();
+    const std::weak_ptr<upstream::Peer> removed = app.options.health->peers().at(0);
+
+    app.options.health->set_addresses(0, {"127.0.0.3"});
     CHECK_FALSE(pool.try_acquire().has_value());
     CHECK(pool.idle() == 0);
-    auto after = run(io, pool.acquire());
-    CHECK(peer_address(after) == "127.0.0.3");
-    CHECK_FALSE(after->reused());
-}
+    auto next = run(io, pool.acquire());
+    CHECK(peer_address(next) == "127.0.0.3");
 
-TEST_CASE("an active connection to an address that was removed from DNS is closed on release") {
-    asio::io_context io;
-    TwoAddresses app(io);
-    app.options.max_connections = 2;
-    Pool pool(io.get_executor(), app.options);
-    auto old = run(io, pool.acquire());
-    CHECK(peer_address(old) == "127.0.0.2");
-    app.dns.set_addresses({"127.0.0.3", "127.0.0.2"});
-    {
-        auto other = run(io, pool.acquire());
-        CHECK(other.has_value());
-        std::move(*other).release();
-    }
-    io.restart();
-    io.poll();
-    app.dns.set_addresses({"127.0.0.3"});
-    {
-        auto other = pool.try_acquire();  // Starts a background lookup.
-        REQUIRE(other.has_value());
-    }
-    io.restart();
-    io.poll();
-    std::move(*old).release();
+    auto server = app.first.accept();
+    server.send("pong");
+    CHECK(run(io, ping(*active)) == "pong");
+    SECTION("the connection is released") { std::move(*active).release(); }
+    SECTION("the connection is replaced") { *active = std::move(*next); }
     CHECK(pool.idle() == 0);
-    CHECK(pool.in_use() == 0);
-}
-
-TEST_CASE("a failed or pending DNS refresh does not close idle connections") {
-    asio::io_context io;
-    TwoAddresses app(io);
-    Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.acquire());
-    REQUIRE(first.has_value());
-    std::move(*first).release();
-    const auto reacquire = [&] {
-        auto acquired = pool.try_acquire();
-        REQUIRE(acquired.has_value());
-        std::move(*acquired).release();
-        io.restart();
-        io.poll();
-    };
-    app.dns.set_addresses({});
-    const int lookup_count = app.dns.lookup_count();
-    for (int i = 0; i < 3; ++i) reacquire();
-    CHECK(app.dns.lookup_count() == lookup_count + 3);
-    app.dns.pause();
-    for (int i = 0; i < 3; ++i) reacquire();
-    CHECK(app.dns.lookup_count() == lookup_count + 4);  // No further lookup starts while one is pending.
-    CHECK(pool.idle() == 1);
-}
-
-TEST_CASE("a name is not resolved again before the refresh interval has elapsed") {
-    asio::io_context io;
-    TwoAddresses app(io);
-    app.options.dns_refresh_interval = 1h;
-    Pool pool(io.get_executor(), app.options);
-    auto first = run(io, pool.acquire());
-    REQUIRE(first.has_value());
-    std::move(*first).release();
-    CHECK(pool.try_acquire().has_value());
-    CHECK(app.dns.lookup_count() == 1);
+    CHECK(pool.in_use() == 1);
+    CHECK(removed.expired());
 }
 
 }  // namespace balancing_test

@@ -2,7 +2,6 @@
 
 #include <array>
 #include <cerrno>
-#include <map>
 
 #include "support/catch.hpp"
 #include "support/net/fake_dns.hpp"
@@ -110,21 +109,6 @@ TEST_CASE("a connect to a unix socket with a full backlog is retried until the t
     CHECK(pending->has_value());
 }
 
-TEST_CASE("connections are distributed evenly across the addresses of a name") {
-    asio::io_context io;
-    const ListeningSocket first = ListeningSocket::tcp("127.0.0.2", 0);
-    const ListeningSocket second = ListeningSocket::tcp("127.0.0.3", first.port());
-    FakeDns dns(io, {"127.0.0.2", "127.0.0.3"});
-    Connector connector(io.get_executor(), options_with_dns(dns));
-    std::map<std::string, int> counts;
-    for (int i = 0; i < 6; ++i) {
-        const auto stream = run(io, connector.connect(named_endpoint(first.port()), 5s));
-        REQUIRE(stream.has_value());
-        ++counts[(*stream)->peer_address()];
-    }
-    CHECK(counts == std::map<std::string, int>{{"127.0.0.2", 3}, {"127.0.0.3", 3}});
-}
-
 TEST_CASE("an unresponsive address uses only part of the timeout and is tried last afterwards", "[R61]") {
     asio::io_context io;
     const test::SilentPort silent;
@@ -205,6 +189,11 @@ TEST_CASE("an https server is verified against its host or the configured server
     REQUIRE(stream.has_value());
     CHECK((*stream)->encrypted());
     CHECK(exchange(io, **stream, "ping") == "pong");
+
+    dns.set_addresses({});
+    Connector with_address(io.get_executor(), options);
+    CHECK(run(io, with_address.connect(server, 5s, base::Protocol::http1, "127.0.0.1")).has_value());
+    dns.set_addresses({"127.0.0.1"});
 
     options.tls_server_name = "other.test";
     Connector by_wrong_name(io.get_executor(), options);

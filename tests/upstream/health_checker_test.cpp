@@ -61,7 +61,7 @@ class Checker {
         test::run(io_, tasks_.wait_empty());
     }
     void wait_for(std::size_t server, Status status) {
-        test::run_until(io_, [&] { return options.health->status(server) == status; });
+        test::run_until(io_, [&] { return options.health->status(test::peer(*options.health, server)) == status; });
     }
 
     upstream::HealthCheckOptions options;
@@ -181,7 +181,7 @@ TEST_CASE("a server that refuses connections is marked down without affecting ot
     CHECK(checker.events[0].reason == "cannot connect: Connection refused");
     const int checks = healthy.checks();
     test::run_until(io, [&] { return healthy.checks() >= checks + 2; });
-    CHECK(checker.options.health->status(0) == Status::up);
+    CHECK(checker.options.health->status(test::peer(*checker.options.health, 0)) == Status::up);
 }
 
 TEST_CASE("a server stays up if its consecutive failures are below the threshold") {
@@ -266,7 +266,7 @@ TEST_CASE("a health check verifies the certificate of an https server") {
     checker.wait_for(1, Status::down);
     CHECK(checker.events[0].reason.find("the TLS handshake failed: ") == 0);
     test::run_until(io, [&] { return healthy.handshakes() >= 2; });
-    CHECK(checker.options.health->status(0) == Status::up);
+    CHECK(checker.options.health->status(test::peer(*checker.options.health, 0)) == Status::up);
 }
 
 TEST_CASE("health checks can be cancelled before or during a request") {
@@ -288,6 +288,41 @@ TEST_CASE("health checks can be cancelled before or during a request") {
     // A cancelled check must not change the server's status.
     CHECK(checker.events.empty());
     if (awaiting_response) silent.finish();
+}
+
+TEST_CASE("the checker follows the addresses of a name and checks each of them") {
+    asio::io_context io;
+    HealthEndpoint endpoint(make_response(200));
+    test::FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
+    auto server = loopback_endpoint(endpoint.port());
+    server.host = "app.test";
+    Checker checker(io, {server});
+    checker.options.lookup = dns.lookup();
+    checker.options.dns_interval = 10ms;
+    checker.start();
+    const auto& health = *checker.options.health;
+    test::run_until(io, [&] { return health.peers().size() == 2; });
+    checker.wait_for(1, Status::down);
+    checker.wait_for(0, Status::up);
+
+    // A failed lookup changes nothing.
+    const std::weak_ptr<upstream::Peer> second = health.peers().at(1);
+    dns.set_addresses({});
+    const int lookups = dns.lookup_count();
+    test::run_until(io, [&] { return dns.lookup_count() > lookups + 1; });
+    CHECK(health.peers().at(1) == second.lock());
+
+    dns.set_addresses({"127.0.0.1", "127.0.0.3"});
+    test::run_until(io, [&] { return second.expired(); });
+    CHECK(test::peer(health, 1).address() == "127.0.0.3");
+    checker.wait_for(1, Status::down);
+
+    dns.set_addresses({"::1", "127.0.0.1"});
+    test::run_until(io, [&] { return health.peers().size() == 1; });
+    CHECK(test::peer(health, 0).address().empty());
+    dns.pause();  // The checker must also stop during a lookup.
+    const int before_pause = dns.lookup_count();
+    test::run_until(io, [&] { return dns.lookup_count() > before_pause; });
 }
 
 }  // namespace health_checker_test

@@ -513,7 +513,7 @@ components:
                 items:
                   type: object
                   required: [address, up]
-                  properties: {address: {type: string}, up: {type: boolean}}
+                  properties: {address: {type: string}, ip: {type: string}, up: {type: boolean}}
               failures: {type: integer}
               latency_ms: {$ref: "#/components/schemas/Latency"}
         window: {$ref: "#/components/schemas/Interval"}

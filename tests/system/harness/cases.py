@@ -66,8 +66,8 @@ class SystemCase(unittest.TestCase):
 
     # --- Fixtures
 
-    def upstream(self, *steps, port=0):
-        self._upstreams.append(RecordingUpstream(*steps, port=port, protocol=self.upstream_protocol))
+    def upstream(self, *steps, port=0, host="127.0.0.1"):
+        self._upstreams.append(RecordingUpstream(*steps, port=port, protocol=self.upstream_protocol, host=host))
         return self._upstreams[-1]
 
     def blackhole_listener(self):

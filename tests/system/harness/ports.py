@@ -34,9 +34,9 @@ def free_port():
             return port
 
 
-def listen(port=0, backlog=512):
+def listen(port=0, backlog=512, host="127.0.0.1"):
     """Returns a listening socket. The default port is reserved, so a test can close it and listen on it again."""
-    return socket.create_server(("127.0.0.1", port or free_port()), backlog=backlog)
+    return socket.create_server((host, port or free_port()), backlog=backlog)
 
 
 def _allocate(port):

@@ -35,10 +35,10 @@ class RecordingUpstream:
     """Responds to each request by running a sequence of steps. A step is bytes to send, a Gate to wait for,
     a function that maps the request to bytes, CLOSE or RESET. With HTTP/2, the last two affect only the stream."""
 
-    def __init__(self, *steps, port=0, protocol="http1"):
+    def __init__(self, *steps, port=0, protocol="http1", host="127.0.0.1"):
         self.protocol = protocol
         self.refusing = set()  # While this set is not empty, an HTTP/2 upstream refuses new streams.
-        self._listener = listen(port)
+        self._listener = listen(port, host=host)
         self.port = self._listener.getsockname()[1]
         self.requests = []
         self.bytes_received = 0
